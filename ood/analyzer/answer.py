@@ -30,7 +30,7 @@ def facts_in(output: bytes) -> Facts:
     try:
         answer: Facts | str = msgspec.json.decode(output, type=Facts | str)  # noqa: TID251 - bounded
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
-        raise AnalysisError(f"has an unusable result: {error}") from None
+        raise AnalysisError(f"returned an invalid result: {error}") from None
     if isinstance(answer, str):
-        raise ReleaseError(answer, "correct it, or use another version: --ref TAG")
+        raise ReleaseError(answer, "fix the source code, or deploy another version with --ref TAG")
     return answer

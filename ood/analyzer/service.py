@@ -141,7 +141,7 @@ class Analyzer:
         root = release_directory(self._apps, name, app.release) if app.release else app.cwd
         # A restore creates a release's directory before it fills it.
         if not userfiles.is_directory(root) or (app.release and not any(Path(root).glob("*"))):
-            return Facts(failure="its files aren't on this machine")
+            return Facts(failure="the app's files aren't on this server")
         directory, version = app.directory if app.release else "", _version(app)
         request = Request(
             stage=RUNNING,

@@ -137,7 +137,7 @@ class Draft:
         try:
             await completed(self._tools.in_thread(work))
         except OSError as error:
-            reason = f"can't remove the original's passwords from the sources: {error}"
+            reason = f"can't remove the original's passwords from the source code: {error}"
             raise ReleaseError(reason, "is the disk full?") from None
 
     async def _is_dependency(self) -> bool:
@@ -191,7 +191,7 @@ class Draft:
             self._variables.plan,
         ]
         if failure := self._build.facts.failure:
-            text = f"ood follows only what the project declares, because {failure}."
+            text = f"ood uses only what the project declares, because {failure}."
             parts.insert(0, Plan(suggestions=(Suggestion(text=text, warning=True),)))
         return merged(*parts)
 
@@ -250,7 +250,7 @@ class Draft:
             await self._build.prune()
         await steps.reuse.conclude()
         if steps.reuse.seals:
-            steps.begin("protecting its code")
+            steps.begin("making the release read-only")
             static = self._build.found.get("type") == STATIC
             seal = partial(tools.files.seal, static=static, packages=steps.reuse.package_trees)
             await completed(tools.in_thread(seal, name, self._target.name, steps.context.account))

@@ -65,7 +65,7 @@ T = TypeVar("T")
 TIDY_SECONDS = 3600.0
 """Interval between cleanups of the remains of failed builds."""
 RESUMED = "the installed packages are kept: the next attempt resumes from there"
-ONCE_MORE = "that failed with parts of an earlier build: trying again without them"
+ONCE_MORE = "the build failed with cached files: retrying without them"
 
 
 class _ReuseFailedError(Exception):

@@ -132,11 +132,11 @@ def _is_local(service: Service, ports: Mapping[int, str]) -> bool:
 def _proxy_faults(settings: Settings) -> Iterator[Fault]:
     only = "settings.trustedProxiesOnly"
     if settings.trusted_proxies_only and not settings.trusted_proxies:
-        yield Fault(only, "it would refuse every visitor", "a proxy in trustedProxies")
+        yield Fault(only, "would refuse every visitor", "a proxy in trustedProxies")
     if settings.listen != "loopback" or _has_loopback(settings.proxy_protocol):
         return
     if not _has_loopback(settings.trusted_proxies):
-        problem = "with listen loopback, access rules would take every visitor for 127.0.0.1"
+        problem = "with listen loopback, access rules would see every visitor as 127.0.0.1"
         yield Fault("settings.trustedProxies", problem, "a list that includes 127.0.0.1")
     if settings.trusted_proxies_only:
         problem = "with listen loopback, only the web server in front can refuse direct visitors"
@@ -234,7 +234,7 @@ def _app_faults(name: str, app: App) -> list[Fault]:
     for path, rule in app.rules.items():
         unknown = sorted({*(rule.basic_auth or ())} - {*app.basic_auth})
         if unknown:
-            problem = f"names {unknown[0]}, who has no password"
+            problem = f"lists {unknown[0]}, who has no password"
             right = f"a user (ood password {quote(name)} USER), or off"
             faults.append(Fault(f"apps.{name}.rules.{path}", problem, right))
         if rule.rate_limit_burst is not None and not rule.rate_limit:
@@ -327,7 +327,7 @@ def loop_faults(apps: Mapping[str, App], public: Set[int], machine: Set[str]) ->
     return [
         Fault(
             f"apps.{name}.upstreams",
-            f"{address} is ood itself and leads back to {name}, so requests would never end",
+            f"{address} is ood's own address and leads back to {name}, so requests would loop",
             "the address of a server behind ood",
         )
         for name, address in sorted(found)

@@ -72,7 +72,7 @@ class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     def summary(self) -> str:
         """The cause as far as it is known, for people."""
         known = "; ".join(filter(None, (self.explanation.rstrip("."), self.error)))
-        return known or f"its program {self.reason}"
+        return known or f"the process {self.reason}"
 
 
 class Resizing(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

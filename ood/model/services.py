@@ -240,7 +240,7 @@ def wire_bytes(text: str) -> bytes:
         )
         end = match.end()
     if end != len(text):
-        raise ValueError(r"a backslash begins \xNN, \r, \n, \t or \\")
+        raise ValueError(r"a backslash must begin \xNN, \r, \n, \t or \\")
     return b"".join(parts)
 
 

@@ -1,4 +1,4 @@
-"""The site's own file: ``ood.json``, or the key ``ood`` in ``package.json``.
+"""The app's own settings file: ``ood.json``, or the key ``ood`` in ``package.json``.
 
 It has the keys of ``ood config -a``, but is written by the site's developer. Keys that aren't
 marked ``in_project`` are ignored, and so are values that would give the developer more rights than
@@ -78,7 +78,7 @@ def _read(app: str, name: str, content: str, within: str) -> SiteFile:
     if within and not isinstance(value, dict):
         return SiteFile()
     if not isinstance(value, dict):
-        raise InvalidError([Fault(name, "is not an object", "an object of an app's keys")])
+        raise InvalidError([Fault(name, "is not an object", "an object with app settings")])
     prefix = f"{within}." if within else ""
     return _checked(app, name, value, lambda key: key_positions.get(prefix + key))
 
@@ -115,7 +115,7 @@ def _why_forbidden(app: str, key: str, value: Any) -> str:
     if APP_KEYS[key].internal:
         return f"it is set by {APP_KEYS[key].set_by}"
     if not APP_KEYS[key].in_project or (key == "type" and value == PROXY):
-        return f"it is up to the machine's administrator; {by_hand}"
+        return f"only the server's administrator can change it; {by_hand}"
     if key == "interpreter" and value not in WITHIN_RELEASE:
         return f"that program is not part of the release; {by_hand}"
     outside = next(filter(escapes, _paths(key, value)), "")

@@ -121,7 +121,7 @@ class NodeApp(BaseApp):
 
     def pending_dependencies(self) -> list[str]:
         if not self.overlaps(self.settings) and self.launcher.leaving:
-            return ["the end of the old one"]
+            return ["the old worker to exit"]
         return self._dependencies()
 
     @property
@@ -176,7 +176,7 @@ class NodeApp(BaseApp):
         before, size.count = size.count, count
         self._reconcile(self.settings, self.hosts)  # a visitor may be waiting
         size.record(before, reason)
-        change = f"{count} instead of {before} workers" if count else "asleep"
+        change = f"scaled from {before} to {count} workers" if count else "asleep"
         self.log(f"{change}: {reason}")
 
     def wake(self, reason: str) -> None:
@@ -390,7 +390,7 @@ class NodeApp(BaseApp):
 
     def _publish_result(self, error: OodError | None, cause: str) -> None:
         count, reason = len(self.slots), error.message if error else ""
-        by = f" by its setting {cause}" if cause else ""
+        by = f" by the {cause} setting" if cause else ""
         text = f"could not be restarted{by}: {reason}" if error else f"was restarted{by}"
         data = {"done": 0 if error else count, "workers": count, "reason": reason, "doing": ""}
         data |= {"cause": cause} if cause else {}
@@ -420,7 +420,7 @@ class NodeApp(BaseApp):
             self.failure = None
             if self.errored and self.settings.running:
                 self.errored = False
-                self.publish("recovered", f"{self.name} responds again")
+                self.publish("recovered", f"{self.name} is responding again")
         self.pool.asleep = self.asleep
         if self.asleep:
             self.pool.waking_seconds = start_seconds(self.settings)

@@ -1,4 +1,4 @@
-"""Base class of sites and jobs, and the interface that their workers use."""
+"""Base class of apps and jobs, and the interface that their workers use."""
 
 from __future__ import annotations
 
@@ -264,7 +264,7 @@ class BaseApp(ABC):
         if death.reason.startswith(describe_exit(death.code, death.signal)):
             # ood's own reasons for ending a worker already contain the time
             unseen = was_online or not self.settings.is_site
-            before = "" if unseen else ", before it answered"
+            before = "" if unseen else ", before it responded"
             message += f" after {describe_seconds(death.uptime_seconds)}{before}"
             if detail := cause_of(self.name, death).detail:
                 message += f": {detail}"
@@ -275,7 +275,7 @@ class BaseApp(ABC):
             if cause.kind != NO_PORT:
                 message += f": {cause.detail}"
             elif ELSEWHERE not in death.reason and death.evidence.site.serves:
-                hint = f"{hint}; if it only starts slowly: {MORE_TIME.format(app=self.name)}"
+                hint = f"{hint}; if it is just slow to start: {MORE_TIME.format(app=self.name)}"
             elif ELSEWHERE not in death.reason:
                 hint = f"{hint}; if it doesn't need a port: {AS_WORKER.format(app=self.name)}"
         return WorkerError(message, hint, death.evidence.log)
@@ -292,12 +292,13 @@ class BaseApp(ABC):
     def guard_failed(self, settings: App, why: str) -> bool:
         """Record that the guard fails in this app's Node; return whether there is a fallback."""
         if self.settings.handoff == "guard":
-            self.log(f"the guard module doesn't work here ({why}), but handoff is set to guard")
+            self.log(f"the preload module doesn't work here ({why}), but handoff is set to guard")
             return False
         if not self.guard_unsupported(settings):
             self._unsupported = settings
             self.log(
-                f"the guard module doesn't work here ({why}); using Node's cluster channel instead"
+                f"the preload module doesn't work here ({why}); using the Node.js cluster channel "
+                "instead"
             )
         return True
 

@@ -87,7 +87,9 @@ class Commands(Service):
         if self._acceptor is not None:
             self._acceptor.close()
         for session in self._sessions:
-            session.outcome = CommandEnd(error="ood is stopping, and has ended the command")
+            session.outcome = CommandEnd(
+                error="the command was stopped because ood is shutting down"
+            )
         return self._background.stop()
 
     # -- ICommands
@@ -103,7 +105,7 @@ class Commands(Service):
     async def end(self, app: str, because: str) -> None:
         sessions = self._of(app)
         for session in sessions:
-            session.end(f"the command was ended because {because}")
+            session.end(f"the command was stopped because {because}")
         await self._changes.until(
             lambda: self._sessions.isdisjoint(sessions), math.inf, WAKE_SECONDS
         )
@@ -163,7 +165,7 @@ class _Session:
             self.outcome = CommandEnd(error=error.message, hint=error.hint)
         finally:
             self._close_descriptors()
-            failed = CommandEnd(error="the command has failed", hint="see the service's log")
+            failed = CommandEnd(error="the command failed", hint="see the service's log")
             self._channel.send(msgspec.json.encode(self.outcome or failed) + b"\n")
             self._channel.close()
 
@@ -226,4 +228,4 @@ class _Session:
                 self.end("the command was cancelled before it started")
 
     def _lost(self) -> None:
-        self.end("its client has gone")
+        self.end("its client disconnected")

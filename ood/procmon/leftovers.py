@@ -1,4 +1,4 @@
-"""Ends processes that a killed ood left running, before their app restarts."""
+"""Stops processes that a killed ood left running, before their app restarts."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FLAG = "busy"
 """File in the run directory that exists while workers may be running."""
 LINGER_SECONDS = 6.0
 """Slightly more than the time an orphan gets to finish its responses (``shutdown.cjs``)."""
-OLD_PROCESSES = "the end of its old processes"
+OLD_PROCESSES = "its old processes to exit"
 """What an app with leftovers waits for."""
 
 
@@ -79,7 +79,7 @@ class Leftovers:
     async def _end(self, name: str, app: App, leftovers: list[Leftover]) -> None:
         pids = ", ".join(str(leftover.process.pid) for leftover in leftovers)
         self._context.logs.notice(
-            name, f"ood was killed; stopping the processes that are left first (process {pids})"
+            name, f"ood was killed; stopping leftover processes first (process {pids})"
         )
         timeout, changes = app.kill_timeout / 1000, Condition(self._clock)
         stopping = [leftover.process for leftover in leftovers if leftover.marker.exists()]

@@ -103,7 +103,7 @@ class ProcessMonitor(Service):
             run.chmod(0o711)  # apps' users reach their own directory in it
         except OSError as error:
             reason = f"can't use {run}: {error.strerror}"
-            raise StartupError(reason, "make the home directory writable") from None
+            raise StartupError(reason, "make the state directory writable") from None
         inherited = self._context.inherited_workers.workers()
         self._context.guard = install_guard(run, in_use=bool(inherited))
         confiner = self._context.confiner
@@ -187,7 +187,7 @@ class ProcessMonitor(Service):
         """Start the workers of a sleeping app, because a request waits for them."""
         app = self.apps.get(name)
         if isinstance(app, NodeApp):
-            app.wake("a visitor came")
+            app.wake("a request arrived")
 
     async def run_job(self, name: str, job: str) -> None:
         """Run a cron job now, and wait for the end of a short run.
@@ -198,7 +198,7 @@ class ProcessMonitor(Service):
         task = app.tasks.by_label.get(f"{CRON}.{job}") if isinstance(app, NodeApp) else None
         hint = f"see: ood status {quote(name)}"
         if not isinstance(task, JobApp) or not task.settings.running:
-            raise ConflictError(f"{name} has not started on this machine yet", hint)
+            raise ConflictError(f"{name} has not started on this server yet", hint)
         if task.status().state == "online":
             raise ConflictError(f"the cron job {job} of {name} is already running", hint)
         task.run_now()
@@ -313,7 +313,7 @@ def install_guard(run: Path, *, in_use: bool = False) -> str:
                 replace_file(target / name, content, mode=0o644, durable=False)
     except OSError as error:
         reason = f"can't write {target}: {error.strerror}"
-        hint = remedy(error, "make the home directory writable")
+        hint = remedy(error, "make the state directory writable")
         raise StartupError(reason, hint) from None
     return str(target / GUARD_ENTRY)
 

@@ -53,7 +53,7 @@ def worker_status(
     elif worker.state == "online" and worker.mode != "none" and not worker.endpoints.listening:
         reason = "no longer listens"
     elif worker.state == "launching" and before:
-        reason = f"the one before {before}"
+        reason = f"the previous worker {before}"
     recent = _recent_counts(worker, joined)
     return WorkerStatus(
         instance=worker.instance,
@@ -193,7 +193,7 @@ def _port_advice(app: BaseApp) -> Iterator[Advice]:
     hidden = {server.port for server in additional if server.public} - {*app.settings.open_ports}
     if hidden:
         ports = ", ".join(map(str, sorted(hidden)))
-        text = f"only this machine can connect to the app's port {ports}; to open it to others"
+        text = f"the app's port {ports} accepts only local connections; to open it to the network"
         value = ",".join(map(str, sorted({*hidden, *app.settings.open_ports})))
         yield Advice(text=text, key=OPEN_PORTS, value=value)
 
@@ -203,7 +203,7 @@ def _sleep_advice(app: BaseApp, work: Sequence[str]) -> Iterator[Advice]:
     if work:
         most = app.settings.worker_count()
         awake = f"1-{most}" if most > 1 else "1"
-        text = f"it never sleeps, because it also has {', '.join(work)}; to accept that"
+        text = f"the app can't scale to zero because it has {', '.join(work)}; to keep it running"
         yield Advice(text=text, key="instances", value=awake)
 
 
@@ -217,7 +217,7 @@ def _memory_advice(app: BaseApp) -> Iterator[Advice]:
         return
     free = app.context.machine().free_bytes
     if free < SHORT_BYTES:
-        text = f"only {free >> 20} MB of memory are free; to let it sleep while nobody visits it"
+        text = f"only {free >> 20} MB of memory is free; to scale the app to zero when it is idle"
         yield Advice(text=text, key="instances", value=f"0-{most}")
 
 

@@ -35,7 +35,7 @@ class Scaler(Periodic):
         for app in ranged:
             most = app.settings.worker_count()
             if app.wanted < most and app.is_online and not _reports(app):
-                app.resize(most, "ood can't see their load without its guard module in Node")
+                app.resize(most, "ood can't measure the workers' load without its preload module")
         loads = [_load(app) for app in awake.values()]
         machine = self._machine()
         for change in self._scaling.observe(loads, machine.cores, machine.free_bytes):

@@ -1,4 +1,4 @@
-"""Puts apps without visitors to sleep."""
+"""Scales idle apps to zero."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ QUERY_SECONDS = 10.0
 """Maximum interval between queries for background work, which keeps ``ood status`` up to date."""
 QUIET_SECONDS = 10.0
 """Time after a visit during which activity, such as a request's timers, may still be due to it."""
-UNSEEN = "work that ood can't see without its guard module in Node"
+UNSEEN = "work that ood can't see without its preload module"
 """Assumed work of apps without the guard."""
 UNREPORTED = "processes that don't report their activity until they are restarted"
 """Assumed work of processes started by an earlier version of ood."""
@@ -70,7 +70,7 @@ class Sleeper(Periodic):
         texts = [text for report in reports for text in report.keeps]
         for endpoint in joined:
             ports = (server.port for server in endpoint.servers.additional())
-            texts += [f"port {port}, whose visitors can't wake it" for port in ports]
+            texts += [f"port {port}, where connections can't wake it" for port in ports]
         visited = any(endpoint.backend.busy or endpoint.backend.waiting for endpoint in joined)
         idle = 0 if visited else min(report.idle for report in reports) / 1000
         remaining = app.settings.idle_timeout / 1000 - idle

@@ -1,4 +1,4 @@
-"""Removes forgotten files from confined sites' temporary directories, which no reboot empties."""
+"""Removes old files from sandboxed apps' temporary directories, which no reboot empties."""
 
 from __future__ import annotations
 

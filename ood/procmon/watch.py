@@ -97,8 +97,8 @@ class Watch:
         log(f"watch: {self._debounce.begin()} changed; restarting the workers")
         if self._debounce.in_a_row == IN_A_ROW_MAX:
             log(
-                f"watch: it changed during each of the last {IN_A_ROW_MAX} restarts. If the app "
-                "writes it, add it to ignoreWatch. Further restarts are delayed"
+                f"watch: files changed during each of the last {IN_A_ROW_MAX} restarts. If the "
+                "app writes them, add them to ignoreWatch. Further restarts are delayed"
             )
         try:
             await self._restart()
@@ -113,7 +113,7 @@ class Watch:
             log(f"watch: the next restart will be in {pause} or later")
 
     def _still(self) -> str:
-        return "; the old workers continue" if self._app.pool.accepting else ""
+        return "; the old workers keep running" if self._app.pool.accepting else ""
 
 
 def _own_paths(cwd: str, run: Path) -> list[str]:

@@ -52,7 +52,7 @@ def _user(user: str | None) -> pwd.struct_passwd:
         shown = os.getuid() if user is None else user
         raise WorkerError(
             f"user: there is no user {shown}",
-            "set another one, or have one created for the app: ood config -a APP -s user new",
+            "set another user, or create one for the app: ood config -a APP -s user new",
         ) from None
 
 

@@ -40,7 +40,7 @@ def check_interrupted(interrupt: Event) -> None:
 
 
 def interrupted() -> UnavailableError:
-    return UnavailableError("the copy was interrupted", "make it again")
+    return UnavailableError("copying was interrupted", "try again")
 
 
 def run_in_child(work: Work[T], interrupt: Event, meter: Meter, fds: Collection[int] = ()) -> T:
@@ -69,7 +69,7 @@ def run_in_child(work: Work[T], interrupt: Event, meter: Meter, fds: Collection[
         if isinstance(message, Exception):
             raise message
         return cast("T", message)
-    raise UnavailableError("the process that copies files ended unexpectedly", "try again")
+    raise UnavailableError("the process that copies files exited unexpectedly", "try again")
 
 
 def main() -> NoReturn:

@@ -61,7 +61,7 @@ class NodeRuntime:
             return self
         if not self.has(version):
             raise WorkerError(
-                f"Node {version} is not installed", "download it again: ood start APP"
+                f"Node.js {version} is not installed", "download it again: ood start APP"
             )
         return NodeRuntime(str(self._installed(version)), self._search, self.versions)
 
@@ -189,7 +189,7 @@ def _npm_script(app: App, cwd: str) -> str:
     if name not in scripts:
         available = ", ".join(sorted(map(str, scripts))) or "none"
         raise WorkerError(
-            f"script: {cwd}/package.json has no script {name}", f"there are: {available}"
+            f"script: {cwd}/package.json has no script {name}", f"available scripts: {available}"
         )
     return name
 

@@ -159,7 +159,9 @@ def _over_reserve(victim: Consumer, size: int) -> OutOfMemory:
     text = f"it used {size >> 20} MB when the server ran out of memory (memoryReserve)"
     if victim.is_build:
         return OutOfMemory(text, ADD_MEMORY)
-    return OutOfMemory(text, f"if it keeps growing, its code has a leak; otherwise {ADD_MEMORY}")
+    return OutOfMemory(
+        text, f"if its memory use keeps growing, the app has a leak; otherwise {ADD_MEMORY}"
+    )
 
 
 def _over_limit(app: str, limit: int) -> OutOfMemory:

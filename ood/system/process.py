@@ -306,10 +306,10 @@ def spawn(
                 _start(reactor, protocol, command, argv, env=env, descriptors=descriptors)
         except (OSError, ValueError) as error:
             raise WorkerError(
-                f"can't create a process: {error}", "see the system's limits"
+                f"can't create a process: {error}", "check the system's resource limits"
             ) from None
     if protocol.pid is None:
-        raise WorkerError("can't create a process", "see the system's limits")
+        raise WorkerError("can't create a process", "check the system's resource limits")
     if account.other:
         for pipe in protocol.transport.pipes.values():  # some programs open /dev/stdout
             os.fchown(pipe.fileno(), account.uid, account.gid)

@@ -114,7 +114,7 @@ class FaultTests(SynchronousTestCase):
                 "persistence": "-1 is out of range",
                 "servers[0].port": "true is not a whole number",
                 "servers[0].forwarder": "Invalid Server Forwarder",
-                "servers[0].lower_threshold": "4 is above the upper one",
+                "servers[0].lower_threshold": "4 is above upper_threshold",
                 "servers[1]": "is not a JSON object",
                 "servers[1].host": "is missing",
                 "servers[1].port": "is missing",

@@ -138,7 +138,7 @@ class ServicesTests(RoutesCase):
             self.assertEqual((status, answer["id"]), (200, "tcp-127_0_0_1-81"))
         self.refused(
             400,
-            'interface: "none0" has no address on this machine',
+            'interface: "none0" has no address on this server',
             *("POST", "/services", {"interface": "none0", "port": 81}),
         )
 

@@ -171,7 +171,9 @@ class AsWantedTests(CliCase):
         for kind, verb in (("node", "why"), ("proxy", "log")):
             said = list(remarks(plain(app("shop", state="errored", type=kind))))
             self.assertEqual(said, [f"to see why: ood {verb} shop"])
-        again = worker(state="launching", restarts=2, reason="the one before exited with status 3")
+        again = worker(
+            state="launching", restarts=2, reason="the previous worker exited with status 3"
+        )
         said = list(remarks(plain(app("shop", again, state="launching"))))
         self.assertEqual(said[-1], "to see why: ood why shop")
         first = worker(state="launching", reason="waits for db")

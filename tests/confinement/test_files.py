@@ -67,7 +67,9 @@ class ExceptionTests(ConfinedTestCase):
         self.assertEqual(site.tries("read", other / "list"), "EACCES")
         self.assertEqual(site.runs_dropped(site.data / "tools/convert"), "EACCES")
         self.assertIn("'{data}/tools'", site.advice("run"))
-        self.assertIn(f"not allowed to write {media}/photo", self.service.ood("why", site.name))
+        self.assertIn(
+            f"did not allow the app to write {media}/photo", self.service.ood("why", site.name)
+        )
         for action in ("write", "read", "run"):
             self.follow(site.advice(action))
 
@@ -96,7 +98,7 @@ class ExceptionTests(ConfinedTestCase):
         self.assertIn("-s confine true", self.finding(site)["fix"])
         site.set("confine", True)
         failed = self.service.run("restart", site.name)
-        self.assertIn(f"not allowed to read {file}", failed.stderr)
+        self.assertIn(f"did not allow the app to read {file}", failed.stderr)
         self.assertEqual(site.tries("pid"), worker)
         self.assertIn("still has workers that are not sandboxed", self.finding(site)["text"])
 

@@ -116,7 +116,7 @@ class Verbs(ControllerCase):
         for host in ("127.0.0.1", "192.0.2.7"):
             values = {"type": "proxy", "upstreams": [f"http://{host}:{port}"]}
             error = self.failureResultOf(self.controller.init("api", values), InvalidError)
-            self.assertIn("is ood itself", str(error.value))
+            self.assertIn("is ood's own address", str(error.value))
 
     def test_reload_applies_edits_and_refuses_conflicting_ports(self):
         """reload applies edits to config.json, and refuses conflicting ports."""
@@ -490,7 +490,7 @@ class Deployments(ControllerCase):
         self.assertEqual(self.app().cwd, str(self.site))
         self.assertEqual(self.releases.pruned, [self.app().release])
         self.assertEqual(self.steps[0].step, "copying")
-        self.assertIn("starting it beside the old one", [step.step for step in self.steps])
+        self.assertIn("starting new workers", [step.step for step in self.steps])
 
     def test_status_after_a_deployment_includes_the_https_url(self):
         """The status after a deployment or rollback includes the app's HTTPS URL."""
@@ -692,7 +692,7 @@ class Deployments(ControllerCase):
         self.start_app()
         self.successResultOf(self.deploy())
         told("example.com", None)
-        lines = [step.line for step in self.steps if step.step == "starting it beside the old one"]
+        lines = [step.line for step in self.steps if step.step == "starting new workers"]
         self.assertEqual(lines, ["", "watching worker 0 for 3 s"])
 
     def test_releases_and_logs_of_a_deleted_app_stay_unless_purged(self):

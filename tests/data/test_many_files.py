@@ -40,7 +40,7 @@ class ManyFilesTests(HandoverCase):
         missing, dying = partial(os.stat, self.current / "missing"), partial(os._exit, 9)
         self.assertRaises(FileNotFoundError, offloading.run, missing, [self.current])
         error = self.assertRaises(OSError, offloading.run, dying, [self.current])
-        self.assertIn("ended unexpectedly", str(error))
+        self.assertIn("exited unexpectedly", str(error))
 
     def test_directory_that_cannot_move_as_a_whole_is_named(self) -> None:
         self.patch(sharing, "SLOW_FILES", len(MANY) - 1)

@@ -44,7 +44,7 @@ class CommandErrorsTests(SynchronousTestCase):
             ("npm error code E404", "is not in the registry"),
             ("npm error gyp ERR! stack Error: not found: make", "no compiler"),
             ("gyp ERR! stack Error: Could not find any Python installation to use", "no compiler"),
-            ("npm error a.cc:1: error: 'X' is not a member of 'v8::Isolate'", "version of Node"),
+            ("npm error a.cc:1: error: 'X' is not a member of 'v8::Isolate'", "Node.js version"),
             ("make: g++: No such file or directory", "no compiler"),
             (
                 "ValueError: invalid mode: 'rU' while trying to load binding.gyp",
@@ -84,7 +84,7 @@ class CommandErrorsTests(SynchronousTestCase):
     def test_error_of_a_compiler_is_found_above_pages_of_warnings(self) -> None:
         error = "./src/a.lzz:38:7: error: no match for 'v8::Object::SetAccessor'"
         told = heard([error, *["./src/a.lzz:73:92: warning: this may fall through"] * LINES_KEPT])
-        self.assertIn("doesn't support this version of Node", told.explain()[0])
+        self.assertIn("doesn't support this Node.js version", told.explain()[0])
 
     def test_hint_has_the_node_version_that_a_package_requires(self) -> None:
         """The hint has the Node version that a package requires, for npm, yarn and pnpm."""

@@ -409,7 +409,7 @@ class VersionsTests(unittest.TestCase):
             self.machine.write_text(f"#!/bin/sh\necho v{machine}\n")
             self.versions = self.service(str(self.machine))
             choice = await self.versions.choose(self.app(), installs=True)
-            self.assertEqual(choice, NodeChoice(version=wanted, because="this machine has no npm"))
+            self.assertEqual(choice, NodeChoice(version=wanted, because="this server has no npm"))
 
     @run
     async def test_only_patch_and_security_releases_make_an_update_due(self) -> None:

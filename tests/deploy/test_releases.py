@@ -208,7 +208,7 @@ class MakingTests(ReleasesCase):
     async def test_error_names_an_expired_upload(self) -> None:
         """An upload expires after an hour; the error names it instead of its internal path."""
         error = await self.refused(ReleaseError, source="/srv/ood/run/uploads/1a2b/shop-2.tgz")
-        self.assertIn("shop-2.tgz was uploaded in the browser", error.message)
+        self.assertIn("shop-2.tgz was uploaded from a browser", error.message)
 
     @run
     async def test_git_with_parts(self) -> None:
@@ -400,7 +400,7 @@ class MakingTests(ReleasesCase):
         error = await self.refused(ReleaseError, build=True)
         self.assertIn("exited with status 3", error.message)
         self.package()
-        self.assertIn("no script build", (await self.refused(ReleaseError, build=True)).message)
+        self.assertIn("no build script", (await self.refused(ReleaseError, build=True)).message)
 
     @run
     async def test_release_is_built_by_and_belongs_to_the_user_of_the_app(self) -> None:

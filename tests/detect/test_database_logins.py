@@ -107,7 +107,7 @@ class DatabaseVariableTests(SynchronousTestCase):
             "app.js": MYSQL + "mysql.createPool(require('config').get('db'))",
         }
         cause, _ = fixed_login(site(files), "mariadb")
-        self.assertIn("fixes the database's user 'dev' (config/default.json:1), so", cause)
+        self.assertIn("hard-codes the database user 'dev' (config/default.json:1), so", cause)
 
     def test_each_library_is_understood(self):
         nest = ", ".join(f"{part}: config.get<string>('{name}')" for name, part in LOGIN.items())
@@ -225,7 +225,7 @@ class LoginWarningTests(SynchronousTestCase):
         models = "new Sequelize(process.env[config.use_env_variable])"
         login = {"database": "shop", "username": "root", "dialect": "mysql"}
         for engine, files, remedy in (
-            ("mongodb", f"{connect}('mongodb://localhost/shop')", "MONGODB_URI in place of the"),
+            ("mongodb", f"{connect}('mongodb://localhost/shop')", "with process.env.MONGODB_URI,"),
             ("mongodb", f"{connect}('mongodb+srv://me:' + f('x') + '@a.example/b')", "whole URL"),
             (
                 "mariadb",
@@ -277,7 +277,7 @@ class LoginWarningTests(SynchronousTestCase):
             (f"{connect}(env.ENLACE); {connect}('mongodb://localhost/seed')", False),
         ):
             warning = "".join(login_warnings(site(code), "mongodb"))
-            self.assertEqual("in place of the whole URL (app.ts:1)" in warning, is_fixed, code)
+            self.assertEqual("replace the whole URL (app.ts:1)" in warning, is_fixed, code)
 
     def test_database_by_url_is_bypassed_only_by_code_that_leads_elsewhere(self):
         login = Login(
@@ -322,7 +322,7 @@ class LoginWarningTests(SynchronousTestCase):
             ("postgres", "isProduction ? { require: true } : false", "sslmode=disable"),
             ("postgres", "{ rejectUnauthorized: false }", ""),
             ("postgres", "process.env.DB_SSL ? true : false", ""),
-            ("mariadb", "{ rejectUnauthorized: false }", "remove the option ssl"),
+            ("mariadb", "{ rejectUnauthorized: false }", "remove the ssl or sslmode option"),
         ):
             code = f"require('knex')({{ connection: {{ uri: process.env.DB, ssl: {option} }} }})"
             facts = site(code, "pg")

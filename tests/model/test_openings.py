@@ -29,7 +29,7 @@ class OpeningTests(SynchronousTestCase):
         for rule, whom in (
             ("allow=", "all addresses"),
             ("deny=", "all addresses"),
-            ("deny=198.51.100.7", "all addresses that it doesn't deny"),
+            ("deny=198.51.100.7", "all addresses that aren't denied"),
             ("allow=203.0.113.0/24", "203.0.113.0/24"),
         ):
             sentences = said({"allow": OFFICE}, {"rules./x": rule})
@@ -63,7 +63,7 @@ class OpeningTests(SynchronousTestCase):
     def test_part_that_leaves_a_guarded_site_is_named(self):
         before = Document(apps={"shop": App(allow=(OFFICE,)), "api": App(part_of="shop")})
         sentences = openings(before, before.with_app("api", App()))
-        self.assertEqual(["The guards of shop no longer cover api."], sentences)
+        self.assertEqual(["The access rules of shop no longer cover api."], sentences)
 
 
 PATHS = ("/", "/a", "/a/b", "/a/b/c", "/d")

@@ -77,7 +77,7 @@ class KindTests(SynchronousTestCase):
             ("/old", "/\\evil.example", "invalid target"),
             ("/old", "/new/*", "does not end in /*"),
             ("/old", "303 /new", "status 303"),
-            ("/old", "410 /new", "says that there is none"),
+            ("/old", "410 /new", "doesn't allow"),
             ("/old", "/old", "itself"),
             ("/old/*", "/old/new", "causes a loop"),
             ("/*", "/", "causes a loop"),
@@ -138,13 +138,13 @@ class KindTests(SynchronousTestCase):
             self.assertEqual([rule], [*app.rules.values()])
             self.assertEqual(app, check_app("site", json.loads(json.dumps(to_plain(app)))))
         for name, text, problem in (
-            ("/a", "", "must have some of"),
+            ("/a", "", "must have at least one of"),
             ("/a", "allow", "is not KEY=VALUE"),
             ("/a", "instances=2", "allowed:"),
             ("/a", "rateLimit=fast", "has a rateLimit that"),
-            ("*.js", "basicAuth=off", "for headers only"),
+            ("*.js", "basicAuth=off", "can only set headers"),
             ("a", "deny=all", "does not begin with /"),
-            ("/a", "basicAuth=", "names nobody"),
+            ("/a", "basicAuth=", "lists no users"),
         ):
             self.refused(f"rules.{name}", text, problem)
 

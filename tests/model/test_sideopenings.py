@@ -23,14 +23,14 @@ class SideOpeningTests(SynchronousTestCase):
     def test_route_that_moves_away_from_its_guard_is_named(self):
         change = {"routes./admin": None, "routes./tools": "panel strip"}
         self.assertEqual(
-            ["shop/tools leads to panel without the guards of shop/admin."],
+            ["shop/tools is routed to panel, bypassing the access rules of shop/admin."],
             said(GUARDED, change, App()),
         )
 
     def test_second_route_past_the_guard_of_one_page_is_named(self):
         before = {"routes./admin": "panel strip", "rules./admin/users": OFFICE}
         self.assertEqual(
-            ["shop/tools leads to panel without the guards of shop/admin/users."],
+            ["shop/tools is routed to panel, bypassing the access rules of shop/admin/users."],
             said(before, {"routes./tools": "panel strip"}, App()),
         )
 
@@ -43,7 +43,7 @@ class SideOpeningTests(SynchronousTestCase):
     def test_part_that_loses_its_guards_with_its_route_is_named(self):
         for route in (None, "panel"):
             self.assertEqual(
-                ["The guards of shop/admin no longer cover panel under its own names."],
+                ["The access rules of shop/admin no longer cover panel on its own domains."],
                 said(GUARDED, {"routes./admin": route}, PART),
             )
 

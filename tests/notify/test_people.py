@@ -99,7 +99,7 @@ class SelectionTests(NotifierCase):
         self.announce("began", "crash", "shop")
         self.clock.advance(HOLD_SECONDS)
         self.announce("lasts", "crash", "shop")
-        self.events.publish("recovered", "shop responds again", "shop")
+        self.events.publish("recovered", "shop is responding again", "shop")
         self.announce("ended", "crash", "shop")
         self.assertEqual(self.told(PERSON), ["began", "lasts", "ended"])
         self.assertEqual(self.told(RELEASED), ["death", "errored", "lasts", "recovered"])

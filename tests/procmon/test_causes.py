@@ -79,7 +79,7 @@ class CauseTests(SynchronousTestCase):
         directory = Path(self.mktemp()).absolute()
         write_sources(directory, {"config.js": ""})
         err = (f"Error: EACCES: permission denied, open '{directory}/config.js'",)
-        for confine, advice in ((False, "chown -R"), (True, "the setting shared")):
+        for confine, advice in ((False, "chown -R"), (True, "the shared setting")):
             app = App(cwd=str(directory), script="a.js", release="1", confine=confine)
             self.assertIn(
                 advice, cause(code=1, err=err, site=site_facts(app, err, facts_of(app))).advice
@@ -116,7 +116,8 @@ class CauseTests(SynchronousTestCase):
     def test_wrong_url_for_mongodb_is_blamed_on_the_code_that_has_it(self) -> None:
         site = SiteFacts(fixed_login=("it is fixed", "change it"))
         for error in (
-            'MongoParseError: Invalid scheme, expected connection string to start with "mongodb://"',
+            "MongoParseError: Invalid scheme, expected connection string to start with "
+            '"mongodb://"',
             "MongoServerError: Command find requires authentication",
         ):
             self.assertEqual(cause(code=1, err=(error,), site=site).kind, "fixed-login")
@@ -183,7 +184,7 @@ class CauseTests(SynchronousTestCase):
     def test_line_endings_of_a_release_are_changed_in_its_sources(self) -> None:
         site = SiteFacts(released=True, windows_file="/srv/shop/releases/1/start.sh")
         told = cause(code=127, site=site, refused=True).advice
-        self.assertIn("start.sh with Unix line endings (LF) in its sources", told)
+        self.assertIn("start.sh with Unix line endings (LF) in the source code", told)
         self.assertNotIn("/releases/", told)
 
     def test_missing_package_is_installed_in_place_or_with_each_release(self) -> None:
@@ -363,7 +364,7 @@ class CauseTests(SynchronousTestCase):
 
     def test_missing_file_of_variables_is_not_blamed_on_its_option(self) -> None:
         found = cause(code=9, err=("/usr/bin/node: ../.env: not found",))
-        self.assertEqual(found.text, "the file with its variables doesn't exist: ../.env")
+        self.assertEqual(found.text, "its environment file doesn't exist: ../.env")
 
 
 class RunningAppTests(SynchronousTestCase):

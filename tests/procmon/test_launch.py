@@ -163,7 +163,7 @@ class PreflightTests(TemporaryTestCase):
         (self.directory / "package.json").write_text('{"scripts":{"serve":"x"}}')
         error = self.error(interpreter="npm", script=None)
         self.assertIn("no script start", error)
-        self.assertIn("there are: serve", error)
+        self.assertIn("available scripts: serve", error)
 
     def test_malformed_package_json_counts_as_having_no_scripts(self) -> None:
         """A malformed package.json, or a FIFO in its place, counts as having no scripts."""

@@ -43,20 +43,20 @@ class SleepTests(SleepTestCase):
         self.sleep()
         waiting = self.available()
         self.assertEqual(self.woken, ["app"])
-        self.node_app.wake("a visitor came")
+        self.node_app.wake("a request arrived")
         self.clock.advance(20)
         self.assertNoResult(waiting)
         self.listen()
         self.successResultOf(waiting)
         self.assertEqual((self.states(), self.node_app.status().state), (["online"], "online"))
-        self.node_app.wake("a visitor came")
+        self.node_app.wake("a request arrived")
         self.assertEqual(len(self.machine.nodes), 2)
 
     def test_waiting_request_fails_once_the_app_cannot_start(self) -> None:
         """A waiting request fails with the reason once it is clear that the app can't start."""
         self.sleep()
         waiting = self.available()
-        self.node_app.wake("a visitor came")
+        self.node_app.wake("a request arrived")
         for _ in range(3):
             self.machine.nodes[-1].exit(1)
             self.clock.advance(1)

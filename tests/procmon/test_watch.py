@@ -114,7 +114,7 @@ class WatchTests(ContainerTestCase):
         self.machine.nodes[-1].exit(1)
         self.assertEqual(self.states(), ["online"])
         self.assertIn("exited with status 1", self.logs.texts[-1])
-        self.assertIn("the old workers continue", self.logs.texts[-1])
+        self.assertIn("the old workers keep running", self.logs.texts[-1])
 
     def test_repair_of_a_crashing_app(self) -> None:
         """An app in back-off is started at once when its files change."""

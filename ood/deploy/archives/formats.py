@@ -233,7 +233,7 @@ def tar_entries(content: IO[bytes], *, compressed: bool) -> Iterator[Entry]:
     else:
         content.seek(end)
         if content.read(HEAD_BYTES) != _TAR_END:
-            raise EOFError("its end is missing")
+            raise EOFError("it is truncated")
 
 
 def _tar_name(name: str) -> str:

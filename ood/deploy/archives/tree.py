@@ -180,7 +180,5 @@ def _parts(name: str) -> list[str]:
     if parts and _DRIVE.fullmatch(parts[0]):
         del parts[0]
     if ".." in parts:
-        raise ArchiveError(
-            f"{name} points outside the archive", "pack it from the site's directory"
-        )
+        raise ArchiveError(f"{name} points outside the archive", "pack it from the app's directory")
     return parts

@@ -17,16 +17,16 @@ LINES_KEPT = 20
 
 DISK_FULL = ("the disk is full", "free some space, then deploy again")
 """The reason, and what to do about it."""
-NO_COMPILER = "it contains native code to be compiled, and this machine has no compiler"
+NO_COMPILER = "the app has native code to compile, and no compiler is installed"
 UNSET = "it requires an environment variable that is not set"
 UNEXPLAINED = "see the lines above"
 """The hint for a failure without a known reason."""
-NPM_GAVE_UP = "npm gave up without a reason, as it does if downloads keep failing"
+NPM_GAVE_UP = "npm exited without giving a reason, which happens when downloads keep failing"
 _REASONS = (
     (r"ENOSPC|No space left on device", *DISK_FULL),
     (r"EDQUOT|[Dd]isk quota exceeded", "the user's disk quota is exceeded", "raise it"),
     (r"JavaScript heap out of memory",
-     "it ran out of memory at Node's heap limit",
+     "it ran out of memory at the Node.js heap limit",
      "if the server has enough memory or swap (ood help memory), "
      "<env.NODE_OPTIONS --max-old-space-size=4096>"),
     (r"[Ff]ailed to replace env in config|[Ee]nvironment variable not found"
@@ -37,9 +37,9 @@ _REASONS = (
      "<env.NAME VALUE>"),
     (r"npm (error|ERR!) code E40[13]|ERR_PNPM_FETCH_40[13]|YN0041"
      r"|Request failed \\?\"40[13]|: authentication required",
-     "a registry denies access to one of its packages",
-     "put a line such as //registry.example/:_authToken=${NPM_TOKEN} into the site's .npmrc; for "
-     "the token, <env.NPM_TOKEN VALUE>"),
+     "a registry denied access to one of the app's packages",
+     "put a line such as //registry.example/:_authToken=${NPM_TOKEN} into the app's .npmrc; for "
+"the token, <env.NPM_TOKEN VALUE>"),
     # Checked before network errors: packages are compiled if no binary could be downloaded.
     (r"gyp ERR! .*(?:not found: make|any Python installation)"
      r"|make: (?:g\+\+|c\+\+|gcc|cc): No such"
@@ -48,30 +48,31 @@ _REASONS = (
      "install one, then repeat the command: apt install build-essential python3"),
     (r"Required configuration option 'client' is missing",
      "knex finds no settings for production in its knexfile",
-     "in its sources, make them that file's default export, then repeat the command"),
+     "in the source code, make the settings that file's default export, then repeat the command"),
     (r"ENOENT[^\n]* scandir '[^'\n]*migrations?'",
-     "its sources lack the migrations that create its tables", "get them from its developer"),
+     "the source code lacks the migrations that create the app's tables",
+     "ask the app's developer for them"),
     (r"because ensurepip is not",
-     "it creates a Python virtual environment, and this machine lacks the venv module",
+     "it creates a Python virtual environment, and the venv module is not installed",
      "install it, then repeat the command: apt install python3-venv"),
     (r"is not a member of .?v8::|error: [^\n]*\bv8::",
-     "one of its native modules doesn't support this version of Node",
-     "for an older one, <node OLDER>"),
+     "one of the app's native modules doesn't support this Node.js version",
+     "to use an older version, <node OLDER>"),
     (r"invalid mode: 'rU'|No module named '?distutils",
-     "it contains old native code that this machine's Python is too new to compile",
-     "its prebuilt binary comes from a server named in the output, which may be unreachable; "
-     "newer versions of the package need no such tools"),
+     "the app has old native code that the system's Python is too new to compile",
+     "check that the download host for its prebuilt binary, shown above, is reachable; newer "
+"versions of the package don't need these tools"),
     (r'The engine "node" is incompatible|npm (error|ERR!) code EBADENGINE'
      r"|ERR_PNPM_UNSUPPORTED_ENGINE",
-     "one of its packages requires another version of Node",
-     "for a matching one, <node VERSION>"),
+     "one of the app's packages requires another Node.js version",
+     "to use a matching version, <node VERSION>"),
     (r"npm (error|ERR!) code ERESOLVE",
-     "its packages require conflicting versions of another package",
+     "the app's packages require conflicting versions of another package",
      "another version of the app may not have this conflict; --ref chooses a tag or branch"),
     (r"dubious ownership", "the repository belongs to another user",
      "deploy it by its own path, or as an archive"),
     (r"short (object ID|SHA1) \w+ is ambiguous",
-     "several commits begin with that ID", "give more of its digits"),
+     "several commits begin with that ID", "use a longer commit ID"),
     (r"couldn't find remote ref|not our ref|unadvertised object|Needed a single revision",
      "the repository has no such branch, tag or commit",
      "check its spelling, and that it was pushed"),
@@ -86,7 +87,7 @@ _REASONS = (
      r"|Network is unreachable",
      "the server can't be reached", "check the network connection, and the firewall's rules"),
     (r"does not appear to be a git repository", "the git repository doesn't exist",
-     "check the URL; one in a directory has to be on each machine that builds the site"),
+     "check the URL; a local repository must exist on every server that builds the app"),
     (r"[Rr]epository .* not found|is this a git repository",
      "the git repository doesn't exist", "check the URL"),
     (r"npm (error|ERR!) code (E404|ETARGET)|ERR_PNPM_(FETCH_404|NO_MATCHING_VERSION)"
@@ -99,14 +100,14 @@ _REASONS = (
      "it runs a program that is not in package.json",
      "add its package to devDependencies (for tsc, this is typescript), and deploy again"),
     (r"Could not resolve \"\.{1,2}/|Can't resolve '\.{1,2}/|Cannot find module '\.{1,2}/",
-     "a file that its sources load is missing, or its name differs in case",
-     "add or rename that file in the sources: on Linux, Page.js and page.js are two files"),
+     "an imported file is missing, or its name differs in case",
+     "add or rename that file in the source code: on Linux, Page.js and page.js are two files"),
     (r"EACCES|Permission denied", "the app's user doesn't have permission", "see the lines above"),
     (r"npm (error|ERR!) code EUSAGE|ERR_PNPM_OUTDATED_LOCKFILE|error Your lockfile needs to be",
      "package.json and the lock file don't match",
-     "remove the lock file from the sources, or replace it with an up-to-date one"),
+     "remove the lock file from the source code, or replace it with an up-to-date one"),
     (r"Exit handler never called|cb\(\) never called", NPM_GAVE_UP,
-     "check that this machine can reach the registry, and the servers in the lock file"),
+     "check that this server can reach the registry and the hosts in the lock file"),
 )  # fmt: skip
 """Pattern, reason and hint; ``<key value>`` stands for the way to give the app that setting."""
 _SETTING = re.compile(r"<(\S+) (.+)>$")
@@ -243,7 +244,7 @@ def names_log_file(line: str) -> bool:
 def _way_to_set(app: str, key: str, value: str) -> str:
     if app:
         command = shlex.join(("ood", "config", "-a", app, "-s", key, value))
-        return f"repeat the command after: {command}"
+        return f"run this, then try again: {command}"
     option, _, variable = key.partition(".")
     argument = f"{variable}={value}" if variable else value
     return f"repeat the command with: --{option} {shlex.quote(argument)}"

@@ -90,13 +90,13 @@ class NodeInstaller:
         output = await self._last_line(node)
         if parse_version(output) == version:
             return
-        reason = f"Node {format_version(version)} doesn't run on this machine"
+        reason = f"Node.js {format_version(version)} doesn't run on this server"
         if library := _LIBRARY.search(output):
             name, number = library.groups()
             hint = f"install it: apt install {quote(name + number)}"
             raise UnusableNodeError(f"{reason}: it needs the library {name}.so.{number}", hint)
         why = output.replace(f"{node}: ", "")
-        hint = "choose an older one, or install it yourself and set node to system"
+        hint = "choose an older version, or install it yourself and set node to system"
         raise UnusableNodeError(f"{reason}: {why}" if why else reason, hint)
 
     async def _last_line(self, node: str) -> str:
@@ -118,7 +118,7 @@ class NodeInstaller:
                 try:
                     return await self.releases.versions(scratch)
                 except UnavailableError as error:
-                    self.log.info("asking pip for versions of Node: {error}", error=error)
+                    self.log.info("asking pip for Node.js versions: {error}", error=error)
             with self._scratch_directory() as scratch:
                 return dict.fromkeys(await self._index.versions(scratch), False)
         finally:
@@ -149,7 +149,7 @@ class NodeInstaller:
         await self._lock.acquire()
         try:
             if version not in self.installed():
-                progress(f"fetching Node {format_version(version)}")
+                progress(f"fetching Node.js {format_version(version)}")
                 await self._install(version)
         finally:
             self._lock.release()
@@ -165,7 +165,7 @@ class NodeInstaller:
                 await self._run("sync", "-f", str(partial))
                 partial.rename(target)
             except OSError as error:
-                reason = f"can't unpack Node {format_version(version)}: {error.strerror}"
+                reason = f"can't unpack Node.js {format_version(version)}: {error.strerror}"
                 raise UnavailableError(reason, "is the disk full?") from None
             finally:
                 await to_the_end(self._remove(partial))
@@ -178,7 +178,7 @@ class NodeInstaller:
         try:
             downloaded = await self.releases.download(version, scratch)
         except UnavailableError as error:
-            self.log.info("asking pip for Node: {error}", error=error)
+            self.log.info("asking pip for Node.js: {error}", error=error)
             wheel = await self._index.download(version, pip_scratch)
             await to_the_end(self._blocking(unpack, wheel, target))
         else:

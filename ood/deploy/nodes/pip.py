@@ -76,7 +76,7 @@ class PipIndex:
     async def _pip(self, scratch: Path, seconds: float, *arguments: str) -> list[str]:
         if _pip_file() is None:
             hint = f"{sys.executable} -m ensurepip, or: apt install python3-pip"
-            raise UnavailableError("can't download Node: ood's Python has no pip", hint)
+            raise UnavailableError("can't download Node.js: ood's Python has no pip", hint)
         lines: list[str] = []
         argv = (*_as_nobody(scratch), sys.executable, "-m", "pip", *arguments, *_QUIET)
         outcome = await self._runner.run(
@@ -89,7 +89,7 @@ class PipIndex:
             errors = [line for line in outcome.lines if line.startswith("ERROR: ")] or [
                 outcome.fault
             ]
-            reason = f"can't download Node: pip says: {errors[0].removeprefix('ERROR: ')}"
+            reason = f"can't download Node.js: pip says: {errors[0].removeprefix('ERROR: ')}"
             raise UnavailableError(reason, _hint())
         return lines
 

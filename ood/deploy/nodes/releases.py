@@ -83,7 +83,7 @@ class NodeReleases:
     async def _run(self, scratch: Path, seconds: float, version: str = "") -> list[str]:
         machine = _MACHINES.get(platform.machine())
         if machine is None or platform.libc_ver()[0] != "glibc":
-            raise UnavailableError("nodejs.org has no Node for this platform")
+            raise UnavailableError("nodejs.org has no Node.js for this platform")
         target = scratch / "node"
         target.mkdir()
         account = nobody(scratch, target)
@@ -105,5 +105,5 @@ class NodeReleases:
         )
         if done.fault:
             why = lines[-1] if lines else done.fault
-            raise UnavailableError(f"can't download Node: {why}", "check the network connection")
+            raise UnavailableError(f"can't download Node.js: {why}", "check the network connection")
         return lines

@@ -119,7 +119,7 @@ class Registry:
                 if node in parse_range(engines if isinstance(engines, str) else "*", FUTURE):
                     found[version] = metadata
         if not found:
-            raise ArchiveError(f"the registry has no npm for Node {format_version(node)}")
+            raise ArchiveError(f"the registry has no npm for Node.js {format_version(node)}")
         newest: Mapping[str, Any] = found[max(found)]
         return newest
 
@@ -181,5 +181,5 @@ def main(user: str) -> int:
 def _list(source: Source) -> None:
     found = [f"{format_version(version)}{SAFER * safer}" for version, safer in source.versions()]
     if not found:
-        raise ArchiveError("it has no Node for this platform")
+        raise ArchiveError("it has no Node.js for this platform")
     print("\n".join(found))

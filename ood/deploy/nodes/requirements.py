@@ -1,4 +1,4 @@
-"""Determines which Node an app requires, by its settings, its files and its packages."""
+"""Determines which Node.js version an app requires, from its settings, files and packages."""
 
 from __future__ import annotations
 
@@ -109,10 +109,10 @@ def required_by(
     required = _with_packages(required, packages.indirect, machine)
     if required is None and app.interpreter in NODE_PROGRAMS:
         if machine is None:
-            return RequiredVersion(supported_lts(today()), "Node", "this machine has no Node")
+            return RequiredVersion(supported_lts(today()), "Node.js", "this server has no Node.js")
         if machine[0] < GUARDED_SINCE:
-            why = f"the machine's Node {format_version(machine)} is too old"
-            return RequiredVersion(supported_lts(today()), "Node", why)
+            why = f"the system's Node.js {format_version(machine)} is too old"
+            return RequiredVersion(supported_lts(today()), "Node.js", why)
     return required
 
 

@@ -1,4 +1,4 @@
-"""Chooses the Node.js of each app: the version it requires, the machine's own, or one of ood's."""
+"""Chooses each app's Node.js: the system's, or a version that ood downloads."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class _Offer:
         if self.fault is not None:
             return self.fault
         newest = {version[0]: format_version(version) for version in sorted(self.versions)}
-        own = [f"{format_version(self.machine)} (the machine's)"] if self.machine else []
+        own = [f"{format_version(self.machine)} (system)"] if self.machine else []
         allowed = ", ".join([*own, *newest.values()])
         return InvalidError([Fault("node", f"{required.text} is not available", allowed)])
 
@@ -141,7 +141,9 @@ class NodeVersions(TaskService):
         self._timer = Periodic(
             clock,
             CHECK_SECONDS,
-            lambda: self._background.run("asking for Node", self._check_vulnerabilities()),
+            lambda: self._background.run(
+                "checking the Node.js version", self._check_vulnerabilities()
+            ),
         )
 
     def number(self, version: str) -> str:
@@ -198,7 +200,7 @@ class NodeVersions(TaskService):
             return
         for name in self._apps_without_node() - self._downloading:
             self._downloading.add(name)
-            self._background.run(f"getting Node for {name}", self._get(name))
+            self._background.run(f"getting Node.js for {name}", self._get(name))
 
     def _apps_without_node(self) -> set[str]:
         """Return the apps that should run, but whose Node isn't installed."""
@@ -234,7 +236,7 @@ class NodeVersions(TaskService):
             try:
                 await self._get_once(name, self._document.apps[name])
             except OodError as error:
-                self.log.error("no Node for {name}: {error}", name=name, error=str(error))
+                self.log.error("no Node.js for {name}: {error}", name=name, error=str(error))
                 if pause is None or not isinstance(error, UnavailableError):
                     return
                 await deferLater(self._clock, pause)
@@ -307,7 +309,7 @@ class NodeVersions(TaskService):
         read = partial(required_by, app, machine, installs=installs)
         required = await self._in_thread(read) if installs else read()  # lock files are large
         if machine is not None and (installs or app.interpreter == "npm") and not self._has_npm():
-            why = "this machine has no npm"
+            why = "this server has no npm"
             required = required or RequiredVersion(of_major(machine[0]), "npm", why, guessed=True)
             machine = None
         return required, machine
@@ -329,7 +331,7 @@ class NodeVersions(TaskService):
         present = self._present_choice(app, required, machine)
         if present is not None or required is None:
             return present
-        progress("looking up the available versions of Node")
+        progress("looking up the available Node.js versions")
         offer = await self._offer(machine)
         fetched = await self._fetch(required.range, offer, progress, newest=required.by_user)
         if fetched is not None:
@@ -478,7 +480,7 @@ async def _check_options(runner: Runner, node: str, app: App) -> None:
     )
     refused = json.loads(lines[-1]) if lines and lines[-1].startswith("[") else []  # noqa: TID251 - Node's answer
     if refused:
-        problem = f"{', '.join(refused)}: Node accepts this only on its own command line"
+        problem = f"{', '.join(refused)}: Node.js accepts this only on its own command line"
         raise InvalidError([Fault("nodeArgs", problem, _launcher_advice(app))])
 
 

@@ -49,13 +49,13 @@ def _unpack(archive: zipfile.ZipFile, target: Path) -> None:
         if member.is_dir() or len(path.parts) < 2:  # beside bin and lib there are only Python files
             continue
         if path.is_absolute() or ".." in path.parts:
-            raise ValueError(f"it holds {member.filename}")
+            raise ValueError(f"it contains {member.filename}")
         destination = target / path
         destination.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         if _write(archive, member, destination) != digests[member.filename]:
             raise ValueError(f"{member.filename} doesn't match its checksum")
     if not (target / "bin/node").is_file():
-        raise ValueError("it doesn't contain Node")
+        raise ValueError("it doesn't contain Node.js")
     link_programs(target)
     for directory, _, _ in os.walk(target):
         Path(directory).chmod(0o755)  # apps' users run programs in it, whatever the umask is

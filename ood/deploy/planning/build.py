@@ -76,14 +76,14 @@ def check_buildable(situation: Situation) -> None:
         raise asked(facts.question)
     if facts.lacking and START_COMMAND not in situation.commands:
         hint = "install it for all users, and repeat the command"
-        raise ReleaseError(f"it needs {facts.lacking}, which isn't installed", hint)
+        raise ReleaseError(f"the app needs {facts.lacking}, which isn't installed", hint)
     if (
         situation.order.build
         and not facts.recipe.builds
         and BUILD_COMMAND not in situation.commands
     ):
         hint = f"deploy without --build, or {how_to_set(situation, BUILD_COMMAND, 'COMMAND')}"
-        raise ReleaseError("package.json has no script build", hint)
+        raise ReleaseError("package.json has no build script", hint)
     check_inside(facts.directory, facts.base, facts.command_directory)
 
 
@@ -91,9 +91,7 @@ def check_inside(*paths: str) -> None:
     """Refuse paths that leave the release; facts are as untrusted as their project."""
     for path in paths:
         if "\0" in path or posixpath.normpath(path).partition("/")[0] in {"", ".."}:
-            raise ReleaseError(
-                f"{path!r} is outside of the app's sources", "use a path within them"
-            )
+            raise ReleaseError(f"{path!r} is outside the app's source code", "use a path inside it")
 
 
 def asked(question: Question) -> QuestionError:

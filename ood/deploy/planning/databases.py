@@ -1,4 +1,4 @@
-"""Decides which databases an app gets, and which variables lead it there."""
+"""Decides which databases an app gets, and which environment variables point to them."""
 
 from __future__ import annotations
 
@@ -287,8 +287,8 @@ class DatabaseDecision:
     def _diverted(self, engine: str) -> Diagnosis | None:
         for name in leading_elsewhere(self._situation.configured, self._env, engine):
             return Diagnosis(
-                f"its own settings ({OWN_FILE}) point {name} at another database than ood's",
-                f"in its sources, change that value to {self._env[name]}",
+                f"its own settings ({OWN_FILE}) point {name} at a database other than ood's",
+                f"in the source code, change that value to {self._env[name]}",
             )
         return None
 
@@ -326,7 +326,7 @@ class DatabaseDecision:
                 name=ENV_EDIT,
                 value=f"comment out {', '.join(self.disabled)}",
                 basis=OBSERVED,
-                evidence=".env, whose login doesn't work here",
+                evidence=".env, whose credentials don't work here",
                 setting=SKIP,
             )
 
@@ -358,13 +358,16 @@ class DatabaseDecision:
         for engine in (need.engine for need in facts.needs if need.engine not in self._engines):
             for variable in facts.access(engine).variables:
                 if variable.name not in self._given and (host := variable.remote_host):
-                    text = f"Its sources point {variable.name} at {host}, so its data goes there."
+                    text = (
+                        f"The source code points {variable.name} at {host}, so the app stores its "
+                        "data there."
+                    )
                     yield Suggestion(text=text, command=add_command(name, engine), warning=True)
 
     def _on_variables(self, engine: str) -> Iterator[Suggestion]:
         app = self._situation.name
         if self._is_overridden(engine):
-            cause = "its .env replaces the variables for ood's database"
+            cause = "its .env overrides the variables for ood's database"
             yield Diagnosis(cause, "to use that database, remove those lines").suggestion(app)
             return
         for variable in self._facts.access(engine).variables:

@@ -21,9 +21,9 @@ from ood.model.deployment.release import Tables
 from ood.model.plan import NONE
 
 NOT_EMPTY = "it is only known to be safe on an empty database"
-ELSEWHERE = "it may change a database other than the one that ood has for the app"
+ELSEWHERE = "it may change a database other than the one that ood provides"
 FOREIGN_TABLES = "the app's tables were created in another way"
-LEFT_TO_SERVER = "the server seems to create its tables itself"
+LEFT_TO_SERVER = "the app seems to create its own tables"
 MAY_REPLACE = "it may replace the data in the app's SQLite file"
 
 

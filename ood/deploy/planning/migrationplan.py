@@ -104,7 +104,7 @@ def refusal(situation: Situation, decision: Decision) -> UndecidedMigrationError
 
 def guessed(situation: Situation, step: Step) -> str:
     return (
-        f"that step was a guess from {step.evidence}; to change it ({NONE} skips it): "
+        f"ood inferred that step from {step.evidence}; to change it ({NONE} skips it): "
         f"{_setting(situation, 'COMMAND')}"
     )
 
@@ -147,7 +147,7 @@ def _about_skipped(situation: Situation, decision: Decision) -> Iterator[Suggest
         else:
             text, command = f"{text} If it is safe to run every time:", _adopting(situation, step)
     elif decision.reason == LEFT_TO_SERVER:
-        text += " If its first start leaves the database empty:"
+        text += " If the database is still empty after the first start:"
         command = f"ood update {quote(situation.name)}"
     elif decision.reason == MAY_REPLACE and schema.needs_tables:
         if not step.title:
@@ -155,7 +155,7 @@ def _about_skipped(situation: Situation, decision: Decision) -> Iterator[Suggest
     elif step.title or not step.is_repeatable:
         return
     else:
-        text, command = f"{text} If every deployment should:", _adopting(situation, step)
+        text, command = f"{text} To run it at every deployment:", _adopting(situation, step)
     yield Suggestion(text=text, command=command, evidence=step.evidence, warning=decision.is_held)
 
 
@@ -173,7 +173,7 @@ def _about_new_database(situation: Situation, decision: Decision) -> Iterator[Su
             command=f"ood database shell {quote(name)} < FILE",
         )
     for step in (step for step in decision.steps if step.adds_accounts):
-        text = "Its SQL adds accounts whose passwords are in the sources; change them."
+        text = "The app's SQL creates accounts whose passwords are in the source code. Change them."
         yield Suggestion(text=text, evidence=step.evidence, warning=True)
     if seed := _seed(situation, decision):
         needs_start = situation.facts.startup.migrates or not decision.steps
@@ -202,8 +202,8 @@ def _about_foreign(situation: Situation, provided: Provided) -> Iterator[Suggest
                 f"ood database add {quote(name)} --url -"
             )
             yield Suggestion(
-                text=f'ood doesn\'t apply "{step.name}", and has no backup of the database, '
-                "because it doesn't know its URL.",
+                text=f'ood doesn\'t apply "{step.name}" or back up the database, because the '
+                "database URL is unknown.",
                 command=piped if variable else f"ood database add {quote(name)} --url-file FILE",
                 evidence=step.evidence,
                 warning=True,

@@ -18,7 +18,7 @@ _FAILED_MIGRATION = re.compile(r"The `([^`\n]+)` migration started at|Migration 
 
 def unknown_version(app: str, version: str) -> Suggestion:
     return Suggestion(
-        text=f"ood doesn't know the commands of {version}. Set the one that migrates.",
+        text=f"ood doesn't know the commands of {version}. Set the migration command yourself.",
         command=join(("ood", "config", "-a", app, "-s", "releaseCommand", "COMMAND")),
         evidence="package.json",
         warning=True,

@@ -1,4 +1,4 @@
-"""Decides how a front end reaches its API, which it calls on localhost for its developer.
+"""Decides how a front end reaches an API that it calls on localhost during development.
 
 Browsers use the site's own address. A front end's server uses the port of the API's app.
 """
@@ -159,12 +159,12 @@ def route_advice(situation: Situation, use: ApiUse) -> Iterator[Suggestion]:
     for path in use.paths if API_PREFIX in routes else ():
         if path in use.pages:
             yield Suggestion(
-                text=f"{path} is both a page and a path of its API, and only one of them can be "
-                f"reached; in its sources, move the API's below {API_PREFIX}."
+                text=f"{path} is both a page and an API path, and only one of them can be "
+                f"reached. In the source code, move the API below {API_PREFIX}."
             )
         elif path not in routes:
             command = setting(situation, f"routes.{path}", routes[API_PREFIX].app)
-            yield Suggestion(text=f"Visitors can't reach {path} of its API.", command=command)
+            yield Suggestion(text=f"Visitors can't reach the API path {path}.", command=command)
 
 
 def local_ports(situation: Situation) -> tuple[tuple[int, ...], Plan]:
@@ -194,6 +194,6 @@ def local_ports(situation: Situation) -> tuple[tuple[int, ...], Plan]:
         for port, file in others.items()
     )
     addresses = ", ".join(f"localhost:{port}" for port in ports)
-    text = f"point {addresses} at this site in the build of {listed(files)}"
+    text = f"point {addresses} at this app in the build of {listed(files)}"
     entries = (edit_entry("localhost", text, files[0]),) if own else ()
     return tuple(ports), Plan(entries=entries, suggestions=suggestions)

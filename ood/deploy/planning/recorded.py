@@ -26,7 +26,7 @@ EARLIER = "set up by an earlier version of ood"
 
 
 def node_entry(choice: NodeChoice | None) -> Entry:
-    choice = choice or NodeChoice(version=SYSTEM, because="the machine's own")
+    choice = choice or NodeChoice(version=SYSTEM, because="installed on the system")
     evidence = choice.lacking or choice.because
     return Entry(kind=NODE, value=choice.version, basis=DECLARED, evidence=evidence, setting="node")
 

@@ -74,13 +74,13 @@ def built(situation: Situation, facts: ServingFacts) -> ServingFacts:
     if facts.server or facts.site:
         return facts
     if situation.app.type != STATIC:
-        hint = f"to name it: {how_to_set(situation, 'root', 'DIR')}"
+        hint = f"to set it: {how_to_set(situation, 'root', 'DIR')}"
         raise ReleaseError(
             "startCommand is none, but ood can't tell which directory to serve", hint
         )
     quoted, source = quote(situation.name), situation.order.source or situation.app.cwd
     raise ReleaseError(
-        f"it is not a static site: {facts.title} must run on the server",
+        f"the app is not a static site: {facts.title} must run on the server",
         f"to run it: ood delete {quoted} && ood init {quoted} {quote(source)}",
     )
 
@@ -183,7 +183,7 @@ class Serving:
         detected = (
             f"{facts.evidence} ({facts.title})"
             if facts.evidence
-            else f"the usual for {facts.title or 'npm'}"
+            else f"the default for {facts.title or 'npm'}"
         )
         return Entry(
             kind=START,
@@ -294,7 +294,7 @@ class Serving:
             self.copies.append(copy)
             self._entries.append(
                 edit_entry(
-                    "pages", f"copy {copy.source} to {copy.target}", "the server publishes that"
+                    "pages", f"copy {copy.source} to {copy.target}", "the app serves that directory"
                 )
             )
         if frontend and frontend.strips_prefix and not (app.routes or app.rewrites):
@@ -326,7 +326,7 @@ class Serving:
 
     def _evidence(self, found: str, *, had: bool) -> str:
         """An app keeps an inferred setting while its code isn't read."""
-        return found or ("its previous release" if had and not self._situation.infers else "")
+        return found or ("the previous release" if had and not self._situation.infers else "")
 
     def _add_worker(self, runtime: RuntimeFacts) -> bool:
         situation, had = self._situation, self._earlier.get("type") == WORKER
@@ -349,12 +349,13 @@ class Serving:
         if not (evidence := self._evidence(runtime.saves_state, had=had)):
             return
         if had or situation.app.release is None:
-            self._set("overlap", False, f"{evidence}; it saves data from its memory", INFERRED)
+            self._set("overlap", False, f"{evidence}; it saves in-memory data to disk", INFERRED)
             if files := runtime.saved_files if situation.infers else self._earlier.get("shared"):
                 self._set("shared", [*files], evidence, INFERRED)
         elif not self._is_set("overlap"):
             text = (
-                "The app seems to save data from its memory, which overlapping workers would lose."
+                "The app seems to save in-memory data to disk, so overlapping workers would lose "
+                "changes."
             )
             self._suggest(text, setting(situation, "overlap", "false"), evidence, warning=True)
 

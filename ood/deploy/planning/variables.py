@@ -180,7 +180,10 @@ def _suggestions(
         app, [each for each in unset if each.required and each.name not in switches]
     )
     if switches:
-        text = f"ood takes no switches from examples, so these stay unset: {_listed(switches)}."
+        text = (
+            "ood doesn't copy feature flags from example files, so these stay unset: "
+            f"{_listed(switches)}."
+        )
         yield Suggestion(text=text, command=_set(app, switches[0]))
     exposed = {name for secret in facts.exposed for name in secret.variables}
     for variable in unset:
@@ -217,7 +220,7 @@ def _set_random(app: str, name: str) -> str:
 def _exposed(app: str, secret: ExposedSecret, *, is_settable: bool) -> Suggestion:
     file = secret.evidence.rpartition(":")[0]
     what = f"the value of {secret.variables[0]}" if secret.variables else "a password or secret"
-    who = "Anybody could guess" if secret.guessable else "Whoever can read the sources knows"
+    who = "Anyone could guess" if secret.guessable else "Anyone who can read the source code knows"
     if is_settable:
         advice, command = "Set your own", _set_random(app, secret.variables[0])
     else:

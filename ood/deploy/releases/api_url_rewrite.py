@@ -1,4 +1,4 @@
-"""Replaces the address that an API has on its developer's machine in a built front end."""
+"""Replaces the development address of an API in a built front end."""
 
 from __future__ import annotations
 
@@ -59,6 +59,6 @@ async def connect_server(steps: Steps, directory: str, api: ApiAddress) -> None:
 
 async def connect_pages(steps: Steps, directory: str, ports: Iterable[int]) -> None:
     """Otherwise visitors' browsers would look for the API on their own machines."""
-    steps.begin("pointing the front end at this site's API")
+    steps.begin("pointing the front end at this app's API")
     pattern = rf"https?://(localhost|127\.0\.0\.1):({'|'.join(map(str, ports))})\b"
     await steps.run(("sh", "-c", REMOVE, "sh", directory, pattern), REWRITE_SECONDS_MAX)

@@ -1,4 +1,4 @@
-"""Computes the digests of releases, and packs them into archives for other machines.
+"""Computes the digests of releases, and packs them into archives for other servers.
 
 A release is packed before it first runs, so that it contains nothing that the app writes. Copies
 are never repacked, so that the SHA-256 detects incomplete ones.
@@ -158,7 +158,7 @@ async def unpack(runner: Runner, path: Path, directory: Path, account: SystemUse
         command = ResolvedCommand((*_UNPACK, f"--directory={directory}"), "/", account)
         await _run(runner, command, file.fileno(), f"unpacking {directory.name}")
         settle = ResolvedCommand(("sync", "-f", str(directory)), "/", account)
-        await _run(runner, settle, None, "writing to the disk")
+        await _run(runner, settle, None, "syncing to disk")
 
 
 async def _run(

@@ -54,12 +54,12 @@ def source_of(text: str, ref: str | None, account: SystemUser) -> core.Source:
             return core.ArchiveSource(source.path)
         if f"/{UPLOADS_DIRECTORY}/" in source.path and not userfiles.exists(source.path):
             raise ReleaseError(
-                f"{os.path.basename(source.path)} was uploaded in the browser or from another "
-                "machine, and isn't kept",
-                "upload the next version there, or specify a source: ood deploy APP SOURCE",
+                f"{os.path.basename(source.path)} was uploaded from a browser or another "
+                "computer, and uploads aren't kept",
+                "upload the next version the same way, or specify a source: ood deploy APP SOURCE",
             )
         if not userfiles.is_directory(source.path):
-            problem = "is no file" if userfiles.exists(source.path) else "does not exist"
+            problem = "is not a file" if userfiles.exists(source.path) else "does not exist"
             raise InvalidError([Fault("source", f"{source.path} {problem}", allowed)])
         _reader(account, Path(source.path))
         if _is_bare_repository(source.path):
@@ -269,5 +269,5 @@ class SourceFetch:
 
     async def settle(self) -> None:
         """Flush the files to the disk before the document relies on them."""
-        self._steps.begin("writing to the disk")
+        self._steps.begin("syncing to disk")
         await self._steps.run(("sync", "-f", self._target), SYNC_SECONDS_MAX)

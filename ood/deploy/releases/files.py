@@ -1,4 +1,4 @@
-"""The layout of releases and their records, under ``apps/`` in ood's home.
+"""The layout of releases and their records, under ``apps/`` in the state directory.
 
 ==========================================  =============================================
 ``apps/APP/releases/NAME/``                 a release, of the app's user, or sealed
@@ -134,7 +134,7 @@ class ReleaseFiles:
             target.rmdir()
             reason = f"user {account.name} can't access {blocker} ({describe(blocker)})"
             raise ReleaseError(
-                reason, "use a home directory that it can access, such as /var/lib/ood"
+                reason, "use a state directory that this user can access, such as /var/lib/ood"
             )
         return target
 
@@ -167,11 +167,14 @@ class ReleaseFiles:
                 trees = [stack.enter_context(Tree(path, account)) for path in like if path.is_dir()]
                 sealing.seal(tree, *layout_of(shipped, static=static), trees, is_new=is_new)
         except sealing.HeldOpenError as error:
-            reason = f"can't protect the code of {name}: it has {error.args[0]!r} open for writing"
+            reason = (
+                f"can't make the code of {name} read-only: the app has {error.args[0]!r} open for "
+                "writing"
+            )
             hint = f"add that file to the setting shared, then: ood update {quote(name)} --fresh"
             raise ConflictError(reason, hint) from None
         except OSError as error:
-            reason = f"can't protect the code of release {release}: {error.strerror}"
+            reason = f"can't make release {release} read-only: {error.strerror}"
             raise ReleaseError(reason, remedy(error, "is the disk read-only?")) from None
 
     async def remove(self, runner: Runner, name: str, release: str) -> None:
@@ -203,11 +206,11 @@ async def remove_tree(runner: Runner, path: Path) -> None:
     if not path.exists():
         return
     for point in mounts_below(path):  # rm would empty it
-        raise ReleaseError(f"{path} is not removed: {point} is a mount point", "unmount it first")
+        raise ReleaseError(f"{path} was not removed: {point} is a mount point", "unmount it first")
     command = ResolvedCommand(("rm", "-rf", "--", str(path)), "/", find(None, None))
     outcome = await runner.run(command, SYSTEM_ENVIRONMENT, seconds=REMOVE_SECONDS_MAX)
     if outcome.fault:
-        raise ReleaseError(f"{path} is not removed: rm {outcome.fault}", "", outcome.lines)
+        raise ReleaseError(f"{path} was not removed: rm {outcome.fault}", "", outcome.lines)
 
 
 def make_owned_directory(directory: Path, mode: int, account: SystemUser) -> None:

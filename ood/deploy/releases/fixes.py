@@ -135,7 +135,7 @@ class Fixing:
         solved = sorted({fix.package for fix in fixes if fix.package in present} - needed)
         notes = [f"security fix: {pin.package} {pin.after} instead of {pin.before}" for pin in pins]
         notes += (f"{manager.name} can't replace {' '.join(stuck)}" for stuck in sorted(left))
-        notes += (f"its sources no longer need the security fix of {name}" for name in solved)
+        notes += (f"the source code no longer needs the security fix for {name}" for name in solved)
         if pins:
             notes.append(
                 f"for the developer: set {'; '.join(self._changes)}; then run {manager.name} "

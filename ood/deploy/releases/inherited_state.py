@@ -77,7 +77,7 @@ class Successor:
         try:
             source = source_of(own if has_login else text, commit if found else None, account)
         except InvalidError:
-            raise self._other_sources(current, "is gone") from None
+            raise self._other_sources(current, "has been removed") from None
         match source:
             case NpmSource(name=name):
                 return NpmSource(
@@ -123,13 +123,14 @@ class Successor:
             serves = self._app.running and not current.missing_databases
             if self.order.security or serves:
                 raise self._other_sources(current, "has changed")
-            self._notes = (f"{current.source} has changed, so this release has its present files",)
+            self._notes = (f"{current.source} has changed, so this release uses its current files",)
 
     def _other_sources(self, current: Release, what: str) -> ReleaseError:
         return (ReleaseError if self.order.security else OtherSourcesError)(
-            f"the same sources can't be built again: {current.source} {what} since release "
+            f"can't rebuild the same source code: {current.source} {what} since release "
             f"{current.name}",
-            f"deploy the present ones (ood deploy {quote(self._name)}), then repeat this command",
+            f"deploy the current source code (ood deploy {quote(self._name)}), then repeat this "
+            "command",
         )
 
     async def fix(self, fixing: Fixing) -> Fixed:
@@ -151,8 +152,8 @@ class Successor:
                 raise NothingNewError
             names = ", ".join(sorted({fix.package for fix in self._ordered}))
             raise ReleaseError(
-                f"its package manager can't replace {names}, which may be bundled with another "
-                "package, or missing from its lock file",
+                f"the package manager can't replace {names}, which may be bundled with another "
+                "package, or missing from the lock file",
                 f"a developer has to update it; for the versions: ood audit {quote(self._name)}",
             )
         self._fixed = replace(fixed, fixes=tuple(dict.fromkeys((*fixed.fixes, *self._ordered))))

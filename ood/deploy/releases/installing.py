@@ -1,4 +1,4 @@
-"""Installs packages and builds sites, and works around common faults in projects."""
+"""Installs packages and builds apps, and works around common faults in projects."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ _ABSENT = re.compile(r"npm (?:error|ERR!) code E(?:TARGET|404)")
 _TYPES = re.compile(r"error TS\d+:|^Found \d+ error\(s\)\.")  # Nest's excerpts may hide the former
 _PYTHON = re.compile(r"invalid mode: 'rU'|python: (?:not found|Permission denied)")
 _OPENSSL = re.compile(r"ERR_OSSL_EVP_UNSUPPORTED|digital envelope routines::unsupported")
-TYPE_ERRORS = "its TypeScript has type errors: building without that check"
+TYPE_ERRORS = "TypeScript reported type errors: building without type checking"
 UNCHECKED = {"TS_NODE_TRANSPILE_ONLY": "true"}
 """Lets migrations run in spite of those errors."""
 LENIENT = {"npm_config_legacy_peer_deps": "true"}
@@ -203,7 +203,7 @@ class Installation:
             command = without_lock(manager, command)
             await self._run_install(command, step)
         if brought and manager.name == "npm" and "ci" not in command:
-            steps.begin("building native modules for this Node")
+            steps.begin("building native modules for this Node.js version")
             async with ownscripts.postponed(steps, recipe, self._manager):
                 await steps.run((*self._manager, "rebuild"), directory=recipe.base, installing=True)
         return True

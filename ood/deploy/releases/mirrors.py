@@ -1,4 +1,4 @@
-"""Installs from the configured registry what a lock file takes from a mirror that doesn't work."""
+"""Falls back to the configured registry when a lock file's mirror doesn't work."""
 
 from __future__ import annotations
 
@@ -75,8 +75,8 @@ class Mirrors:
             )
             await steps.replace(self._path, moved or text)
         return (
-            f"{self._path if mirrors else 'Yarn'} names {self._hosts()}, which can't be used from "
-            "here: installing the same packages from the configured registry"
+            f"{self._path if mirrors else 'Yarn'} refers to {self._hosts()}, which can't be used "
+            "from here: installing the same packages from the configured registry"
         )
 
     async def _try_all(self, mirrors: Mapping[str, str], registry: str) -> None:

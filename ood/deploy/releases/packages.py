@@ -152,7 +152,7 @@ class KeptPackages:
                 elif stat.S_ISREG(mode):
                     with entry.opened() as file:
                         if file is None or entry.status.st_uid != self._account.uid:
-                            raise OSError(f"{entry.path} wasn't made by the installation")
+                            raise OSError(f"{entry.path} wasn't created by the installation")
                         check_room(staging, entry.status.st_size)
                         freezer.freeze(file, entry.path, target)
                         if next(offsets(file, record.release), None) is not None:

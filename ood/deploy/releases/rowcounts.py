@@ -44,5 +44,5 @@ async def with_outcome(databases: IDatabases, name: str, running: Release) -> Re
     rows = await rows_in(databases, name, *SQL)
     if rows is None or has_own_tables(rows):
         return running
-    failed = structs.replace(tables, failure="its server has created none")
+    failed = structs.replace(tables, failure="the app created none at startup")
     return structs.replace(running, tables=failed)

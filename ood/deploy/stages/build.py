@@ -181,7 +181,7 @@ class Build:
         if self._type_errors is not None and not (facts.server or facts.site):
             raise self._type_errors
         if frontend and facts.server and not (facts.pages or facts.handed_pages):
-            reason = f"the build in {frontend.recipe.directory or '.'} has left no index.html"
+            reason = f"the build in {frontend.recipe.directory or '.'} produced no index.html"
             hint = f"to build it another way: {how_to_set(situation, BUILD_COMMAND, 'COMMAND')}"
             self._drop_frontend(self._type_errors or ReleaseError(reason, hint))
         if facts.needs_md4:
@@ -212,7 +212,7 @@ class Build:
         steps = self._steps
         files = Directory(Path(steps.context.target), confined=True)
         if files.has(copy.source) or files.has_directory(copy.source):
-            steps.begin(f"copying {copy.source} to the server")
+            steps.begin(f"copying {copy.source} to the back end")
             await steps.run(("mkdir", "-p", "--", os.path.dirname(copy.target) or "."))
             await steps.run(("cp", "-aT", "--", copy.source, copy.target), FILES_SECONDS_MAX)
 
@@ -234,4 +234,6 @@ class Build:
             try:
                 await pruning.prune(self._steps, recipe)
             except ReleaseError as error:
-                self.notes.append(f"warning: {error.message}; the release keeps them")
+                self.notes.append(
+                    f"warning: {error.message}; the release keeps its build dependencies"
+                )

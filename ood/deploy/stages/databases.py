@@ -78,11 +78,11 @@ class Databases:
 
     async def _create(self, databases: IDatabases, engine: str) -> None:
         name, title = self._situation.name, databases.engine(engine).title
-        self._steps.begin(f"creating its database in {title}")
+        self._steps.begin(f"creating a database in {title}")
         login = await databases.provide(name, engine)
         numbered = login.database.isdecimal()  # a server of its own, with numbered databases
         named = title if numbered else f"the database {login.database} in {title}"
-        self.notes += (f"has {named}, which no other site can use", *databases.remarks(name, login))
+        self.notes += (f"has {named}, which no other app can use", *databases.remarks(name, login))
 
     async def _edit_env_files(self) -> None:
         files = Directory(Path(self._steps.context.target), confined=True)

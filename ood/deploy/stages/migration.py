@@ -180,9 +180,9 @@ class Migration:
         if step and current and current.tables and current.tables.failure and self._database.rows:
             quoted = join((self._situation.name, self._database.engine))
             self.notes.append(
-                f"warning: ood doesn't try {step.name} again, because the database has rows. If "
-                "the failed attempt has left them, tables may be missing. To start with an empty "
-                f"one: ood database remove {quoted} && ood database add {quoted}"
+                f"warning: ood won't retry {step.name}, because the database has rows. If they "
+                "are from the failed attempt, tables may be missing. To start with an empty "
+                f"database: ood database remove {quoted} && ood database add {quoted}"
             )
 
     def record_losses(self) -> None:
@@ -277,11 +277,11 @@ class Migration:
             return
         if self._previous.models_digest == self._schema.models_digest != "":
             # As with a table of sessions, which it wants to drop each time.
-            self.notes.append(f"{step.name} has changed nothing; the schema is the same as before")
+            self.notes.append(f"{step.name} changed nothing; the schema is the same as before")
             return
         error = ReleaseError(
-            f"{step.name} has not applied the schema: it has failed, or would drop data",
-            "to rename a table or column, change it by hand and update again; to accept another "
+            f"{step.name} did not apply the schema: it failed, or would drop data",
+            "to rename a table or column, change it by hand and update again; to accept the data "
             f"loss, use drizzle-kit push --force as {RELEASE_COMMAND} for one update",
             tuple(output),
         )
@@ -297,18 +297,18 @@ class Migration:
         is_short = recorded is not None and new > 0 and recorded < min(before + new, total)
         if printed.text and is_short:
             raise ReleaseError(
-                f"{step.name} has not applied all migrations, although it ended with status 0: "
+                f"{step.name} did not apply all migrations, although it exited with status 0: "
                 f"{printed.text}",
-                "correct the migration in its sources",
+                "correct the migration in the source code",
             )
         if printed.text:
             self.notes.append(
-                f"warning: {step.name} has ended with status 0, but printed: {printed.text}"
+                f"warning: {step.name} exited with status 0, but printed: {printed.text}"
             )
         elif is_short and (recorded or not self._decision.is_empty):
             self.notes.append(
-                f"warning: {step.name} has recorded only {recorded} of its {total} migrations, "
-                "so the app may fail"
+                f"warning: {step.name} recorded only {recorded} of its {total} migrations, so the "
+                "app may fail"
             )
 
     def _confirm(self, before: Mapping[str, int]) -> None:
@@ -318,10 +318,10 @@ class Migration:
             self.notes.append(f"created {len(created)} table{'s' * (len(created) > 1)}")
         elif engine in SQL and rows is not None and not has_own_tables(rows):
             if self._schema.release:
-                self.notes.append("the release command has created no tables")
+                self.notes.append("the release command created no tables")
                 self._observed["lacks_schema"] = self._schema.needs_tables
             elif not self.record.failure:
-                self._report_failure(f"{step.name} has created no tables")
+                self._report_failure(f"{step.name} created no tables")
         if not self._decision.is_trial or self.record.step:
             return
         has_journal = bool(step.orm) or any(
@@ -337,7 +337,7 @@ class Migration:
         """Let a new database do without its step; the next update tries again."""
         if self._database.engine not in SQL or self._schema.server_creates:
             self._observed["is_left_to_server"] = self._database.engine in SQL
-            self.notes.append(f"the app may do without this step: {reason}")
+            self.notes.append(f"the app may work without this step: {reason}")
             return
         self._observed["failure"] = reason
         again = f"To try again: ood update {quote(self._situation.name)}"
@@ -347,7 +347,7 @@ class Migration:
         """Add the cause of a command's failure, if the app's databases or variables show it."""
         situation, missing = self._situation, self._provided.missing
         if missing:
-            hint = f"create its database, too: --database {quote(','.join(missing))}"
+            hint = f"to create the app's database, add: --database {quote(','.join(missing))}"
             hint = hint if situation.is_first else advice(situation.name, missing[0])
             return ReleaseError(error.message, hint, error.log)
         found = (
@@ -357,7 +357,7 @@ class Migration:
         )
         if step.client_user:
             cause = f"it logs in as {step.client_user}, not as the app's user"
-            found = cause, "make it take its login from the app's variables"
+            found = cause, "change it to read the credentials from the app's environment variables"
         if found is None:
             return error
         return ReleaseError("; ".join((error.message.rstrip("."), *found)), "", error.log)
@@ -371,7 +371,7 @@ class Migration:
         if not (names := [variable.name for variable in missing]):
             return None
         remedy = f"to set one: {how_to_set(self._situation, f'env.{names[0]}', 'VALUE')}"
-        return f"it reads variables that are not set: {listed(names)}", remedy
+        return f"it reads environment variables that are not set: {listed(names)}", remedy
 
 
 def _shows(error: ReleaseError, text: str) -> bool:

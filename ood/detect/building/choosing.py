@@ -36,7 +36,7 @@ def app_directory(root: Project, detectors: Sequence[IDetector], answer: str) ->
     answer = answer.strip("/")
     if answer and not root.has_directory(answer):
         sites = _sites(root, detectors)
-        text = f"The sources have no directory {answer}. Which one should be used?"
+        text = f"The source code has no directory {answer}. Which one should be used?"
         return Question(DIRECTORY, text, _choices(root, sites, detectors))
     if answer:
         return answer
@@ -61,7 +61,7 @@ def app_directory(root: Project, detectors: Sequence[IDetector], answer: str) ->
         is_site = serving.detector_of(server, detectors) or frontends.is_api(server, detectors)
         if is_site and {*main} == {one, *pages} - {""}:
             return one
-    text = "The sources contain several sites. Which one should be used?"
+    text = "The source code contains several apps. Which one should be used?"
     has_api = any(frontends.is_api(Project(root.files, one), detectors) for one in found)
     if together or (len(found) == 2 and has_api):
         text = f"{' and '.join(found)} are separate apps (see: ood help projects). Which one?"

@@ -87,7 +87,7 @@ class Editor:
             )
         if self._guesses and plan.build:
             files, adapter = adapters.for_node(project)
-            package = adapter if self._add("adapter", "build for Node in", files) else ""
+            package = adapter if self._add("adapter", "build for Node.js in", files) else ""
         files = adapters.with_any_host(Project(self.files, plan.directory))
         self._add("allowed-hosts", "accept the app's host names in", files)
         return package

@@ -57,7 +57,7 @@ def plan(
     api = "" if answers.get(DIRECTORY) or STAYS in answers else api_below(root, detectors)
     directory = api or app_directory(root, detectors, answers.get(DIRECTORY, ""))
     if isinstance(directory, Question):
-        return BuildPlan("several sites", question=directory)
+        return BuildPlan("several apps", question=directory)
     project = Project(files, directory)
     detector = serving.detector_of(project, detectors)
     title = serving.title_of(project, detector)

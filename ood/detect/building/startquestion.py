@@ -1,4 +1,4 @@
-"""Asks the user how to start a site that doesn't specify it."""
+"""Asks the user how to start an app that has no start command."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def which_start(files: Files, directory: str) -> Question:
         *(Choice(name, f"the script {name}: {scripts[name]}") for name in _offered(project)),
         *(Choice(path, f"the file {path}") for path in programs),
     )[:CHOICES_MAX]
-    why = "The sources don't say how to start the site"
+    why = "The source code doesn't say how to start the app"
     if missing is not None:
         why = f"The script {missing[0]} runs {missing[1]}, which doesn't exist"
     elif not choices:

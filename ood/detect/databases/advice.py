@@ -1,4 +1,4 @@
-"""Compares the databases that an app uses with the logins that it has, also between deployments."""
+"""Compares the databases that an app uses with the credentials that it has."""
 
 from __future__ import annotations
 
@@ -69,8 +69,11 @@ def is_required(facts: DatabaseFacts, need: Need, dead: Collection[str]) -> bool
 
 def question(engines: Sequence[str]) -> QuestionError:
     titles = " and ".join(TITLES[engine] for engine in engines)
-    text = f"It needs {titles}. Should ood create a database, and install its server if necessary?"
-    no = Choice(NONE, "no, I will set the variables for another one")
+    text = (
+        f"The app needs {titles}. Should ood create a database, and install its server if "
+        "necessary?"
+    )
+    no = Choice(NONE, "no, I will set the environment variables for an existing database")
     return QuestionError(text, DATABASE, (Choice(",".join(engines), "yes"), no))
 
 
@@ -80,8 +83,8 @@ def unmet_suggestion(facts: DatabaseFacts, app: str, need: Need) -> Suggestion:
         return _default_address(facts, app, engine)
     verb = "can use" if need.is_optional else "needs" if need.basis == DECLARED else "seems to need"
     return Suggestion(
-        text=f"It {verb} {title}, and has no database; "
-        f"an empty {usual_variable(engine)} declines one.",
+        text=f"The app {verb} {title}, but has no database. If you don't want one, set "
+        f"{usual_variable(engine)} to an empty value.",
         command=add_command(app, engine),
         evidence=need.evidence,
         warning=not need.is_optional,
@@ -89,7 +92,10 @@ def unmet_suggestion(facts: DatabaseFacts, app: str, need: Need) -> Suggestion:
 
 
 def _default_address(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
-    text = f"It expects {TITLES[engine]} at 127.0.0.1:{PORTS[engine]}, which all apps could use"
+    text = (
+        f"The app expects {TITLES[engine]} at 127.0.0.1:{PORTS[engine]}, where every app could "
+        "reach it"
+    )
     if engine == REDIS:
         return Suggestion(text=f"{text}.", command="apt install redis-server")
     command = add_command(app, engine)
@@ -121,20 +127,23 @@ def login_suggestions(
             f"{{{engine}.{part}}}" in value for part in ("url", "password")
         ):
             yield Diagnosis(
-                f"{name} has the password of its database, and builds put variables with that "
-                "prefix into pages that visitors can read",
-                "in its sources, remove the prefix",
+                f"{name} contains the database password, and builds embed variables with that "
+                "prefix in public pages",
+                "remove the prefix in the source code",
             ).suggestion(app)
 
 
 def _without_tls(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
     access = facts.access(engine)
-    text = "It demands a certificate from its database, which needs no encryption on this machine"
+    text = (
+        "The app requires a TLS certificate from its database, but a local database needs no "
+        "encryption"
+    )
     url = next((one.name for one in access.variables if one.part == "url" and one.evidence), "")
     if url and engine == POSTGRES and access.url_overrides_tls:
         command = set_command(app, url, "{postgres.url}?sslmode=disable")
         return Suggestion(text=f"{text}.", command=command, evidence=access.tls, warning=True)
-    remedy = "remove the option ssl or sslmode in its sources"
+    remedy = "remove the ssl or sslmode option from the source code"
     return Diagnosis(f"{text} ({access.tls})", remedy).suggestion(app)
 
 
@@ -151,8 +160,9 @@ def unread_login(
     url = f"{{{engine}.url}}"
     setting = set_command(app, "NAME", url) if app else f"--env NAME={quote(url)}"
     return Diagnosis(
-        f"ood found no variable from which it reads the login for {TITLES.get(engine, engine)}",
-        f"if its documentation names one, put that in place of NAME: {setting} (for separate "
+        "ood found no environment variable from which the app reads its "
+        f"{TITLES.get(engine, engine)} credentials",
+        f"if the app's documentation lists one, use it as NAME: {setting} (for separate "
         "variables, see: ood help databases)",
     )
 
@@ -162,13 +172,13 @@ def storage_suggestions(
 ) -> Iterator[Suggestion]:
     if facts.in_memory:
         cause = (
-            f"it has a database only in memory, which is empty at each start ({facts.in_memory})"
+            f"it uses an in-memory database, which is empty after every restart ({facts.in_memory})"
         )
-        yield Diagnosis(cause, "in its sources, change :memory: to site.db").suggestion(app)
+        yield Diagnosis(cause, "in the source code, change :memory: to app.db").suggestion(app)
     if facts.development_settings and "NODE_ENV" not in given:
         yield Suggestion(
-            text="It has database settings for development, but none for production; with those, "
-            "its error pages may show visitors details of its code.",
+            text="The app has database settings only for development. In development mode, its "
+            "error pages may reveal details of its code.",
             command=set_command(app, "NODE_ENV", "development"),
             evidence=facts.development_settings,
             warning=True,
@@ -177,8 +187,8 @@ def storage_suggestions(
 
 def redirection(app: str, variable: str, host: str) -> Suggestion:
     return Suggestion(
-        text=f"In its sources, {variable} leads to {host}; it now leads to ood's database instead, "
-        "unless you set each variable of that login.",
+        text=f"In the source code, {variable} points to {host}. It now points to ood's database "
+        "instead, unless you set all variables of that connection.",
         command=set_command(app, variable, "VALUE"),
         warning=True,
     )

@@ -63,7 +63,7 @@ def fixed_login(facts: DatabaseFacts, engine: str, port: str = "") -> Diagnosis 
     literals = obstacles(access, engine, port)
     if not literals:
         return None
-    cause = f"{_fixes(literals)}, so it doesn't use the database that ood has for it"
+    cause = f"{_fixes(literals)}, so the app doesn't use the database that ood provides"
     return Diagnosis(cause, access.remedy or _options(access, literals))
 
 
@@ -72,7 +72,7 @@ def _fixes(literals: Iterable[Literal]) -> str:
         f"{_NOUNS.get(one.part, one.part)}{one.text and f' {one.text!r}'} ({one.evidence})"
         for one in literals
     )
-    return f"its code fixes the database's {' and '.join(named)}"
+    return f"its source code hard-codes the database {' and '.join(named)}"
 
 
 def _options(access: Access, literals: Sequence[Literal]) -> str:
@@ -82,7 +82,7 @@ def _options(access: Access, literals: Sequence[Literal]) -> str:
     changes = (
         f"{f'Number({read})' if part == 'port' else read} as {part}" for part, read in reads.items()
     )
-    return f"in its sources, pass {' and '.join(changes)} there, without quotes"
+    return f"in the source code, pass {' and '.join(changes)} there, without quotes"
 
 
 def refused_login(facts: DatabaseFacts, engine: str, output: str) -> Diagnosis | None:
@@ -91,16 +91,20 @@ def refused_login(facts: DatabaseFacts, engine: str, output: str) -> Diagnosis |
     if re.search(NO_DATABASE_TLS, output) or (access.tls and re.search(SELF_SIGNED, output)):
         place = access.tls and f" ({access.tls})"
         return Diagnosis(
-            f"it demands encryption that its database doesn't offer{place}",
-            "one on this machine needs none: remove the option ssl or sslmode in its sources",
+            f"it requires TLS, which its database doesn't offer{place}",
+            "a local database needs no encryption: remove the ssl or sslmode option from the "
+            "source code",
         )
     if users := [user for user in access.users if user.text in refused][:1]:
-        remedy = "in its sources, read the login there from variables such as process.env.DB_USER"
+        remedy = (
+            "change the source code to read the credentials from environment variables such as "
+            "process.env.DB_USER"
+        )
         return Diagnosis(_fixes(users), access.remedy or remedy)
     if access.passwordless and "using password: NO" in output:
         return Diagnosis(
-            f"its settings take no password for the database ({access.passwordless})",
-            "in its sources, give them the option password: process.env.DB_PASSWORD",
+            f"its database settings have no password option ({access.passwordless})",
+            "in the source code, add the option password: process.env.DB_PASSWORD",
         )
     return None
 
@@ -123,8 +127,8 @@ def other_mongodb(facts: DatabaseFacts, login: Login) -> Diagnosis | None:
     if not names or any(one.part == "url" for one in literals):
         return None
     return Diagnosis(
-        f"its code uses the database {names[0].text!r} ({names[0].evidence}), but ood saves only "
-        f"{login.database!r}",
-        f"have ood forget that one, and add its URL again with /{names[0].text} as the path; see: "
-        "ood help mongodb",
+        f"its code uses the database {names[0].text!r} ({names[0].evidence}), but ood backs up "
+        f"only {login.database!r}",
+        f"detach the database, and add its URL again with /{names[0].text} as the path; see: ood "
+        "help mongodb",
     )

@@ -1,4 +1,4 @@
-"""Finds what an app's code fixes about a login, so that no variable can change it."""
+"""Finds hard-coded database credentials, which no environment variable can override."""
 
 from __future__ import annotations
 
@@ -93,12 +93,12 @@ def _remedy(index: Index, engine: str, connections: Sequence[Connection]) -> str
         if url is not None:
             place = each.node.place if url.path.endswith(".json") else url.place
             return (
-                f"in its sources, write process.env.{variable} in place of the whole URL "
-                f"({place}), without quotes"
+                f"in the source code, replace the whole URL ({place}) with "
+                f"process.env.{variable}, without quotes"
             )
         if options is not None and options.path.endswith(".json"):  # it can't read variables
-            change = "write the login that ood has set in its variables"
+            change = "enter the credentials from the app's environment variables"
             if any(index.files("use_env_variable")):
                 change = f'add the line "use_env_variable": "{variable}", below "production"'
-            return f"in {options.path} of its sources, {change}"
+            return f"in the source file {options.path}, {change}"
     return ""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 NO_OVERLAP_NOTE = (
-    "it saves data from its memory, so a restart stops the old worker first (overlap false)"
+    "the app saves in-memory data to disk, so a restart stops the old worker first (overlap false)"
 )
 
 

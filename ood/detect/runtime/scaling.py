@@ -112,13 +112,13 @@ def nextjs_fault(major: int, *, several_machines: bool) -> str:
         return ""
     if major < NEXT_SHARES_SINCE:
         return (
-            f"Next.js {major} revalidates pages in one worker, and the others go on serving old "
-            f"ones; ood corrects that from version {NEXT_SHARES_SINCE} on"
+            f"Next.js {major} revalidates pages in one worker, and the others keep serving stale "
+            f"pages; ood fixes this from version {NEXT_SHARES_SINCE} on"
         )
     if several_machines:
         return (
-            "Next.js revalidates pages on one machine, and the others go on serving old ones, "
-            "unless the app has a cacheHandler that they share"
+            "Next.js revalidates pages on one server, and the others keep serving stale pages, "
+            "unless the app has a shared cacheHandler"
         )
     return ""
 

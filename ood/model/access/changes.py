@@ -1,4 +1,4 @@
-"""Names what a change of settings opens, and what a new guard leaves open.
+"""Reports access that a change of settings opens up, or that a new access rule leaves open.
 
 It compares who has access, not the settings, so it needs no list of possible mistakes.
 """
@@ -33,11 +33,11 @@ def openings(before: Document, after: Document) -> list[str]:
             continue
         found += site_openings(name, old, app)
         if old.part_of != app.part_of and before.inherits_guards(name):
-            found.append(f"The guards of {old.part_of} no longer cover {name}.")
+            found.append(f"The access rules of {old.part_of} no longer cover {name}.")
     found += (
-        f"allow of {name} names a trusted proxy, but is compared with its visitors' addresses, so "
-        "they are refused. Remove it there. To admit only requests that come through the proxy: "
-        "ood config -s trustedProxiesOnly true"
+        f"The allow setting of {name} lists a trusted proxy, but it is matched against visitors' "
+        "addresses, so they are refused. Remove the proxy from allow. To accept only requests "
+        "that come through the proxy: ood config -s trustedProxiesOnly true"
         for name in sorted(_allowing_proxies(after) - _allowing_proxies(before))
     )
     return [*found, *side_openings(before, after)]
@@ -95,7 +95,7 @@ def _further_addresses(strict: Access, loose: Access) -> str:
     networks = networks_of(old, new)
     further = [str(net) for net in networks if new.allows(net) and not old.allows(net)]
     if {*EVERYBODY} <= {*further}:
-        return "all addresses that it doesn't deny" if loose.deny else "all addresses"
+        return "all addresses that aren't denied" if loose.deny else "all addresses"
     return _named(further)
 
 

@@ -1,4 +1,4 @@
-"""Names the ways in that a change opens without touching a guard: routes, and the default app."""
+"""Reports access that is opened up by a change of routes or of the default app."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def _last_site(before: Document, after: Document) -> Iterator[str]:
     if sum(not app.clone_of for app in before.apps.values()) > 1 and len(left) == 1:
         ((name, app),) = left
         if not (app.default or _has_public_name(name, app)):
-            yield f"{name} is now the only site, so anybody can reach it, under any host name."
+            yield f"{name} is now the only app, so anyone can reach it under any host name."
 
 
 def _has_public_name(name: str, app: App) -> bool:
@@ -52,7 +52,10 @@ def _new_routes(name: str, before: App, after: App) -> Iterator[str]:
             if is_within(path, prefix) and _admits_more(
                 access_at(after, path), access_at(before, guarded)
             ):
-                yield f"{name}{prefix} leads to {route.app} without the guards of {name}{guarded}."
+                yield (
+                    f"{name}{prefix} is routed to {route.app}, bypassing the access rules of "
+                    f"{name}{guarded}."
+                )
                 break
 
 
@@ -63,7 +66,7 @@ def _uncovered_part(name: str, before: App, after: App, part: str) -> Iterator[s
     for guarded, inner in _routed_paths(before, part):
         strict = access_at(before, guarded)
         if all(_admits_more(access_at(after, base + inner), strict) for base in bases):
-            yield f"The guards of {name}{guarded} no longer cover {part} under its own names."
+            yield f"The access rules of {name}{guarded} no longer cover {part} on its own domains."
             return
 
 

@@ -1,4 +1,4 @@
-"""Finds guards that are valid, but protect less than they seem to.
+"""Finds access rules that are valid, but protect less than they seem to.
 
 Sites run with such settings, so only an administrator's new patterns are refused.
 """
@@ -19,8 +19,8 @@ _PATTERN = re.compile(r"\*|/(?::|\[|\{)|\$$|[,;]/|\|")
 """What other servers take for a wildcard, a placeholder, an anchor or a list."""
 _CUT_STAR = re.compile(r'(/[^\s,"]*[^\s,"/*])\*(?=[\s,"]|$)')
 """A path with a ``*`` at the end of a name, which the parser drops."""
-_NO_PATTERN = "{} is not a pattern: only a path with exactly that name is guarded"
-_PATHS = "a file or directory such as /admin, which covers all below it"
+_NO_PATTERN = "{} is not a pattern: only a path with exactly that name is protected"
+_PATHS = "a file or directory such as /admin, which covers everything below it"
 
 
 def check_new_guards(before: Mapping[str, Any], after: Mapping[str, Any]) -> None:
@@ -57,12 +57,15 @@ def change_warnings(config: Mapping[str, Any], changes: Mapping[str, Any]) -> li
 def guard_warnings(config: Mapping[str, Any]) -> Iterator[str]:
     """Yield a warning for each misleading guard in an app's settings, as they are stored."""
     for path in _patterns(config):
-        yield f"Warning: {_NO_PATTERN.format(path)}. Name {_PATHS}."
+        yield f"Warning: {_NO_PATTERN.format(path)}. Specify {_PATHS}."
     rules: Mapping[str, Any] = config.get("rules") or {}
-    for path, guards in (("the site", config), *rules.items()):
+    for path, guards in (("the app", config), *rules.items()):
         denied = guards.get("deny") or ()
         if "0.0.0.0/0" in denied and not {"::/0", "all"} & {*denied}:
-            yield f"Warning: 0.0.0.0/0 leaves {path} open over IPv6. To deny everybody, write all."
+            yield (
+                f"Warning: 0.0.0.0/0 leaves {path} open over IPv6. To deny everyone, use the "
+                "value all."
+            )
 
 
 def _star_warnings(changes: Mapping[str, Any]) -> Iterator[str]:
@@ -72,4 +75,4 @@ def _star_warnings(changes: Mapping[str, Any]) -> Iterator[str]:
         ruled = (name for name, rule in entries if any(word in str(rule) for word in RULE_GUARDS))
         paths = json.dumps(value) if key == "basicAuthPaths" else " ".join(ruled)
         for path in _CUT_STAR.findall(paths):
-            yield f"Warning: {path}* guards {path} and all below it, but not {path}.pdf."
+            yield f"Warning: {path}* protects {path} and everything below it, but not {path}.pdf."

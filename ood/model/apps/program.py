@@ -64,7 +64,7 @@ def _processors(value: Any) -> float:
     text = str(value).strip()
     match = re.fullmatch(r"(\d{1,5}(?:\.\d{1,3})?)\s*(%?)", text)
     if match is None or isinstance(value, bool):
-        raise ValueError(f"{show(value)} is not a number of processors")
+        raise ValueError(f"{show(value)} is not a number of CPUs")
     number = float(match[1]) / (100 if match[2] else 1)
     if not PROCESSORS_MIN <= number <= INSTANCES_MAX:
         raise ValueError(f"{show(value)} is out of range")
@@ -133,12 +133,12 @@ _ports = list_of(port().parse, "ports such as 1883,8883")
 
 PROCESSORS = ValueType(
     _processors,
-    f"a number of processors from {PROCESSORS_MIN} to {INSTANCES_MAX}, such as 0.5 or 50%",
+    f"a number of CPUs from {PROCESSORS_MIN} to {INSTANCES_MAX}, such as 0.5 or 50%",
     {"type": "number", "minimum": PROCESSORS_MIN, "maximum": INSTANCES_MAX},
 )
 INSTANCES = ValueType(
     _instances,
-    f"max (one per processor), a number from 1 to {INSTANCES_MAX}, or a range such as 0-4",
+    f"max (one per CPU), a number from 1 to {INSTANCES_MAX}, or a range such as 0-4",
     {
         "anyOf": [
             {"type": "integer", "minimum": 1, "maximum": INSTANCES_MAX},
@@ -200,17 +200,17 @@ GRANTED_PATHS = list_of(
 )
 VARIABLE_NAMES = list_of(
     checked_text(_ENV_NAME.fullmatch, "{} is not a valid variable name", "").parse,
-    "names of variables",
+    "environment variable names",
 )
 _PLAN_ENTRY = re.compile(rf"(?:{'|'.join(SKIPPABLE)}):[\w-]+", re.ASCII)
 PLAN_ENTRIES = list_of(
-    checked_text(_PLAN_ENTRY.fullmatch, "{} is not an entry of a plan", "").parse,
+    checked_text(_PLAN_ENTRY.fullmatch, "{} is not a valid plan entry", "").parse,
     f"KIND:NAME as in `ood plan`, of the kinds {', '.join(SKIPPABLE)}",
 )
 PACKAGE_NAME = re.compile(r"(?:@[a-z0-9][\w.-]*/)?[A-Za-z0-9][\w.-]*", re.ASCII)
 PACKAGE_NAMES = list_of(
-    checked_text(PACKAGE_NAME.fullmatch, "{} is not the name of a package", "").parse,
-    "names of npm packages",
+    checked_text(PACKAGE_NAME.fullmatch, "{} is not a valid package name", "").parse,
+    "npm package names",
 )
 
 

@@ -34,8 +34,8 @@ def check_isolated(fault: str) -> None:
     """:param fault: why this machine can't refuse outgoing connections; empty if it can."""
     if fault:
         raise UnisolatedError(
-            f"ood can't isolate a clone on this machine ({fault}), so it could send mail, "
-            "make payments, or change data that ood doesn't manage",
+            f"ood can't isolate a clone on this server ({fault}), so it could send email, make "
+            "payments, or change data that ood doesn't manage",
             ANYWAY,
         )
 
@@ -114,17 +114,17 @@ class Rehearsal(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
             yield "migration: no release command ran"
         else:
             yield f"migration: {self.migration_ms / 1000:.1f} s"
-        yield f"tables and columns gone: {', '.join(self.gone) or 'none'}"
+        yield f"tables and columns dropped: {', '.join(self.gone) or 'none'}"
         if converted := [text for text in self.columns if not text.startswith(self._removed())]:
             yield f"columns converted: {', '.join(converted)}"
-        yield f"rows gone: {', '.join(self.rows) or 'none'}"
+        yield f"rows deleted: {', '.join(self.rows) or 'none'}"
         yield from (f"not checked: {text}" for text in self.unchecked)
         if not self.responses:
-            yield "new release: not started, because it is no server"
+            yield "new release: not started, because it doesn't serve requests"
             return
-        statuses = (f"{page} answers {status}" for page, status in self.responses.items())
+        statuses = (f"{page} returns {status}" for page, status in self.responses.items())
         yield f"new release: {', '.join(statuses)}"
-        verdict = f"FAILS: {self.old_release_fault}" if self.old_release_fault else "answers"
+        verdict = f"FAILS: {self.old_release_fault}" if self.old_release_fault else "works"
         yield f"old release on the new schema: {verdict}"
 
     def _removed(self) -> tuple[str, ...]:

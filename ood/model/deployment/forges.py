@@ -13,7 +13,7 @@ _GITLAB_STATES = {PENDING: "running", SUCCESS: "success", FAILURE: "failed"}
 _DESCRIPTIONS = {
     PENDING: "The preview is being deployed",
     SUCCESS: "The preview is ready",
-    FAILURE: "The preview failed; the app's log in ood says why",
+    FAILURE: "The preview failed; see the app's log in ood",
 }
 """They never quote an error, because a repository may be public."""
 _COMMIT = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")

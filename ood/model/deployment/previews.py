@@ -78,11 +78,11 @@ def original_for(document: Document, name: str) -> str:
     app = document.app(name)
     original = app.preview_from or name
     if app.preview_of or app.part_of or not app.is_site:
-        raise ConflictError(f"{name} is not a site of its own, so it can't have previews")
+        raise ConflictError(f"{name} is not a standalone web app, so it can't have previews")
     if app.source is None or not may_be_git(app.source, app.ref):
         hint = f"set one with: ood config -a {quote(name)} -s source GIT-URL"
         raise ConflictError(f"previews need a git repository, and {name} has none", hint)
     if document.app(original).source != app.source:
-        hint = f"name a clone of it: ood preview enable {quote(name)} --from APP"
+        hint = f"choose one of its clones: ood preview enable {quote(name)} --from APP"
         raise ConflictError(f"{original} doesn't come from the repository of {name}", hint)
     return original

@@ -1,4 +1,4 @@
-"""Releases, builds and deployments, and the data copies taken before them."""
+"""Releases, builds and deployments, and the snapshots taken before them."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ FACTS = ".facts"
 PLANNING = "planning"
 MIGRATING = "running the release command"
 KEEPING = "taking a snapshot"
-STARTING = "starting it beside the old one"
-REPLACING = "stopping the old one, then starting it"
+STARTING = "starting new workers"
+REPLACING = "stopping old workers, then starting new ones"
 HELD_BACK = "nothing new was pushed since the rollback"
 SWITCHING = "switching"
 REMOVING = "removing old releases"

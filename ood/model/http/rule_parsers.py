@@ -1,4 +1,4 @@
-"""Parses sites' rules: routes, redirects, headers, access, limits, and rules for a path."""
+"""Parses request rules: routes, redirects, headers, access, limits, and rules for a path."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ def _fields(value: Any, *names: str) -> dict[str, Any]:
         raise ValueError(f"has the wrong type: {kinds.type_name(value)}")
     unknown = [name for name in value if name not in names]
     if unknown or names[0] not in value:
-        raise ValueError(f"must have {names[0]}, and nothing but {', '.join(names)}")
+        raise ValueError(f"must have {names[0]}, and can only have {', '.join(names)}")
     return value
 
 
@@ -150,7 +150,7 @@ def parse_redirect(name: str, value: Any) -> tuple[str, Redirect]:
     """
     source = _source(name)
     if source.startswith("*"):
-        raise ValueError("stands for several hosts; redirect each of them")
+        raise ValueError("matches several hosts; redirect each one separately")
     if isinstance(value, str) and not value.lstrip().startswith("{"):
         value = value.strip()
         if match := _STATUS_FIRST.fullmatch(value):
@@ -163,7 +163,7 @@ def parse_redirect(name: str, value: Any) -> tuple[str, Redirect]:
     status = kinds.whole(plain.get("status", REDIRECT_STATUS_DEFAULT))
     if str(GONE) in (plain["to"], str(status)):
         if plain["to"] not in ("", str(GONE)):
-            raise ValueError(f"has a target, but {GONE} says that there is none")
+            raise ValueError(f"has a target, which status {GONE} doesn't allow")
         return source, Redirect("", GONE)
     if status not in REDIRECT_STATUSES:
         raise ValueError(f"has the status {kinds.show(status)}")
@@ -347,7 +347,7 @@ USERS = object_of(
     "ood password APP USER",
     {"type": "string"},
 )
-USER_NAMES = kinds.list_of(kinds.TEXT.parse, "names of users")
+USER_NAMES = kinds.list_of(kinds.TEXT.parse, "user names")
 PATHS = kinds.list_of(lambda value: parse_prefix(kinds.TEXT.parse(value)), "paths such as /admin")
 NETWORKS = ValueType(
     _networks,
@@ -403,7 +403,7 @@ def _or_off(parse: Callable[[Any], Any], off: Any) -> Callable[[Any], Any]:
 def _users(value: Any) -> tuple[str, ...]:
     found: tuple[str, ...] = USER_NAMES.parse(value)
     if not found and isinstance(value, str):
-        raise ValueError("names nobody; off requires no password")
+        raise ValueError("lists no users; use off to require no password")
     return found
 
 
@@ -446,12 +446,12 @@ def _rule(name: str, value: Any) -> tuple[str, PathRule]:
     if isinstance(value, str):
         value = kinds.from_json(value) if value.lstrip().startswith("{") else _from_words(value)
     if not isinstance(value, dict) or not value:
-        raise ValueError(f"must have some of: {', '.join(_RULE_PARSERS)}")
+        raise ValueError(f"must have at least one of: {', '.join(_RULE_PARSERS)}")
     unknown = sorted(set(value) - {*_RULE_PARSERS})
     if unknown:
         raise ValueError(f"has {kinds.show(unknown[0])}; allowed: {', '.join(_RULE_PARSERS)}")
     if _EXTENSION.fullmatch(name) and set(value) != {"headers"}:
-        raise ValueError("is for headers only: apps may take /admin/x.css for /admin")
+        raise ValueError("can only set headers, because apps may treat /admin/x.css as /admin")
     parsed = {}
     for key, one in value.items():
         try:

@@ -190,7 +190,7 @@ def _upstream(value: Any) -> Upstream:
     plain = _from_words(value)
     unknown = sorted(set(plain) - {"address", "weight", "backup", "host", *TLS_KEYS})
     if unknown:
-        raise ValueError(f"an upstream has no {unknown[0]}")
+        raise ValueError(f"an upstream has the unknown key {unknown[0]}")
     address, weight = plain.get("address"), plain.get("weight", 1)
     backup = plain.get("backup", False)
     if not isinstance(address, str) or not address:

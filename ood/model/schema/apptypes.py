@@ -41,13 +41,13 @@ def _kind_faults(plain: Mapping[str, Any], kind: Any, prefix: str) -> list[Fault
     if kind in PROGRAMS and not has_location:
         return [Fault(f"{prefix}cwd", "is missing", kinds.ABSOLUTE_PATH.allowed)]
     if kind == WORKER and "-" in str(plain.get("instances", "")):
-        problem = "can't be a range for an app of type worker: nobody visits it"
+        problem = "can't be a range for an app of type worker, which receives no requests"
         return [Fault(f"{prefix}instances", problem, "a number, or max")]
     if kind == PROXY and not upstreams:
-        problem = "is missing: the servers of an app of type proxy"
+        problem = "is missing: an app of type proxy needs upstream servers"
         return [Fault(f"{prefix}upstreams", problem, UPSTREAMS.allowed)]
     if kind == STATIC and not has_location:
-        problem = "is missing: the directory with the files"
+        problem = "is missing: a static site needs a directory to serve"
         return [Fault(f"{prefix}cwd", problem, kinds.ABSOLUTE_PATH.allowed)]
     if kind != PROXY and upstreams:
         problem = f"can't be used for an app of type {kind}"

@@ -114,6 +114,8 @@ def scaled(app: App, wanted: str) -> int | str:
     try:
         instances: int | str = program.INSTANCES.parse(value)
     except ValueError as error:
-        allowed = f"{program.INSTANCES.allowed}; +N and -N change it; ood stop ends the app"
+        allowed = (
+            f"{program.INSTANCES.allowed}; +N and -N add or remove workers; ood stop stops the app"
+        )
         raise InvalidError([Fault("instances", str(error), allowed)]) from None
     return instances

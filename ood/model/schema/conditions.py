@@ -49,5 +49,5 @@ def check_unchanged(
         matches[stored] = matches.get(stored, False) or as_sent == expected
     if changed := [key for key, is_same in matches.items() if not is_same]:
         raise ChangedError(
-            f"somebody else has changed {', '.join(changed)}", "look at that, and try again"
+            f"someone else has changed {', '.join(changed)}", "review the change, then try again"
         )

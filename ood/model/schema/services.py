@@ -171,7 +171,7 @@ CHECK_KEYS = _table(
 SERVER_KEYS = _table(
     host=HOST,
     port=PORT,
-    app=ValueType(_app, "an app of ood"),
+    app=ValueType(_app, "the name of an app"),
     forwarder=_known(BAD_FORWARDER, *FORWARDERS, ANY_FORWARDER),
     weight=integer(0, LARGEST_WEIGHT),
     upper_threshold=integer(0, LARGEST_COUNT),
@@ -322,11 +322,11 @@ def _distinct(
 def _service(raw: object, at: str, faults: list[Fault], leniency: Leniency) -> Service:
     fields = _Fields(SERVICE_KEYS, raw, at, faults)
     if leniency.address_of is None:
-        fields.refuse(["interface"], "is only known to the API")
+        fields.refuse(["interface"], "can only be set through the API")
     elif "interface" in fields:  # it takes precedence over a host
         found = leniency.address_of(fields["interface"])
         if found is None:
-            fields.wrong("interface", f"{show(fields['interface'])} has no address on this machine")
+            fields.wrong("interface", f"{show(fields['interface'])} has no address on this server")
         fields["host"] = fields.given["host"] = found or ALL_IPV4
     kind = fields.get("type", DEFAULT_TYPE)
     if kind == "fwmark":
@@ -386,7 +386,7 @@ def _server(
     server = Server(**fields.of(Server))
     if server.lower_threshold > server.upper_threshold:
         limit = f"at most upper_threshold ({server.upper_threshold})"
-        fields.wrong("lower_threshold", f"{server.lower_threshold} is above the upper one", limit)
+        fields.wrong("lower_threshold", f"{server.lower_threshold} is above upper_threshold", limit)
     # The kernel accepts a different port here but ignores it: packets keep their own.
     if (
         server.forwarder in FIXED_PORT
@@ -415,8 +415,8 @@ def _choose_forwarder(fields: _Fields, service: Service, leniency: Leniency) -> 
         fields.wrong("forwarder", BAD_FORWARDER)
     if "host" in fields and (":" in fields["host"]) != (service.family == 6):
         if service.type != "tcp" or fields.given.get("forwarder", "") not in OPEN_FORWARDERS:
-            problem = f"is not IPv{service.family}, as its service is"
-            fields.wrong("host", problem, "for tcp both families, with forwarder r")
+            problem = f"is not IPv{service.family}, unlike its service"
+            fields.wrong("host", problem, "either family for type tcp with forwarder r")
         fields["forwarder"] = "r"
 
 

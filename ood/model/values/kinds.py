@@ -118,7 +118,7 @@ def as_object(value: Any, one: str) -> dict[str, Any]:
     """
     if isinstance(value, str):
         if not value.lstrip().startswith("{"):
-            raise ValueError(f"is not a JSON object; one {one}")
+            raise ValueError(f"is not a JSON object; to set one {one}")
         value = from_json(value)
     if not isinstance(value, dict):
         raise ValueError(f"is {type_name(value)}, not an object")

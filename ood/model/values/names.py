@@ -1,4 +1,4 @@
-"""Names of apps, machines, hosts and users."""
+"""Names of apps, servers, hosts and users."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def parse_machine_name(value: Any) -> str:
 
     :raises ValueError: the name is invalid.
     """
-    return _matching(_MACHINE, "a valid machine name")(as_text(value).lower())
+    return _matching(_MACHINE, "a valid server name")(as_text(value).lower())
 
 
 def parse_domain(value: Any) -> str:
@@ -108,7 +108,7 @@ def _email(value: Any) -> str:
 
 APP = ValueType(parse_app_name, "the name of an app", STRING)
 APPS = list_of(parse_app_name, "app names")
-MACHINES = list_of(parse_machine_name, "names of machines such as web1,web2")
+MACHINES = list_of(parse_machine_name, "server names such as web1,web2")
 DOMAIN = ValueType(_single_domain, "a domain such as ood.example.com", STRING)
 DOMAINS = list_of(parse_domain, "host names such as example.com or *.example.com")
 USER = ValueType(_matching(_USER_NAME, "a valid user name"), "a name or numeric ID", STRING)

@@ -65,7 +65,7 @@ def parse_networks(text: str) -> tuple[str, ...]:
     """
     words = split_networks(text)
     if len(words) != 1:
-        raise ValueError(f"{text} contains several; list them separately")
+        raise ValueError(f"{text} contains several addresses; list them separately")
     word = words[0]
     if word.lower() in NAMED:
         return NAMED[word.lower()]

@@ -60,7 +60,7 @@ class NodeChoice(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit
     lacking: str = ""
 
     def __str__(self) -> str:
-        which = "the machine's Node" if self.version == SYSTEM else f"Node {self.version}"
+        which = "the system's Node.js" if self.version == SYSTEM else f"Node.js {self.version}"
         return f"{which} ({self.lacking or self.because})"
 
 
@@ -256,7 +256,7 @@ def _of_lts(name: str, today: date) -> Range:
     lines = supported_lts(today).intervals
     if re.fullmatch(r"-\d", name) and int(name[1:]) < len(lines):
         return Range((lines[-1 - int(name[1:])],))
-    raise ValueError(f"names no LTS version: {name}; known: {', '.join(LTS_NAMES)}")
+    raise ValueError(f"has an unknown LTS name: {name}; known: {', '.join(LTS_NAMES)}")
 
 
 def _interval(text: str) -> tuple[Version, Version] | None:
@@ -270,13 +270,13 @@ def _interval(text: str) -> tuple[Version, Version] | None:
     while position < len(text):
         match = _COMPARATOR.match(text, position)
         if match is None or match.end() == position:
-            raise ValueError(f"{kinds.show(text)} isn't a version of Node")
+            raise ValueError(f"{kinds.show(text)} isn't a Node.js version")
         one_low, one_high = comparator_interval(match["sign"] or "", match["version"])
         low, high = max(low, one_low), min(high, one_high)
         position = match.end()
         rest = text[position:]
         if rest and not rest[0].isspace() and rest[0] not in "<>=~^":
-            raise ValueError(f"{kinds.show(text)} isn't a version of Node")
+            raise ValueError(f"{kinds.show(text)} isn't a Node.js version")
         position += len(rest) - len(rest.lstrip())
     return (low, high) if low < high else None
 
@@ -327,13 +327,13 @@ def _node(value: Any) -> str:
         value = str(value)
     text: str = kinds.TEXT.parse(value).strip()
     if text != SYSTEM and not parse_range(text, date(2100, 1, 1)).intervals:
-        raise ValueError(f"{kinds.show(text)} matches no version of Node")
+        raise ValueError(f"{kinds.show(text)} matches no Node.js version")
     return text
 
 
 NODE_VERSION = kinds.ValueType(
     _node,
-    "versions such as 22, >=20 <23 or lts; system is the machine's own",
+    "versions such as 22, >=20 <23 or lts, or system for the system's Node.js",
     {"type": "string", "maxLength": RANGE_LENGTH_MAX},
 )
 
@@ -345,4 +345,4 @@ def _choice(value: Any) -> NodeChoice:
         raise ValueError(str(error)) from None
 
 
-NODE_CHOICE = kinds.ValueType(_choice, "what ood has chosen", {"type": "object"})
+NODE_CHOICE = kinds.ValueType(_choice, "the version that ood chose", {"type": "object"})

@@ -43,7 +43,7 @@ def order(version: str) -> Order:
     """
     found = _VERSION.fullmatch(version)
     if found is None:
-        raise ValueError(f"{version!r} is no version")
+        raise ValueError(f"{version!r} is not a valid version")
     parts = found[4].split(".") if found[4] else ()
     labels = tuple((False, int(part), "") if part.isdigit() else (True, 0, part) for part in parts)
     return (int(found[1]), int(found[2]), int(found[3])), not labels, labels
@@ -89,7 +89,7 @@ def _alternatives(allowed: str) -> tuple[tuple[tuple[str, str], ...], ...]:
             words = [f">={words[0]}", f"<={words[2]}"]
         matches = [found for found in map(_COMPARATOR.fullmatch, words) if found]
         if len(matches) < len(words):
-            raise ValueError(f"{allowed!r} is no range")
+            raise ValueError(f"{allowed!r} is not a valid range")
         alternatives.append(tuple((found[1] or "", found[2]) for found in matches))
     return tuple(alternatives)
 

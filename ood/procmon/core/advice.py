@@ -1,4 +1,4 @@
-"""Advice about errors that depends on the site.
+"""Advice about errors that depends on the app.
 
 Each piece of advice ends with a colon and a command, which must work as printed. ``{app}`` and
 ``{cwd}`` are substituted when it is shown.
@@ -113,7 +113,7 @@ def newer_node(site: SiteFacts) -> str:
 
 def requires_newer(site: SiteFacts, _: str) -> str:
     """Suggest a newer Node, regardless of the version that the site's files specify."""
-    return f"run it on a newer one: {newer_node(site)}"
+    return f"switch to a newer version: {newer_node(site)}"
 
 
 def other_node(site: SiteFacts) -> str:
@@ -122,7 +122,7 @@ def other_node(site: SiteFacts) -> str:
         return "update the app's native modules, and rebuild them: ood deploy {app}"
     why = f" ({site.unavailable_node})" if site.unavailable_node else ""
     return (
-        f"it may not support the version of Node that it runs on{why}. To try another one: ood "
+        f"the app may not support its current Node.js version{why}. To try another one: ood "
         f"config -a {{app}} -s node {shlex.quote(site.other_node)}{REBUILD}"
     )
 
@@ -144,10 +144,13 @@ def elsewhere(site: SiteFacts, port: str) -> str:
     if site.port_variable:
         quoted = shlex.quote(f"env.{site.port_variable}")
         command = f"ood config -a {{app}} -s {quoted} '{{port}}'{RESTART}"
-        return f"it takes its port from another variable, {site.port_variable}: {command}"
+        return (
+            f"the app reads its port from another environment variable, {site.port_variable}: "
+            f"{command}"
+        )
     return (
-        "it must listen on the port in PORT; in args, {port} stands for it. If it can't, run it "
-        f"without a port, and add a site NAME that forwards to it: {AS_WORKER} && ood init NAME "
+        "the app must listen on the port in PORT (use {port} in args). If it can't, run it "
+        f"without a port, and add a proxy app that forwards to it: {AS_WORKER} && ood init NAME "
         f"--upstream {shlex.quote(f'http://127.0.0.1:{port}')}"
     )
 
@@ -155,13 +158,13 @@ def elsewhere(site: SiteFacts, port: str) -> str:
 def silent(site: SiteFacts) -> str:
     """Distinguish a worker from a server that is slow, or listens elsewhere."""
     if site.silent:
-        return f"its code doesn't open any, so make it a worker: {AS_WORKER}"
-    slow = f"if it only starts slowly, give it more time: {MORE_TIME}"
+        return f"the app's code opens no port, so run it as a background worker: {AS_WORKER}"
+    slow = f"if it is just slow to start, give it more time: {MORE_TIME}"
     if site.serves:
-        return f"it is a server, so its last lines may show what it is waiting for; {slow}"
+        return f"the app's last log lines may show what it is waiting for; {slow}"
     return (
-        f"if it doesn't need a port, make it a worker ({AS_WORKER}); otherwise it must "
-        f"listen on process.env.PORT; {slow}"
+        f"if the app doesn't need a port, run it as a background worker ({AS_WORKER}); otherwise "
+        f"it must listen on process.env.PORT; {slow}"
     )
 
 
@@ -191,8 +194,8 @@ def larger_heap(site: SiteFacts, _: str) -> str:
     if site.memory_limit_mb and not given:  # the heap follows the limit
         command = f"ood config -a {{app}} -s memoryLimit {2 * site.memory_limit_mb:d}M{RESTART}"
     return (
-        "if its memory use never stops growing, its code must be fixed; if it needs "
-        f"that much: {command}"
+        "if its memory use keeps growing, the app has a leak; if it really needs that much: "
+        f"{command}"
     )
 
 
@@ -202,27 +205,31 @@ def missing_module(site: SiteFacts, name: str) -> str:
         return typescript(site, name)
     if name.startswith((".", "/")):
         if "build" in site.scripts:
-            return "if its name is right (case matters), it must be built: ood deploy {app} --build"
-        return "it was not deployed: check its name (case matters) and its location in {cwd}"
+            return (
+                "if the file name is right (case matters), build the app: ood deploy {app} --build"
+            )
+        return "the file was not deployed: check its name (case matters) and its location in {cwd}"
     package = "/".join(name.split("/")[: 2 if name.startswith("@") else 1])
     if not package or package in site.packages:
         return "install the dependencies: ood deploy {app}"
     if name.startswith(site.aliases) or not PACKAGE_NAME.fullmatch(package):
         return _short_name(site)
-    bug = "it is not among the dependencies in package.json, which is a bug in the app"
+    bug = "the package is not listed in the dependencies in package.json, which is a bug in the app"
     if site.released:
         quoted = shlex.quote(",".join(dict.fromkeys((*site.extra_packages, package))))
         command = f"ood config -a {{app}} -s extraPackages {quoted}{REBUILD}"
-        return f"{bug}; if that is a package on npm, give it to each release: {command}"
+        return f"{bug}; if it is on npm, install it in every release: {command}"
     return f"{bug}; {change_package(site, 'add it', 'install', package)}"
 
 
 def _short_name(site: SiteFacts) -> str:
-    cause = "it is not a package, but a short name that only the app's build tools know"
+    cause = "this is not a package, but a path alias that only the app's build tools know"
     if not site.resolving_script or not site.released:
-        return f"{cause}; its developer has to make the build replace it, as tsc-alias does"
+        return (
+            f"{cause}; the developer has to resolve it during the build, for example with tsc-alias"
+        )
     command = f"ood deploy {{app}} --script {shlex.quote(site.resolving_script)}"
-    return f"{cause}. To run its sources with those tools: {command}"
+    return f"{cause}. To run the source code with those tools: {command}"
 
 
 def change_package(site: SiteFacts, change: str, *arguments: str) -> str:
@@ -236,7 +243,7 @@ def change_package(site: SiteFacts, change: str, *arguments: str) -> str:
 
 
 def in_sources(change: str) -> str:
-    return f"{change} in its sources, then: ood deploy {{app}}"
+    return f"{change} in the source code, then: ood deploy {{app}}"
 
 
 def line_ends(site: SiteFacts) -> str:
@@ -248,7 +255,7 @@ def line_ends(site: SiteFacts) -> str:
 
 def configuration(site: SiteFacts, _: str) -> str:
     """Suggest creating a configuration file, where the next update doesn't remove it."""
-    copy = "it usually comes with an example: copy that to the right name and edit it"
+    copy = "apps usually come with an example file: copy it to the right name and edit it"
     return in_sources(copy) if site.released else f"{copy} in {{cwd}}, then: ood restart {{app}}"
 
 
@@ -262,13 +269,13 @@ def typescript(site: SiteFacts, _: str) -> str:
     """Suggest running TypeScript with the site's own tools."""
     if site.commands:
         command = f"ood config -a {{app}} -s interpreter {shlex.quote(site.commands[0])}{RESTART}"
-        return f"run it with the {site.commands[0]} that it includes: {command}"
+        return f"run the app with its bundled {site.commands[0]}: {command}"
     if "build" in site.scripts:
         return (
-            "it must be compiled first, and run from the FILE that its build writes, often in "
-            "dist: ood deploy {app} --build --script FILE"
+            "compile the app first, and run the resulting FILE, which is often in dist: ood "
+            "deploy {app} --build --script FILE"
         )
-    return f"newer versions of Node can run simple TypeScript: {newer_node(site)}"
+    return f"newer Node.js versions can run simple TypeScript: {newer_node(site)}"
 
 
 def syntax(site: SiteFacts, subject: str) -> str:
@@ -276,8 +283,8 @@ def syntax(site: SiteFacts, subject: str) -> str:
     if site.script.endswith(TYPESCRIPT):
         return typescript(site, subject)
     return (
-        "if the code is wrong, it must be corrected in its sources; otherwise try a newer version "
-        f"of Node: {newer_node(site)}"
+        "if the error is real, fix it in the source code; otherwise try a newer Node.js version: "
+        f"{newer_node(site)}"
     )
 
 
@@ -286,13 +293,17 @@ def permission_denied(site: SiteFacts, subject: str) -> str:
     if site.missing_directory and not site.denied_path:
         return no_file(site, subject)
     if site.sealed and site.denied_path:  # releases share these files, so they must stay root's
-        return "it is confined, and may change its own code only at paths in the setting shared"
+        return (
+            "the app is sandboxed, and its code is read-only except for the paths in the shared "
+            "setting"
+        )
     if subject.startswith("listen") or not site.denied_path:
         return (
-            "check which user it runs as, and that user's permissions: ood config -a {app} -g user"
+            "check which user the app runs as, and that user's permissions: ood config -a {app} "
+            "-g user"
         )
     quoted = shlex.join((site.user, site.denied_path))
-    return f"it runs as {site.user}; as root: chown -R {quoted}{RESTART}"
+    return f"the app runs as {site.user}; as root: chown -R {quoted}{RESTART}"
 
 
 def no_file(site: SiteFacts, _: str) -> str:
@@ -305,11 +316,12 @@ def no_file(site: SiteFacts, _: str) -> str:
         quoted = shlex.quote(",".join((*site.shared, f"{path}/")))
         command = f"ood config -a {{app}} -s shared {quoted}{REBUILD}"
         return (
-            f"its directory doesn't exist either. To give it one that outlasts updates: {command}"
+            "the file's directory doesn't exist either. To create it as a persistent directory: "
+            f"{command}"
         )
     quoted = shlex.join((site.user, site.missing_directory))
     return (
-        "its directory doesn't exist. If the app keeps data there, create it, as root: "
+        "the file's directory doesn't exist. If the app keeps data there, create it, as root: "
         f"{CD_TO_APP}install -d -o {quoted}{RESTART}"
     )
 
@@ -331,10 +343,10 @@ def unset(site: SiteFacts) -> str:
     shown = site.unset[:VARIABLES_SHOWN]
     quoted = " ".join(f"-s {shlex.quote(f'env.{name}')} VALUE" for name in shown)
     return (
-        f"variables that it may need are not set: {', '.join(shown)}. The app's "
-        "documentation or its developer can tell you their values (for a secret that only it "
-        "uses, the output of openssl rand -hex 32 will do). To set them: "
-        f"ood config -a {{app}} {quoted}{RESTART}"
+        f"environment variables that the app may need are not set: {', '.join(shown)}. The app's "
+        "documentation or its developer can tell you their values (for a secret that only the "
+        "app uses, the output of openssl rand -hex 32 will do). To set them: ood config -a "
+        f"{{app}} {quoted}{RESTART}"
     )
 
 
@@ -342,9 +354,9 @@ def missing_database(site: SiteFacts) -> tuple[str, str]:
     """Return the explanation and the advice for a site without the database that it needs."""
     engine = site.missing_database
     return (
-        f"it needs {TITLES[engine]}, and has no database",
-        "if it has one elsewhere, see: ood help databases. To create one: "
-        f"ood database add {{app}} {shlex.quote(engine)}{RESTART}",
+        f"it needs {TITLES[engine]}, but has no database",
+        "to use an existing database, see: ood help databases. To create one: ood database add "
+        f"{{app}} {shlex.quote(engine)}{RESTART}",
     )
 
 
@@ -376,24 +388,22 @@ def refused(_: SiteFacts, address: str) -> str:
         )
     if port in ENGINES:
         return (
-            f"this is probably {service}: start it. If the app has its database elsewhere, set the "
-            "variable with the address. For a new one on this machine: ood database add {app} "
-            f"{shlex.quote(ENGINES[port])}{RESTART}"
+            f"this is probably {service}: start it. If the app has its database elsewhere, set "
+            "the environment variable for its address. To create a database on this server: ood "
+            f"database add {{app}} {shlex.quote(ENGINES[port])}{RESTART}"
         )
-    install = (
-        f"apt install {package}" if package else "its developers provide packages, Debian doesn't"
-    )
+    install = f"apt install {package}" if package else "from the vendor's packages; Debian has none"
     return (
         f"this is probably {service}: start it, or install it ({install}). If it runs on another "
-        "machine, set the variable with its address: ood config -a {app} -s "
-        f"env.NAME ADDRESS{RESTART}"
+        "server, set the environment variable for its address: ood config -a {app} -s env.NAME "
+        f"ADDRESS{RESTART}"
     )
 
 
 def _new_database(engine: str) -> str:
     """Suggest a database of ood's own, for a site whose variables name none."""
     command = f"ood database add {{app}} {shlex.quote(engine)}{RESTART}"
-    return f"check its database settings; for a new, empty database on this machine: {command}"
+    return f"check its database settings; for a new, empty database on this server: {command}"
 
 
 def mongodb_login(_site: SiteFacts, _subject: str) -> str:
@@ -405,7 +415,7 @@ def postgres_login(_: SiteFacts, user: str) -> str:
     quoted = shlex.quote(f'\\password "{user}"')
     return (
         f"give that user the password that the app uses: sudo -u postgres psql -c {quoted}; if "
-        f"there is none: sudo -u postgres createuser --pwprompt {shlex.quote(user)}"
+        f"the user doesn't exist: sudo -u postgres createuser --pwprompt {shlex.quote(user)}"
     )
 
 
@@ -436,7 +446,9 @@ def mysql_login(site: SiteFacts, user: str) -> str:
     who = f"'{user}'@'localhost'"
     grant = f"GRANT ALL ON `{site.database_name}`.* TO {who}"
     quoted = shlex.quote(f"CREATE USER IF NOT EXISTS {who} IDENTIFIED BY 'PASSWORD'; {grant}")
-    return f"check the password; to create the user, with that for PASSWORD: sudo mysql -e {quoted}"
+    return (
+        f"check the password; to create the user, replace PASSWORD and run: sudo mysql -e {quoted}"
+    )
 
 
 def mysql_database(_: SiteFacts, database: str) -> str:
@@ -446,7 +458,7 @@ def mysql_database(_: SiteFacts, database: str) -> str:
 
 
 def no_host(_: SiteFacts, host: str) -> str:
-    check = "check the name, and whether DNS works on this machine"
+    check = "check the name, and whether DNS works on this server"
     return f"{check}: getent hosts {shlex.quote(host)}" if host else check
 
 

@@ -1,4 +1,4 @@
-"""Explains deaths by exit status, signal and last output."""
+"""Explains why a worker exited, from its exit status, signal and last output."""
 
 from __future__ import annotations
 
@@ -160,7 +160,7 @@ def _for_lack_of_database(site: SiteFacts, cause: Cause) -> Cause | None:
 
 def _for_sources(advice: str) -> str:
     """Adapt advice to a removed release: only its sources still exist."""
-    adapted = advice.replace(CD_TO_APP, "in its sources, ").replace("{cwd}", "its sources")
+    adapted = advice.replace(CD_TO_APP, "in the source code, ").replace("{cwd}", "the source code")
     return adapted.replace(RESTART, REPEAT)
 
 
@@ -260,8 +260,8 @@ def _silent(facts: ExitFacts) -> Cause:
     if facts.site.handed and any(LISTENS.search(line) for line in facts.log):
         return Cause(
             NO_PORT,
-            "it opened a port other than PORT, as some programs do if PORT already answers",
-            f"give it a port to itself: ood config -a {{app}} -s handoff never{RESTART}",
+            "it opened a port other than PORT, as some programs do if PORT is already in use",
+            f"give the app its own port: ood config -a {{app}} -s handoff never{RESTART}",
         )
     lines = (*facts.err, *facts.log)
     return _of_database(lines, facts.site) or Cause(
@@ -274,7 +274,7 @@ def _heap(facts: ExitFacts) -> Cause | None:
         return None
     return Cause(
         "heap",
-        "the JavaScript heap was out of memory",
+        "the JavaScript heap ran out of memory",
         larger_heap(facts.site, ""),
     )
 
@@ -319,9 +319,8 @@ def _by_signal(facts: ExitFacts) -> Cause | None:
             return Cause(
                 OOM_KILL,
                 "the kernel killed it because memory was exhausted",
-                "give the machine or the service more memory, run fewer "
-                "workers, or have them replaced before they use too much: ood config -a {app} -s "
-                "maxMemoryRestart 300M",
+                "give the server or the service more memory, run fewer workers, or have them "
+                "replaced before they use too much: ood config -a {app} -s maxMemoryRestart 300M",
             )
         case "SIGKILL":
             return Cause("killed", "it was killed with SIGKILL, but not by ood")
@@ -331,12 +330,12 @@ def _by_signal(facts: ExitFacts) -> Cause | None:
             return Cause(
                 "abort",
                 "it aborted, as V8 does when memory runs out, and native code when a check fails",
-                "see its last lines; a native module may need rebuilding: ood deploy {app}",
+                "see its last log lines; a native module may need rebuilding: ood deploy {app}",
             )
         case name if name in _NATIVE:
             return Cause("native", f"native code crashed ({name})", other_node(facts.site))
         case name:
-            return Cause("killed", f"it got the signal {name}, but not from ood")
+            return Cause("killed", f"it received {name}, but not from ood")
 
 
 def _by_exit(facts: ExitFacts) -> Cause:
@@ -398,8 +397,8 @@ def _usage(facts: ExitFacts) -> Cause:
         advice = f"this probably starts it: {command}"
     else:
         advice = (
-            "choose them from its usage message (ood log {app}), then: "
-            f"ood config -a {{app}} -s args 'ARGUMENTS'{RESTART}"
+            "choose the arguments from the usage message (ood log {app}), then: ood config -a "
+            f"{{app}} -s args 'ARGUMENTS'{RESTART}"
         )
     return Cause(
         "usage",

@@ -1,4 +1,4 @@
-"""Explanations of errors that end Node apps."""
+"""Explanations of errors that crash Node.js apps."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ MONGODB_REFUSES = (
 """Errors for a URL that is a placeholder, or lacks the right login."""
 
 _WITHOUT_TLS = (
-    "one on this machine doesn't need it: remove the option ssl in its sources, then: "
-    "ood update {app}"
+    "a local database needs no encryption: remove the ssl option from the source code, then: ood "
+    "update {app}"
 )
 _SET_UP_TABLES = (
-    "its README may name a command that creates or migrates the tables; to run one: ood run {app} "
-    "-- COMMAND. To apply a file with SQL, unless it uses SQLite: ood database shell {app} < FILE"
+    "the app's README may give a command that creates or migrates the tables; to run it: ood run "
+    "{app} -- COMMAND. To apply an SQL file (except with SQLite): ood database shell {app} < FILE"
 )
 
 NO_TABLE = "no-tables"
@@ -97,7 +97,7 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "no-address",
         r"listen EADDRNOTAVAIL[^\n]* (\S+)|listen EADDRNOTAVAIL",
-        "it tries to listen on an address that this machine doesn't have",
+        "it tries to listen on an address that this server doesn't have",
         "make it listen on 127.0.0.1; many apps read the address from HOST: ood config -a {app} "
         f"-s env.HOST 127.0.0.1{RESTART}",
     ),
@@ -113,37 +113,37 @@ ERRORS: tuple[KnownError, ...] = (
         "database-login",
         r"password authentication failed for user \"([^\"\n]+)\""
         r"|role \"([^\"\n]+)\" does not exist",
-        "PostgreSQL refuses the login",
+        "PostgreSQL rejected the credentials",
         postgres_login,
         anywhere=True,
     ),
     _error(
         "database-login",
         r"Access denied for user '([^'\n]+)'@",
-        "the database refuses the login",
+        "the database rejected the credentials",
         mysql_login,
         anywhere=True,
     ),
     _error(
         "database-login",
         MONGODB_REFUSES,
-        "its URL for MongoDB is wrong",
+        "its MongoDB URL is wrong",
         mongodb_login,
         anywhere=True,
     ),
     _error(
         "database-driver",
         r"Unsupported OP_QUERY command",
-        "its package for MongoDB is too old for the server",
-        'in package.json of its sources, change the version of "mongoose" to "^5.13.0", or that '
-        'of "mongodb" to "^3.7.0", then: ood update {app}',
+        "its MongoDB driver is too old for the database server",
+        'in the app\'s package.json, change the version of "mongoose" to "^5.13.0", or that of '
+        '"mongodb" to "^3.7.0", then: ood update {app}',
         anywhere=True,
     ),
     _error(
         "service-key",
         r"\w*Strategy requires an? (?:client|consumer)\w+ option|Neither apiKey nor config\.auth"
         r"|Missing API key\. Pass it",
-        "it has no key for an outside service, such as a login with Google",
+        "it has no API key for an external service, such as Google sign-in",
         service_keys,
     ),
     _error(
@@ -170,8 +170,8 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "database-name",
         r"command denied to user [^\n]{1,200} for table `([^`\n]+)`\.",
-        "its queries name a database that isn't its own",
-        "in its sources, remove that name and its dot from the queries, then: ood update {app}",
+        "its queries refer to a database other than its own",
+        "in the source code, remove that name and its dot from the queries, then: ood update {app}",
     ),
     _error(
         "database-schema",
@@ -183,9 +183,9 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "database-ahead",
         r"The migration directory is corrupt|previously executed migration \S+ is missing",
-        "its database has migrations that this release lacks, which its start refuses",
-        "deploy a version that has them: ood update {app}. Or choose the snapshot from before the "
-        "update that brought them: ood snapshots {app}",
+        "it refuses to start because its database has migrations that this release lacks",
+        "deploy a version that has them: ood update {app}. Or restore the snapshot from before "
+        "the update that applied them: ood snapshots {app}",
         anywhere=True,
     ),
     _error(
@@ -207,13 +207,13 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "database-tls",
         NO_DATABASE_TLS,
-        "it demands encryption from a database that has none",
+        "it requires TLS, which its database doesn't offer",
         _WITHOUT_TLS,
     ),
     _error(
         "database-tls",
         SELF_SIGNED,
-        "it demands a trusted certificate from a server, such as its database",
+        "it requires a trusted certificate from a server, such as its database",
         _WITHOUT_TLS,
     ),
     _error(
@@ -234,15 +234,15 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "tables",
         r"SQLITE_ERROR(?!.*(?:already exists|duplicate column))",
-        "SQLite refuses one of its statements",
-        "correct that query or migration in its sources, then: ood update {app}",
+        "SQLite rejected one of its statements",
+        "correct that query or migration in the source code, then: ood update {app}",
     ),
     _error(
         "tables",
         r"SQLITE_(?:ERROR|CORRUPT|NOTADB)|Migrations?AreLocked|MigrationLocked"
         r"|[Mm]igration table is already locked",
-        "its database tables are not as it expects: a migration may have been interrupted",
-        "restore the database from a backup; if the site has no content yet, let it create a new "
+        "its database tables are in an unexpected state: a migration may have been interrupted",
+        "restore the database from a backup; if the app has no content yet, let it create a new "
         "one: stop the app, remove the file or empty the database, and start it again",
     ),
     _error(
@@ -254,7 +254,7 @@ ERRORS: tuple[KnownError, ...] = (
         r"|RegExp\.escape|process\.(?:getBuiltinModule|loadEnvFile)"
         r"|\w+\.(?:toSorted|toReversed|toSpliced|findLast|isSubsetOf)) is not a function)"
         r"|(requires Node(?:\.js)? version \S+)|(Node(?:\.js)? version \S+ is required)",
-        "it requires a newer version of Node",
+        "it requires a newer Node.js version",
         requires_newer,
         anywhere=True,
     ),
@@ -268,7 +268,7 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "native-module",
         r"NODE_MODULE_VERSION|ERR_DLOPEN_FAILED|was compiled against a different Node",
-        "a native module was built for another version of Node, or another system",
+        "a native module was built for another Node.js version, or another system",
         "reinstall it for the current version: ood deploy {app}",
     ),
     _error(
@@ -286,13 +286,13 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "module-kind",
         r"ERR_REQUIRE_ESM",
-        "it loads an ES module with require(), which requires a newer version of Node",
+        "it loads an ES module with require(), which requires a newer Node.js version",
         requires_newer,
     ),
     _error(
         "file-kind",
         r"ERR_UNKNOWN_FILE_EXTENSION|ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX",
-        "Node can't run this type of file",
+        "Node.js can't run this type of file",
         typescript,
     ),
     _error(
@@ -304,7 +304,7 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "syntax",
         r"^SyntaxError",
-        "its source code has a syntax error, or needs a newer version of Node",
+        "its source code has a syntax error, or needs a newer Node.js version",
         syntax,
     ),
     _error(
@@ -375,14 +375,14 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "no-file",
         r"(?:^|\n)\S*node: (\S+): not found",
-        "the file with its variables doesn't exist",
+        "its environment file doesn't exist",
         "put it back or create it, then start the app again",
         anywhere=True,
     ),
     _error(
         "bad-option",
         r"(?:^|\n)\S*node\S*: (?:bad option: )?(.*(?:option|argument|NODE_OPTIONS).*)",
-        "Node rejected an option",
+        "Node.js rejected an option",
         f"remove the options: ood config -a {{app}} --unset nodeArgs{RESTART}",
         anywhere=True,
     ),
@@ -408,9 +408,9 @@ STATUSES: Mapping[int, KnownExit] = {
     0: KnownExit(
         "ended",
         "it exited normally: it had nothing left to do, or called process.exit()",
-        "a server runs as long as it listens, so check the script (ood config -a {app} "
-        "-g script). If the program has done its work, make it a scheduled job: ood "
-        "config -a {app} -s type job -s schedule '0 4 * * *'",
+        "a web app runs as long as it listens, so check the script (ood config -a {app} -g "
+        "script). If the program has done its work, make it a scheduled job: ood config -a {app} "
+        "-s type job -s schedule '0 4 * * *'",
     ),
     5: KnownExit("native", "V8 had a fatal error"),
     7: KnownExit(
@@ -420,7 +420,7 @@ STATUSES: Mapping[int, KnownExit] = {
     ),
     9: KnownExit(
         "bad-option",
-        "Node rejected an option",
+        "Node.js rejected an option",
         f"remove the options: ood config -a {{app}} --unset nodeArgs{RESTART}",
     ),
     13: KnownExit(
@@ -431,13 +431,13 @@ STATUSES: Mapping[int, KnownExit] = {
     126: KnownExit(
         "not-allowed",
         "a file that it runs is not executable",
-        "its name is in the last lines. Make it executable (chmod +x), and give the "
-        "app's user access to the directories above it",
+        "the last log lines show which file. Make it executable (chmod +x), and give the app's "
+        "user access to the directories above it",
     ),
     127: KnownExit(
         "no-command",
         "a command that it runs was not found",
-        "its name is in the last lines. If it is an npm package, add it to the setting "
+        "the last log lines show which command. If it is an npm package, add it to the setting "
         "extraPackages and deploy again; otherwise install it with apt",
     ),
     134: _killed(6, "SIGABRT"),

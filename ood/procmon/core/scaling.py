@@ -126,5 +126,5 @@ class Scaling:
 
 
 def _reason(load: AppLoad) -> str:
-    text = f"they were busy {load.utilization:.0%} of the time"
+    text = f"the workers were busy {load.utilization:.0%} of the time"
     return f"{text}, and {load.waiting} connections waited" if load.waiting else text

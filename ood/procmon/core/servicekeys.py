@@ -1,4 +1,4 @@
-"""Advice for a site whose libraries refuse to load without a key for an outside service."""
+"""Advice for an app whose libraries refuse to load without a key for an external service."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ def service_keys(site: SiteFacts, _: str) -> str:
     """Suggest starting without the services whose libraries insist on a key."""
     names = [name for name in site.unset if _SERVICE_KEY.match(name)]
     if not names:
-        return unset(site) or "its README may say where the key belongs"
+        return unset(site) or "the app's README may say where to set the key"
     quoted = " ".join(f"-s {shlex.quote(f'env.{name}')} unused" for name in names)
     return (
-        "get the values from that service, and put them in place of unused. As it stands, this "
-        f"starts the site without that feature: ood config -a {{app}} {quoted}{RESTART}"
+        'use that service\'s keys in place of "unused", or run this as it is to start the app '
+        f"without that feature: ood config -a {{app}} {quoted}{RESTART}"
     )

@@ -156,7 +156,7 @@ class HandoffEndpoint(Endpoint):
         if self._log_throttle.allows():
             self.owner.log(
                 f"worker {self.backend.instance} has no file descriptors left, so other workers "
-                "get its connections; check what it doesn't close, or raise the limit on open "
+                "get its connections; look for a descriptor leak, or raise the limit on open "
                 "files (ulimit -n)"
             )
         self.owner.endpoint_changed()

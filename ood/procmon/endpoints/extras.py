@@ -88,7 +88,9 @@ class ExtraPorts:
         public = port in self._public
         try:
             if port < FIRST_UNPRIVILEGED_PORT and not privileged and not public:
-                raise PermissionError(0, "only apps of root can listen on ports below 1024")
+                raise PermissionError(
+                    0, "only apps that run as root can listen on ports below 1024"
+                )
             if len(self._open) >= EXTRA_PORTS_MAX:
                 raise OSError(0, f"an app can have at most {EXTRA_PORTS_MAX} additional ports")
             sock = _listen_everywhere(port) if public else listen(port)

@@ -145,7 +145,8 @@ class JoinListener:
         if len(os.fsencode(self.join_path)) > PATH_BYTES_MAX:
             raise WorkerError(
                 f"the path {self.join_path} is too long for a socket",
-                f"use a shorter home directory: the path can have at most {PATH_BYTES_MAX} bytes",
+                "use a state directory with a shorter path: a socket path can have at most "
+                f"{PATH_BYTES_MAX} bytes",
             )
         try:
             self._create()
@@ -155,7 +156,7 @@ class JoinListener:
         except OSError as error:
             self.close()
             reason = f"can't create the sockets in {self._directory}: {error.strerror}"
-            hint = remedy(error, "make the home directory writable")
+            hint = remedy(error, "make the state directory writable")
             raise WorkerError(reason, hint) from None
 
     def _create(self) -> None:

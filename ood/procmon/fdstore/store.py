@@ -107,7 +107,7 @@ class FdStore:
             os.close(file)
 
     def _not_kept(self, error: OSError) -> None:
-        self.log.error("a worker would end with this process: {why}", why=error)
+        self.log.error("a worker won't survive a crash of the service: {}", why=error)
 
     def keep_listening(self, sockets: Sequence[int]) -> None:
         self._keep(m.Keep(VISITORS), b"", sockets)
@@ -147,7 +147,7 @@ class FdStore:
 
     def _store_exited(self) -> None:
         self._close()
-        self.log.error("the descriptor store has ended; workers would end with this process")
+        self.log.error("the descriptor store exited; workers won't survive a crash of the service")
         self._lost()
 
     def _close(self) -> None:
@@ -192,7 +192,7 @@ class FdStore:
                 self._send(m.Lead(), listener.fileno())
             new.rename(self._path)
         except OSError as error:
-            self.log.error("workers can't continue if this process is killed: {why}", why=error)
+            self.log.error("workers won't survive a crash of the service: {}", why=error)
         if self._previous is not None:
             with suppress(OSError):
                 m.send(self._previous, m.Over())

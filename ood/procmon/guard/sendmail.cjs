@@ -1,6 +1,6 @@
 'use strict';
 /**
- * Stands in for the sendmail of Postfix or Exim, which needs privileges that a confined site can't gain. Preloaded, it
+ * Stands in for the sendmail of Postfix or Exim, which needs privileges that a sandboxed app can't gain. Preloaded, it
  * redirects `spawn('sendmail')` to itself; as a program, it gives the message to the mail server on this machine.
  *
  * Use only old syntax here: this is for any version of Node.
@@ -40,7 +40,7 @@ function parse(words) {
     var value = /^-[BfFNrRV]$/.test(word) ? words.shift() || '' : word.slice(2);
     if (/^-[fr]/.test(word)) envelope.from = value.replace(/^<|>$/g, '');
     else if (/^-i?ti?$/.test(word)) envelope.fromHeaders = true;
-    else if (!/^-(i|v|bm|o.*|[BFNRV].*)$/.test(word)) fail(USAGE, 'a confined site can\'t use the option ' + word);
+    else if (!/^-(i|v|bm|o.*|[BFNRV].*)$/.test(word)) fail(USAGE, 'a sandboxed app can\'t use the option ' + word);
   }
   envelope.to = words;
   return envelope;
@@ -68,8 +68,8 @@ function send(text, envelope) {
     .concat('DATA', Buffer.from(data, 'latin1'));
   var socket = require('net').connect(SMTP_PORT, '127.0.0.1');
   var reply = '';
-  socket.setTimeout(TIMEOUT_MILLISECONDS, function () { fail(UNAVAILABLE, 'the mail server does not answer'); });
-  socket.on('error', function (error) { fail(UNAVAILABLE, 'a confined site needs a mail server: ' + error.message); });
+  socket.setTimeout(TIMEOUT_MILLISECONDS, function () { fail(UNAVAILABLE, 'the mail server does not respond'); });
+  socket.on('error', function (error) { fail(UNAVAILABLE, 'a sandboxed app needs a mail server: ' + error.message); });
   socket.on('end', function () { fail(UNAVAILABLE, 'the mail server has closed the connection'); });
   socket.on('data', function (chunk) {
     reply += chunk;

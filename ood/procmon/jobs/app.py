@@ -1,4 +1,4 @@
-"""Apps of type job: programs that run on a schedule and end by themselves."""
+"""Apps of type job: programs that run on a schedule and exit by themselves."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ WATCHED_SECONDS = 5.0
 """How long a command that starts a job waits for its end, to report the result of a short one."""
 STOP_SLACK_SECONDS = 10.0
 """Time allowed beyond killTimeout for SIGKILL and reaping."""
-CUT_OFF = "was stopped, because this machine lost the majority of the cluster"
+CUT_OFF = "was stopped because this server lost the cluster's quorum"
 
 
 @implementer(IApp)
@@ -124,7 +124,7 @@ class JobApp(BaseApp, WorkerOwner):
         if run is not None:
             seconds = self.context.clock.seconds() - run.started
             self._record_run("stopped", seconds)
-            self.log(f"the run was stopped after {describe_seconds(seconds)}, before its end")
+            self.log(f"the run was stopped after {describe_seconds(seconds)}, before it finished")
             run.stop(drain=False)
         self.changed()
 
@@ -246,7 +246,7 @@ class JobApp(BaseApp, WorkerOwner):
         self._run = None
         if death.code is None and death.signal is None:
             self._record_run("ended", death.uptime_seconds)
-            self.log(f"the run {death.reason}: ood was killed and started again meanwhile")
+            self.log(f"the run {death.reason}: ood was killed and restarted in the meantime")
         elif death.code == 0:
             self._record_run("succeeded", death.uptime_seconds)
             self.log(f"the run succeeded after {describe_seconds(death.uptime_seconds)}")
@@ -288,7 +288,9 @@ class JobApp(BaseApp, WorkerOwner):
         awaited = self.awaited if self._claiming and self.settings.running else ""
         return msgspec.structs.replace(
             basic_status(self, self._state(), 0),
-            trouble=tuple(filter(None, (self._skipped, awaited and f"a run waits for {awaited}"))),
+            trouble=tuple(
+                filter(None, (self._skipped, awaited and f"a run is waiting for {awaited}"))
+            ),
             workers=tuple(map(worker_status, self.workers)),
             job=JobStatus(
                 schedule=self.settings.schedule or "",

@@ -191,7 +191,7 @@ class Restart:
             if differs(slot, before)
         }
         await self._replace_in_parallel(
-            previous, 0, f"putting {len(previous)} workers back", lambda _: None
+            previous, 0, f"restoring {len(previous)} workers", lambda _: None
         )
         for slot, old in previous.items():
             try:
@@ -236,7 +236,7 @@ class Restart:
             app.exclusive = False
             tried = "It also fails once the old worker is stopped, so overlap false wouldn't help"
             error.hint = ". ".join(filter(None, (error.hint, tried)))
-            app.log("stopping the old worker didn't help: the new one has another fault")
+            app.log("stopping the old worker didn't help: the new one fails for another reason")
             raise
         app.log("this worked, so future restarts will do the same (overlap false)")
         app.context.found_exclusive(app.name)
@@ -266,15 +266,15 @@ class Restart:
         if sum(other.is_online for other in self._slots.values()) > 1:
             return False
         remedy = (
-            "Only if the app can't run twice, repeat the command after: "
-            f"ood config -a {quote(app.name)} -s overlap false"
+            "If this is a single-instance app, run this and try again: ood config -a "
+            f"{quote(app.name)} -s overlap false"
         )
         # Turning confinement on seals the files that the old worker started with.
         is_changed = old.settings.confine != new.settings.confine or was_edited(old, self._clock)
         if is_changed or not overlap.is_unexplained(app.name, death):  # a trial would prove nothing
             error.hint = ". ".join(filter(None, (error.hint, remedy)))
             return False
-        app.log("trying whether the running version can start beside itself")
+        app.log("testing whether a second instance of the running version can start")
         trial = overlap.Trial(self._launcher, old)
         with suppress(OodError):
             (await self._start(trial, probation if new.was_online else 0)).stop(drain=True)
@@ -283,11 +283,11 @@ class Restart:
         if not failed_alike or slot.worker is not old or self._abort_reason() is not None:
             return False
         if obstacle:
-            app.log(f"it runs into the old worker: {obstacle}")
+            app.log(f"the second instance conflicts with the old worker: {obstacle}")
             return True
         error.hint = (
             "the running version can't start now either, so its worker was kept; something that "
-            f"it needs may be down or gone, see: ood why {quote(app.name)}. {remedy}"
+            f"it needs may be down or missing (see: ood why {quote(app.name)}). {remedy}"
         )
         return False
 

@@ -162,7 +162,7 @@ class Launcher:
         :raises OodError: it can't be started; no process is left.
         """
         if held and (awaited := self.app.awaited):  # slots and jobs wait by themselves
-            raise WorkerError(f"it waits for {awaited}", "see: ood cluster")
+            raise WorkerError(f"it is waiting for {awaited}", "see: ood cluster")
         self.serial += 1
         record = self._record(instance, settings, held=held)
         try:
@@ -439,7 +439,7 @@ class Launcher:
             raise ConflictError(f"{name} is not running", f"to start it: ood start {quote(name)}")
         handled = [worker.tree.send_signal(signum) for worker in online]
         if not all(handled):
-            reason = f"{name} has no handler for {signum.name}, which would end it"
+            reason = f"{name} has no handler for {signum.name}, which would terminate it"
             raise ConflictError(reason, f"to restart it: ood restart {quote(name)}")
 
     def close(self) -> None:

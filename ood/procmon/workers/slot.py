@@ -220,7 +220,7 @@ class Slot(WorkerOwner):
         now = clock.seconds()
         if self._dependency_deadline is None and missing:
             self._dependency_deadline = now + DEPENDENCIES_SECONDS
-            self._app.log(f"worker {self.instance} waits for {', '.join(missing)}")
+            self._app.log(f"worker {self.instance} is waiting for {', '.join(missing)}")
         if not missing or self._dependency_deadline is None or now >= self._dependency_deadline:
             return False
         self._wait_for(", ".join(missing))

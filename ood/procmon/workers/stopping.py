@@ -107,7 +107,7 @@ async def terminate(app: BaseApp, root: RootProcess, tree: ProcessTree, *, hung:
     survivors = await tree.end(signum, clock.seconds() + timeout, lambda: root.exited)
     if survivors:
         pids = ", ".join(str(process.pid) for process in survivors)
-        app.log(f"SIGKILL doesn't end process {pids}")
+        app.log(f"process {pids} is still running after SIGKILL")
         return
     flush_deadline = clock.seconds() + OUTPUT_FLUSH_SECONDS
     await app.changes.until(lambda: root.ended, flush_deadline)

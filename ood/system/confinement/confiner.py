@@ -1,4 +1,4 @@
-"""Decides what the workers, jobs and builds of a confined site may do."""
+"""Decides what the workers, jobs and builds of a sandboxed app may do."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds errors that confinement may have caused in a program's output, and words the advice."""
+"""Finds errors in a program's output that the sandbox may have caused, and suggests a fix."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def attempts(line: str) -> Iterator[Attempt]:
 
 
 def describe(action: str, target: str) -> str:
-    return f"it is confined, and was not allowed to {_ATTEMPTS[action].format(target)}"
+    return f"the sandbox did not allow the app to {_ATTEMPTS[action].format(target)}"
 
 
 def advise(app: str, key: str, values: Sequence[str], then: str = "restart") -> str:

@@ -1,4 +1,4 @@
-"""Keeps confined sites from the ports on which their neighbours answer without guards."""
+"""Blocks sandboxed apps from other apps' ports, where no access rules apply."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ REPAIR_SECONDS = 2.0
 """Interval between checks that the rules are still there; each takes microseconds."""
 DEBUGGER_PORT = 9229
 """Where Node's inspector listens unless an option names a port."""
-NO_SANDBOX = "it needs the sandbox (confine true) and a user of its own (user new)"
+NO_SANDBOX = "the app needs the sandbox (confine true) and its own user (user new)"
 _DEBUGGER_ADDRESS = re.compile(r"--inspect(?:-brk|-wait|-port)?=(?:.*:)?([0-9]{1,5})")
 
 
@@ -213,7 +213,7 @@ class NeighbourPorts:
         except OSError as error:
             fault = f"nftables: {error.strerror}"
             if after.users and fault != self.fault:
-                self.log.warn("confined sites can reach their neighbours: {fault}", fault=fault)
+                self.log.warn("sandboxed apps can reach other apps' ports: {}", fault=fault)
             self.fault = fault
         else:
             self._applied, self.fault = after, ""

@@ -1,4 +1,4 @@
-"""Tells whether an error is due to confinement, and which one setting would prevent it."""
+"""Decides whether the sandbox caused an error, and which setting would prevent it."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ class Examiner:
             place = os.path.relpath(place, self.app.cwd)
         advice = messages.advise(self.name, key, (*dict.fromkeys((*values, place)),), self.then)
         if action == messages.WRITE and is_within(path, SHARED_TEMPORARY):
-            advice = f"it ignores TMPDIR (see: ood help private-tmp); {advice}"
+            advice = f"the app ignores TMPDIR (see: ood help sandbox); {advice}"
         return _refusal(action, path, advice)
 
 

@@ -22,7 +22,7 @@ class RehearsalTests(ShopCase):
         self.commit({"migrations/2.sql": migration, "home.txt": "SELECT title FROM users"})
         report = " ".join(self.ood("update", self.name, "--rehearse").split())
         self.assertRegex(report, r"migration: \d+\.\d s")
-        self.assertIn("columns gone: users.name rows gone: users (from 2 to 1)", report)
+        self.assertIn("columns dropped: users.name rows deleted: users (from 2 to 1)", report)
         self.assertIn(f"{self.name}/ answers 200, {self.name}/health answers 200", report)
         self.assertIn("old release on the new schema: FAILS", report)
         self.assert_untouched("ada", "bob")

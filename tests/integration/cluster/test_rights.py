@@ -128,7 +128,9 @@ class StaleMachineTests(RightsCase, ClusterCase):
         told = partial(three.run, "status", "report")
         wait_until(lambda: "waits for cluster quorum" in told().stdout, "the next run waits")
         wait_until(
-            lambda: "report: a run waits for cluster quorum" in str(three.api("/problems")).lower(),
+            lambda: (
+                "report: a run is waiting for cluster quorum" in str(three.api("/problems")).lower()
+            ),
             "that is a problem",
         )
         self.assertPleased(visitor)

@@ -36,12 +36,12 @@ NOT_FOLLOWED = {
         "put a line such as",
         "correct that query",
         "deploy a version that has them",
-        "in its sources, remove that name",
-        "in package.json of its sources, change the version",
+        "in the source code, remove that name",
+        "in the app's package.json, change the version",
     ),
     "it needs a server that chooses its own port": (
         "ood config -a {app} -s {} '{port}'",
-        "give it a port to itself",
+        "give the app its own port",
     ),
     "it installs a package of the system": (
         "apt install {}",
@@ -49,12 +49,12 @@ NOT_FOLLOWED = {
         "install it, then repeat",
     ),
     "it needs a machine that is out of memory, or other releases of Node": (
-        "give the machine or the service",
+        "give the server or the service",
         "ood config -a {app} -s memoryLimit",
-        "it may not support the version of Node",
+        "the app may not support its current Node.js version",
         "update the app's native modules",
-        "for an older one",
-        "for a matching one",
+        "to use an older version",
+        "to use a matching version",
     ),
 }
 """The beginnings of the hints that no test here follows, by the reason."""
@@ -229,7 +229,7 @@ class HintTests(HintCase):
         self.add("native", {**files, "server.js": f"require('dep');{SERVER}"})
         self.cure("native", "native-module")
 
-    @follows("ood config -a {app} -s {} VALUE", "variables that it may need")
+    @follows("ood config -a {app} -s {} VALUE", "environment variables that the app may need")
     def test_hints_set_variables(self) -> None:
         wants = "if (!process.env.API_KEY) throw new Error('API_KEY is not set');"
         self.add("variable", {"server.js": wants + SERVER})
@@ -237,7 +237,7 @@ class HintTests(HintCase):
         self.add("unnamed", {"server.js": f"process.env.API_KEY.trim();{SERVER}"})
         self.cure("unnamed", "exception")
 
-    @follows("it runs as {}; as root", "its directory doesn't exist. If", "cd {cwd}")
+    @follows("the app runs as {}; as root", "the file's directory doesn't exist. If", "cd {cwd}")
     def test_hints_give_an_app_its_own_files_and_no_others(self) -> None:
         if os.geteuid() != 0:
             raise SkipTest("only root can run an app as another user")
@@ -259,7 +259,7 @@ class HintTests(HintCase):
         self.add("logging", {"server.js": log + SERVER}, *other)
         self.assertNotIn("chown", self.hint("logging", "not-allowed"))
 
-    @follows("if its name is right", "it must be compiled first")
+    @follows("if the file name is right", "compile the app first")
     def test_hints_build_an_app(self) -> None:
         scripts = {"build": "cp page.txt page.js"}
         package = {"package.json": json.dumps({"scripts": scripts}), "page.txt": SERVER}
@@ -269,7 +269,7 @@ class HintTests(HintCase):
         self.follow(self.hint("typed", "syntax").replace("FILE", "page.js"))
         self.assertEqual(get(self.service.http_port, "typed.localhost").body, b"ok")
 
-    @follows("see its last lines")
+    @follows("see its last log lines")
     def test_hints_fix_new_syntax_and_an_abort(self) -> None:
         self.offer_newest()
         self.add("modern", {"server.js": f"/(?i:a)b/;{SERVER}"})
@@ -299,7 +299,7 @@ class HintTests(HintCase):
         self.service.ood("start", "locked")
         self.assertEqual(get(self.service.http_port, "locked.localhost").body, b"ok")
 
-    @follows("ood config -a {app} -s type worker", "a server runs as long as it listens")
+    @follows("ood config -a {app} -s type worker", "a web app runs as long as it listens")
     def test_hints_fix_the_type_of_an_app(self) -> None:
         directory = self.add("queue", {"server.js": SERVER}, "-s", "listenTimeout", "1s")
         (directory / "server.js").write_text("setInterval(() => {}, 1000)")
@@ -380,7 +380,7 @@ process.exit(3);
         self.add(name, {"server.js": f"if (!({unless})) throw new Error({error!r});{SERVER}"})
 
     @follows(
-        "check which user it runs as",
+        "check which user the app runs as",
         "{}: getent hosts",
         "if the app calls listen() twice",
         "check with df -h",
@@ -402,7 +402,7 @@ process.exit(3);
     @follows(
         "start that service first",
         "this is probably {}: start it, or install it",
-        "choose them from its usage message",
+        "choose the arguments from the usage message",
     )
     def test_hints_work_with_a_value_filled_in(self) -> None:
         self.throwing("queue", "connect ECONNREFUSED 127.0.0.1:5672", "process.env.AMQP")
@@ -482,7 +482,7 @@ class SourceHintTests(HintCase):
         self.follow(self.service.json("why", "short")["deaths"][0]["advice"])
         self.assertEqual(get(self.service.http_port, "short.localhost").body, b"ok")
 
-    @follows("one on this machine doesn't need it")
+    @follows("a local database needs no encryption")
     def test_hint_about_a_database_without_encryption_deploys_the_change(self) -> None:
         self.addCleanup(self.service.run, "delete", "strict", "--purge")
         demands = "throw new Error('The server does not support SSL connections');"
@@ -515,7 +515,7 @@ class SourceHintTests(HintCase):
         self.assertEqual(self.service.run("update", name).returncode, 1)
         return str(self.service.json("why", name)["deaths"][0]["advice"])
 
-    @follows("{} in its sources, then", "ood config -a {app} -s shared")
+    @follows("{} in the source code, then", "ood config -a {app} -s shared")
     def test_hints_for_a_failed_update_leave_the_running_release_alone(self) -> None:
         """They neither change a release that is gone, nor roll back the one that works."""
         self.addCleanup(self.service.run, "delete", "blog", "--purge")

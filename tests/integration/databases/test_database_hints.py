@@ -89,11 +89,11 @@ class PostgresTests(ServerCase):
     def test_hints_create_the_user_and_then_the_database(self) -> None:
         self.add_site("SELECT 1")
         hint = self.hint("shop", "database-login")
-        self.follow(hint, after="if there is none")
+        self.follow(hint, after="if the user doesn't exist")
         self.cure("shop", "no-database")
         self.service.ood("stop", "shop")
         self.psql("postgres", "ALTER USER shop PASSWORD 'another'")
-        self.follow(hint.partition("; if there is none")[0])
+        self.follow(hint.partition("; if the user doesn't exist")[0])
         self.service.ood("start", "shop")
 
     @follows("let that user own the")
@@ -145,7 +145,7 @@ class NewDatabaseTests(HintCase):
         self.addCleanup(self.service.run, "delete", name, "--purge", "--yes")
 
     @follows(
-        "if it has one elsewhere",
+        "to use an existing database",
         "this is probably {}: start it. If",
         "ood database add {app}",
         "a setup command in its README",
@@ -159,7 +159,7 @@ class NewDatabaseTests(HintCase):
         self.follow(self.hint("nameless", "no-database").replace("ood restart", "ood stop"))
         (schema := self.service.directory / "schema.sql").write_text("CREATE TABLE notes ()")
         hint = self.hint("nameless", "no-tables").replace("FILE", str(schema))
-        self.follow(hint, after="To apply a file")
+        self.follow(hint, after="To apply an SQL file")
         self.service.ood("start", "nameless")
 
     @follows("echo 'CREATE SCHEMA")

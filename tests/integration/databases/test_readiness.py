@@ -87,7 +87,9 @@ class ReadinessTests(SiteCase):
         files = plain_site(**{"db:setup": CREATE})
         files["server.js"] += """console.error('password authentication failed for user "a"');"""
         self.init(files, "--database", "postgres")
-        self.assertIn("not ready: PostgreSQL refuses the login", self.ood("start", HOST, status=3))
+        self.assertIn(
+            "not ready: PostgreSQL rejected the credentials", self.ood("start", HOST, status=3)
+        )
         self.users("ada")
         self.ood("start", HOST)
 

@@ -110,7 +110,7 @@ class TablesTests(SiteCase):
     def test_changed_sources_are_no_obstacle_to_a_missing_database(self) -> None:
         output = self.init(plain_site(**{"db:setup": CREATE}))
         self.write({"version": "2"})
-        self.assertIn("has its present files", self.follow(output, "Next"))
+        self.assertIn("uses its current files", self.follow(output, "Next"))
         self.ood("start", HOST)
         self.assertEqual(self.users("ada"), ["ada"])
 
@@ -171,7 +171,7 @@ class TablesTests(SiteCase):
     def test_guessed_script_that_fails_does_not_cost_the_app(self) -> None:
         files = plain_site(migrate="exit 2")
         files["server.js"] += "sql('CREATE TABLE IF NOT EXISTS users (name text)')"
-        self.assertIn("may do without this step", self.init(files, "--database", "postgres"))
+        self.assertIn("may work without this step", self.init(files, "--database", "postgres"))
         self.ood("start", HOST)
         self.assert_user_survives_update()
 
@@ -279,12 +279,12 @@ class TablesTests(SiteCase):
             {"migrations/1.sql": "SELECT 1;", "migrations/2.sql": "ALTER TABLE none ADD a int;"}
         )
         output = self.update(status=1)
-        self.assertIn("has not applied all migrations", output)
+        self.assertIn("did not apply all migrations", output)
         self.assertIn('relation "none" does not exist', output)
         self.write({"migrations/2.sql": "INSERT INTO migrations VALUES (2); SELECT wrong;"})
         self.assertIn('status 0, but printed: ERROR:  column "wrong"', self.update())
         self.write({"migrations/2.sql": "SELECT 2;", "migrations/3.sql": "SELECT 3;"})
-        self.assertIn("has recorded only 2 of its 3 migrations", self.update())
+        self.assertIn("recorded only 2 of its 3 migrations", self.update())
 
     def test_setup_that_has_failed_halfway_is_not_taken_for_complete(self) -> None:
         self.init(
@@ -295,7 +295,7 @@ class TablesTests(SiteCase):
         )
         self.write(plain_site(**{"db:setup": CREATE}))
         output = self.update().replace(" && ", " --yes && ")
-        self.assertIn("created 1 table", self.follow(output, "with an empty one"))
+        self.assertIn("created 1 table", self.follow(output, "with an empty database"))
 
     def test_setup_that_logs_in_as_the_developer_is_explained(self) -> None:
         files = plain_site(**{"db:setup": f"{CREATE} -U postgres"})
@@ -336,14 +336,14 @@ class TablesTests(SiteCase):
         files["server.js"] += "function unused() { db.sync() }"
         output = self.init(files, "--database", "postgres")
         self.ood("start", HOST)
-        output = self.follow(output, "leaves the database empty")
+        output = self.follow(output, "database is still empty")
         self.assertIn("created 1 table", output)
         self.assertEqual(self.users("ada"), ["ada"])
 
     def test_site_whose_own_migration_leaves_the_tables_to_it_is_only_warned_of(self) -> None:
         files = {**plain_site(), "Procfile": "release: node migrate.js\n"}
         files["migrate.js"] = "console.log('no new .sql files')"
-        self.assertIn("has created no tables", self.init(files, "--database", "postgres"))
+        self.assertIn("created no tables", self.init(files, "--database", "postgres"))
 
     def test_site_whose_database_was_removed_is_not_ready(self) -> None:
         files = {**plain_site(), "schema.sql": "CREATE TABLE users (name text)"}
@@ -441,7 +441,7 @@ class TablesTests(SiteCase):
         self.init({**files, "server.js": check + files["server.js"]})
         self.service.run("start", HOST)
         output = " ".join(self.ood("why", HOST, "-n", "1").split())
-        self.assertIn("it needs PostgreSQL, and has no database", output)
+        self.assertIn("it needs PostgreSQL, but has no database", output)
         self.assertNotIn("VALUE", output)
         self.follow(output.partition(f"restart {HOST}")[0] + f"restart {HOST}", "To create one")
         self.assertEqual(self.users("ada"), ["ada"])
@@ -465,11 +465,11 @@ class OrmTests(OrmCase):
         self.users("ada")
         sessions = "CREATE TABLE sessions AS SELECT 1 AS id"
         self.ood("run", HOST, "--", "psql", "-Xc", sessions)
-        self.assertIn("has changed nothing", self.update())
+        self.assertIn("changed nothing", self.update())
         self.write({"schema.js": files["schema.js"].replace("text()", "text('title')")})
-        self.assertIn("has not applied the schema", self.update(status=1))
+        self.assertIn("did not apply the schema", self.update(status=1))
         self.write({"Procfile": "release: drizzle-kit push --force\n"})
-        self.assertIn("has not applied the schema", self.update(status=1))
+        self.assertIn("did not apply the schema", self.update(status=1))
         self.assertEqual(self.users(), ["ada"])
 
 

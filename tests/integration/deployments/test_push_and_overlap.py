@@ -158,8 +158,8 @@ class OverlapTests(RepositoryCase):
 
     def assert_update_leaves_the_worker(self) -> None:
         self.assertEqual(self.service.run("update", NAME).returncode, 1)
-        self.assertIn("beside itself", self.service.ood("log", NAME))
-        self.assertNotIn("stopping the old one", self.service.ood("log", NAME))
+        self.assertIn("whether a second instance", self.service.ood("log", NAME))
+        self.assertNotIn("stopping old workers", self.service.ood("log", NAME))
         self.assertEqual((self.page(), self.overlap()), ("first", None))
 
     def test_app_that_cannot_run_twice_is_updated_unless_the_release_is_broken(self) -> None:
@@ -193,7 +193,7 @@ class OverlapTests(RepositoryCase):
         down.touch()
         self.assertEqual(self.service.run("restart", NAME).returncode, 1)
         down.unlink()
-        self.assertNotIn("beside itself", self.service.ood("log", NAME))
+        self.assertNotIn("whether a second instance", self.service.ood("log", NAME))
         self.service.ood("restart", NAME)
         self.assertEqual(self.page(), "first")
 
@@ -247,7 +247,7 @@ class OverlapTests(RepositoryCase):
         self.init()
         self.service.ood("start", NAME)
         said = " ".join(self.service.run("restart", NAME).stderr.split())
-        self.service.ood(*said.removesuffix(")").rpartition("after: ood ")[2].split())
+        self.service.ood(*said.removesuffix(")").rpartition("try again: ood ")[2].split())
         self.service.ood("restart", NAME)
         self.assertEqual(self.page(), "first")
 
@@ -276,4 +276,8 @@ class OverlapTests(RepositoryCase):
             self.service.ood("init", name, str(self.source), "--script", "start")
             self.service.ood("start", name)
             self.service.ood("restart", name)
-            self.assertIn("it runs into the old worker", self.service.ood("log", name), name)
+            self.assertIn(
+                "the second instance conflicts with the old worker",
+                self.service.ood("log", name),
+                name,
+            )

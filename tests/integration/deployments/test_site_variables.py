@@ -71,7 +71,7 @@ class SiteVariableTests(SynchronousTestCase):
     def test_placeholder_password_stays_with_a_warning_until_it_is_set(self) -> None:
         server = "process.loadEnvFile()\n" + LISTEN % "(_, out) => out.end(process.env.PASSWORD)"
         said = self.init({".env": "PASSWORD=change_me\n", "server.js": server})
-        self.assertIn("Anybody could guess the value of PASSWORD", said)
+        self.assertIn("Anyone could guess the value of PASSWORD", said)
         self.said("start", NAME)
         self.assertEqual(self.page(), "change_me")
         self.said("env", NAME, "PASSWORD=own")
@@ -109,7 +109,7 @@ class SiteVariableTests(SynchronousTestCase):
         require_registry()
         if NO_POSTGRES or (os.geteuid() == 0 and SYSTEMD.is_dir()):
             raise SkipTest(NO_POSTGRES or THIS_MACHINES)
-        cause = "fixes the database's name 'postgres' (server.js:4)"
+        cause = "hard-codes the database name 'postgres' (server.js:4)"
         files = {"package.json": {"dependencies": {"pg": "8.13.1"}}, "server.js": ROOMS}
         files["Procfile"] = "web: node server.js\n"
         self.assertIn(cause, self.init(files, "--database", "postgres"))
@@ -137,7 +137,7 @@ class SiteVariableTests(SynchronousTestCase):
         self.assertIn("port '1' (server.js:1)", said)
         self.said("start", NAME)
         self.write(server("database: process.env.DB_NAME, ssl: true"))
-        self.assertIn("demands a certificate", self.said("update", NAME))
+        self.assertIn("requires a TLS certificate", self.said("update", NAME))
         self.write(server("database: process.env.DB_NAME, ssl: { rejectUnauthorized: false }"))
         self.said("update", NAME)
         self.assertEqual(self.page("/encrypted"), "true")
@@ -184,7 +184,7 @@ class SiteVariableTests(SynchronousTestCase):
         self.init({"package.json": package, "src/app.js": opens + LISTEN % "(_, out) => out.end()"})
         said = self.said("start", NAME, status=3)
         self.assertIn("can't open the file of its SQLite database", said)
-        for command in said.partition("outlasts updates: ")[2].split(" && "):
+        for command in said.partition("persistent directory: ")[2].split(" && "):
             self.said(*command.split()[1:])
         self.said("stop", NAME)
         self.assertNotIn("SQLite", self.said("start", NAME))

@@ -78,7 +78,7 @@ class WatchTests(SynchronousTestCase):
         self.service.ood("config", "-a", "site", "-s", "minUptime", "0")
 
         put(self.site / "server.js", "throw new Error('no such luck')")
-        wait_until(lambda: self.logged("the old workers continue"), "refused", ROLL_SECONDS)
+        wait_until(lambda: self.logged("the old workers keep running"), "refused", ROLL_SECONDS)
         self.assertTrue(self.logged("Error: no such luck"))
         self.says("second")
         self.write("server.js", "third")

@@ -64,7 +64,7 @@ class HandOffTests(WorkersTestCase):
         self.write("break.cjs", "process.binding = () => { throw new Error('no bindings'); };")
         options = f"--require {self.cwd}/break.cjs"
         await self.check("cluster", env={"NODE_OPTIONS": options})
-        self.assertIn("guard module doesn't work", self.texts())
+        self.assertIn("preload module doesn't work", self.texts())
 
     @run
     async def test_pipe_to_a_joined_worker_carries_requests(self) -> None:

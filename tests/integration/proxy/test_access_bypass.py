@@ -295,7 +295,9 @@ class RuleTests(WaysTestCase):
         self.service.ood("start", "panel")
         self.set("shop.example", {"routes./a": "panel strip", "rules./a": "allow=192.0.2.1"})
         done = self.service.run("config", "-a", "shop.example", "-s", "routes./b", "panel strip")
-        self.assertIn("leads to panel without the guards of shop.example/a", done.stderr)
+        self.assertIn(
+            "is routed to panel, bypassing the access rules of shop.example/a", done.stderr
+        )
         self.assertNotIn("only web app", self.service.run("delete", "other.example").stderr)
         self.assertIn(
             "panel is now the only web app", self.service.run("delete", "shop.example").stderr

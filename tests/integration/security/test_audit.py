@@ -253,7 +253,7 @@ class UpdateTests(AuditTestCase):
         self.lock("web@15.1.10")
         self.commit()
         self.assertIn(
-            "no longer need the security fix of web", self.service.ood("update", self.name)
+            "no longer needs the security fix for web", self.service.ood("update", self.name)
         )
         self.assertEqual(self.served(), {**FIXED, "web": "15.1.10", "page": "second"})
 

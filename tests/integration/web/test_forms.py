@@ -192,7 +192,7 @@ class FormTests(WebPageCase):
         self.labelled("Value").fill("given")
         self.assertEqual(inaccessible(self.page), [])
         self.button("Install and start").click()
-        self.dialog().get_by_text("It needs Redis").wait_for()
+        self.dialog().get_by_text("The app needs Redis").wait_for()
         self.button("Continue", self.dialog()).click()
         self.page.get_by_role("heading", name="whole is online").wait_for()
         self.assertRegex(self.ask("/", "whole"), "^given redis://")
