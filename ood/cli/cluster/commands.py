@@ -248,7 +248,7 @@ async def remove(session: CommandContext, machine: str) -> None:
     with session.waiting(f"removing {machine}"):
         apps = (await session.client.ask("GET", "/apps"))["apps"]
         hosted = sorted({app for app, place in await database_places(session) if place == machine})
-        await session.client.ask("DELETE", f"/cluster/servers/{url_quote(machine, safe='')}")
+        await session.client.ask("DELETE", f"/cluster/machines/{url_quote(machine, safe='')}")
     stranded = [
         app["name"] for app in apps if [on["name"] for on in app.get("machines", ())] == [machine]
     ]
