@@ -73,7 +73,7 @@ def settings_of(order: ScanOrder) -> dict[str, str]:
 
 
 class _NoRedirects(urllib.request.HTTPRedirectHandler):
-    """Keeps the list of a site's packages, and its login, from going to another place."""
+    """Refuses redirects, which would leak the package list and the registry credentials."""
 
     def redirect_request(self, *_: Any) -> None:
         return None

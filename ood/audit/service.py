@@ -1,4 +1,4 @@
-"""Checks apps for known holes after each deployment and several times a day."""
+"""Scans apps for vulnerabilities after each deployment and several times a day."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def _has_packages(app: App) -> bool:
 
 @implementer(IAudits)
 class Audits(TaskService):
-    """Knows the holes of the apps that run on this machine.
+    """Tracks the vulnerabilities of the apps on this server.
 
     :param directory: holds a record for each app.
     :param apps: the directory with all apps' files.

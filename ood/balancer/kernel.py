@@ -54,7 +54,7 @@ _REASONS = {
 _UNSUPPORTED = {
     "app": (
         "app",
-        "the kernel does not forward to this server's loopback, where apps listen",
+        "the kernel does not forward to the loopback interface, where apps listen",
         "another server, or balancerEngine auto or userspace",
     ),
     "relay": (
@@ -64,13 +64,13 @@ _UNSUPPORTED = {
     ),
     "loopback": (
         "host",
-        "the kernel does not masquerade between this server's loopback and other addresses",
+        "the kernel does not masquerade between the loopback interface and other addresses",
         "another address, or balancerEngine auto or userspace",
     ),
     "everywhere": (
         "host",
         "the kernel can't balance a wildcard address",
-        "an address of this server, or balancerEngine auto or userspace",
+        "a local address, or balancerEngine auto or userspace",
     ),
     "proxy_protocol": (
         "proxy_protocol",

@@ -87,7 +87,7 @@ def _listen_error(key: VirtualKey, error: OSError) -> ListenError:
     address = f"{host_of(key.address)} port {key.port}"
     number = error.errno or 0
     if number == errno.EADDRNOTAVAIL:
-        hint = "add the address to an interface of this server"
+        hint = "add the address to a local network interface"
     elif number == errno.EADDRINUSE:
         hint = "another program listens there; stop it or use another port"
     elif number == errno.EACCES:

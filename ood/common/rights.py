@@ -1,4 +1,4 @@
-"""Ties work to the rights under which it runs, however deep in the calls it is.
+"""Associates running work, at any call depth, with the cluster locks ("rights") it holds.
 
 In a cluster, work that must not happen on two machines at once holds a right that can be lost. Its
 commands end with the right, and :func:`check_rights` stops it before each step that counts. A

@@ -1,4 +1,4 @@
-"""Looks at all sites every few seconds, and reports new signs of a break-in."""
+"""Checks all apps every few seconds and reports new intrusion alerts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A site's signs of a break-in, which stay until the administrator dismisses them."""
+"""An app's intrusion alerts ("signs"), which stay until the administrator dismisses them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Turns what is seen of one site into signs. Everything here blocks."""
+"""Derives intrusion alerts from one app's files and processes. Everything here blocks."""
 
 from __future__ import annotations
 

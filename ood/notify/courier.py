@@ -40,13 +40,13 @@ Job = Mapping[str, Any]
 
 
 class DeliveryError(Exception):
-    """The message wasn't taken, but may be later."""
+    """Delivery failed, but a retry may succeed."""
 
     status = os.EX_TEMPFAIL
 
 
 class RejectedError(DeliveryError):
-    """This message will never be taken, although others may be."""
+    """This message was rejected permanently; others may still be accepted."""
 
     status = os.EX_DATAERR
 

@@ -1,4 +1,4 @@
-"""Sources for what other parts already know about the whole service."""
+"""Problem sources that read existing state: backups, certificates, the balancer and others."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ HANG_SECONDS = 60.0
 
 
 class Probe(BackgroundService):
-    """Looks at intervals, one look at a time; called as a source, it returns the last result.
+    """Runs a check periodically, never two at once; called as a source, it returns the last result.
 
     :param clock: the real clock.
     :param seconds: the interval.

@@ -180,7 +180,7 @@ class RegistryTests(SiteTestCase):
         self.assertEqual(
             [(one.own, one.stretches) for one in found.affected], [({REACT2SHELL}, ())]
         )
-        self.assertIn("status 503", found.fault)
+        self.assertIn("HTTP 503", found.fault)
 
     def test_only_malware_counts_among_removed_build_tools(self) -> None:
         self.write("yarn.lock", BERRY_LOCK)

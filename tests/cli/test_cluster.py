@@ -42,7 +42,7 @@ class StatusTests(CliCase):
         result = self.ood("cluster")
         self.assertEqual(result.status, 0)
         self.assertIn("server1 (here)  10.0.0.1  server  online  1.0", result.out)
-        self.assertIn("1 machine can fail", result.out)
+        self.assertIn("1 server can fail", result.out)
 
     def test_unreachable_machine_is_named_with_the_command_to_remove_it(self) -> None:
         """An unreachable machine is named with the command to remove it. The exit status is 3."""
@@ -59,7 +59,7 @@ class StatusTests(CliCase):
         result = self.ood("cluster")
         self.assertEqual(result.status, 3)
         self.assertEqual(result.out.count("unknown"), 2)
-        self.assertIn("nothing can be changed", result.out)
+        self.assertIn("changes, jobs and certificate renewals are blocked", result.out)
         self.assertIn("ood cluster leave --force", result.out)
 
     def test_removed_machine_suggests_leaving_by_force(self) -> None:

@@ -271,7 +271,7 @@ class ReceiveTests(ChannelCase):
         await until(lambda: got)
         await two.stop()
         error = await self.fails(UnavailableError, received)
-        self.assertIn("the connection to two broke", error.message)
+        self.assertIn("the connection to two was lost", error.message)
 
     async def test_error_response_is_raised_rather_than_streamed(self) -> None:
         one, _ = await self._start()

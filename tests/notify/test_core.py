@@ -184,8 +184,8 @@ class SettingTests(SynchronousTestCase):
             ([{"webhook": HOOK, "command": ["x"]}], "exactly one of"),
             ([{"webhook": "ftp://x/verysecret"}], "begins with http"),
             ([{"webhook": "https:///verysecret"}], "begins with http"),
-            ([{"webhook": HOOK, "events": ["deaths"]}], "no events"),
-            ([{"url": HOOK}], "has no"),
+            ([{"webhook": HOOK, "events": ["deaths"]}], "unknown event"),
+            ([{"url": HOOK}], "unknown key"),
             ([{"command": []}], "exactly one of"),
             ([{"command": ["x"]}] * 17, "more than 16"),
         ):

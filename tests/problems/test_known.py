@@ -45,7 +45,7 @@ class CertificateTests(SynchronousTestCase):
 class BackupTests(SynchronousTestCase):
     def test_late_backups_are_a_problem_with_the_last_good_one(self) -> None:
         [trouble] = known.backups(BackupStatus(state="late", place="/b", wanted=True, good=SOON))
-        self.assertIn("are late. The last good one is from 2026-01-05", trouble.cause)
+        self.assertIn("are overdue. The last good backup is from 2026-01-05", trouble.cause)
 
     def test_command_after_a_failed_test_repeats_the_test(self) -> None:
         [trouble] = known.backups(BackupStatus(state="failed", place="/b", good=SOON, tried=SOON))

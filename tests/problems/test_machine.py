@@ -67,7 +67,7 @@ class MachineTests(SynchronousTestCase):
     def test_sites_that_keep_the_processors_busy_are_a_problem_within_two_minutes(self) -> None:
         self.busy_ticks, self.usage["shop"] = 100, Usage(190, GB)
         (text,) = self.after(90)
-        self.assertIn("shop takes 95%", text)
+        self.assertIn("shop uses 95%", text)
         self.busy_ticks = 50
         self.assertEqual(self.after(30), [])
 

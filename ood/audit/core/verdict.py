@@ -1,4 +1,4 @@
-"""Turns affected packages into holes, findings, and the smallest updates that close them."""
+"""Derives vulnerabilities, findings and the smallest patches from affected packages."""
 
 from __future__ import annotations
 

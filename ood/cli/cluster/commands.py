@@ -284,7 +284,7 @@ async def remove(session: CommandContext, machine: str) -> None:
 @click.argument("addresses", metavar="[IP]...", nargs=-1)
 @click.option("--off", is_flag=True, help="Release these addresses.")
 async def address(session: CommandContext, addresses: Sequence[str], off: bool) -> None:
-    """Manage floating IPs, which move to another server when theirs fails.
+    """Manage floating IPs that fail over between servers.
 
     Without an address, it shows which server has each IP. All servers must be on one network.
     """

@@ -1,4 +1,4 @@
-"""Brings a file or directory that a request names to the machine that carries the request out.
+"""Transfers the file or directory named in a request to the server that executes it.
 
 The same path may have other content there, which must not be deployed or loaded instead.
 """

@@ -1,4 +1,4 @@
-"""Whether this machine may act as a member: being cut off isn't the same as being out.
+"""Whether this server may act as a member; distinguishes lost quorum from removal.
 
 A member stays one through a loss of the majority. But while a machine was off, the others may have
 removed it, or given its sites to another one. So it has to hear from them first.

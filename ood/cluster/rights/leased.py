@@ -1,4 +1,4 @@
-"""Rights that rest on a lease in etcd, and end well before it can."""
+"""Cluster locks backed by an etcd lease, and given up well before the lease can expire."""
 
 from __future__ import annotations
 

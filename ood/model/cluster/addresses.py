@@ -59,7 +59,7 @@ def parse_address(text: str) -> FloatingAddress:
     if "%" in text or address.is_loopback or address.is_multicast or address.is_link_local:
         raise _refused(text, "is not an address that visitors can reach")
     if address.is_unspecified or (address.version == 4 and address.is_reserved):
-        raise _refused(text, "can't be assigned to a server")
+        raise _refused(text, "is not an assignable address")
     if network.num_addresses > 2 and _names_network(found):
         raise _refused(text, f"is {network} itself, not an address in it")
     return FloatingAddress(address=str(address), length=network.prefixlen if "/" in text else None)

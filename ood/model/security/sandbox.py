@@ -1,4 +1,4 @@
-"""What of confinement is in force on a machine."""
+"""The sandbox features that are active on a server."""
 
 from __future__ import annotations
 

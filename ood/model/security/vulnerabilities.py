@@ -1,4 +1,4 @@
-"""Known holes in apps' packages, and the updates that close them."""
+"""Known vulnerabilities in apps' packages, and the updates that patch them."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ class Fix(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class AuditReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The known holes of an app.
+    """An app's known vulnerabilities.
 
     :ivar checked: time of the last complete check, RFC 3339 in UTC; absent if there was none.
     :ivar fault: why the last check failed, so that holes may be missing; empty if it didn't.

@@ -25,7 +25,7 @@ class _Candidates(NamedTuple):
 
 
 class UnsafeVariables(BackgroundService):
-    """Asks for an app's facts again only for another release or other variables.
+    """Caches the result for each app until its release or variables change.
 
     :param leads: whether this machine reports for an app.
     """

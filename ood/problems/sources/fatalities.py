@@ -1,4 +1,4 @@
-"""Counts the requests that end their worker. They get no status, so no other count has them."""
+"""Counts requests that crash their worker. Having no status, they appear in no other counter."""
 
 from __future__ import annotations
 

@@ -228,7 +228,7 @@ class LogTests(SeenCase):
         self.cluster.clock.advance(RECONNECT_SECONDS)
         texts = self.texts(reader.lines())
         self.assertEqual(texts[0], ("server2", "before"))
-        self.assertIn("server2 doesn't answer", texts[1][1])
+        self.assertIn("server2 doesn't respond", texts[1][1])
         members.away()
         self.cluster.clock.advance(RECONNECT_SECONDS)
         self.assertEqual(self.texts(reader.lines())[2:], [("server2", "meanwhile")])
