@@ -52,7 +52,7 @@ class KindTests(SynchronousTestCase):
         self.refused("routes./api", "api restore", "after the app's name")
         self.refused("routes./api", {"app": "api", "restore": True}, "restore without strip")
         self.refused("routes./api", "api twice", "after the app's name")
-        self.refused("routes./api", {"strip": True}, "nothing but app, strip, restore")
+        self.refused("routes./api", {"strip": True}, "can only have app, strip, restore")
         self.refused("routes.api", "api", "does not begin with /")
         self.refused("routes", "api", "--set routes./api APP")
 

@@ -39,7 +39,7 @@ _REASONS = (
      r"|Request failed \\?\"40[13]|: authentication required",
      "a registry denied access to one of the app's packages",
      "put a line such as //registry.example/:_authToken=${NPM_TOKEN} into the app's .npmrc; for "
-"the token, <env.NPM_TOKEN VALUE>"),
+     "the token, <env.NPM_TOKEN VALUE>"),
     # Checked before network errors: packages are compiled if no binary could be downloaded.
     (r"gyp ERR! .*(?:not found: make|any Python installation)"
      r"|make: (?:g\+\+|c\+\+|gcc|cc): No such"
@@ -61,7 +61,7 @@ _REASONS = (
     (r"invalid mode: 'rU'|No module named '?distutils",
      "the app has old native code that the system's Python is too new to compile",
      "check that the download host for its prebuilt binary, shown above, is reachable; newer "
-"versions of the package don't need these tools"),
+     "versions of the package don't need these tools"),
     (r'The engine "node" is incompatible|npm (error|ERR!) code EBADENGINE'
      r"|ERR_PNPM_UNSUPPORTED_ENGINE",
      "one of the app's packages requires another Node.js version",

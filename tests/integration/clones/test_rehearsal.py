@@ -23,7 +23,7 @@ class RehearsalTests(ShopCase):
         report = " ".join(self.ood("update", self.name, "--rehearse").split())
         self.assertRegex(report, r"migration: \d+\.\d s")
         self.assertIn("columns dropped: users.name rows deleted: users (from 2 to 1)", report)
-        self.assertIn(f"{self.name}/ answers 200, {self.name}/health answers 200", report)
+        self.assertIn(f"{self.name}/ returns 200, {self.name}/health returns 200", report)
         self.assertIn("old release on the new schema: FAILS", report)
         self.assert_untouched("ada", "bob")
 
@@ -34,7 +34,7 @@ class RehearsalTests(ShopCase):
         self.assertRegex(self.refused("update", self.name), "rehearsal failed.*null values")
         self.assert_untouched("ada")
         self.commit({"migrations/3.sql": f"{add} DEFAULT 'none'"})
-        self.assertIn("old release on the new schema: answers", self.ood("update", self.name))
+        self.assertIn("old release on the new schema: works", self.ood("update", self.name))
         self.assertEqual(self.shop.do("sql", "SELECT mail FROM users"), "none")
 
     def test_home_page_that_fails_after_the_migration_fails_the_rehearsal(self) -> None:

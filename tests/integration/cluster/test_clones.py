@@ -20,6 +20,6 @@ class CloneTests(ClusterCase):
         self.assertIn(one.name, three.ood("config", "-a", "staging.test", "-g", "machines"))
         with self.machines.client.network():
             self.assertEqual(get(80, "staging.test", address=three.address).body, b"hello")
-        self.assertIn("shop/ answers 200", two.ood("deploy", "shop"))
+        self.assertIn("shop/ returns 200", two.ood("deploy", "shop"))
         self.assertNotIn("rehearsal", three.ood("status"))
         self.assertIn("renamed in a cluster", two.run("rename", "staging.test", "test").stderr)

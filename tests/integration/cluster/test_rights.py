@@ -126,7 +126,7 @@ class StaleMachineTests(RightsCase, ClusterCase):
         wait_until(lambda: len(self.noted("report")) > 1, "the job runs on its new machine")
         self.assertEqual(self.noted("report")[:2], ["server3", "server1"])
         told = partial(three.run, "status", "report")
-        wait_until(lambda: "waits for cluster quorum" in told().stdout, "the next run waits")
+        wait_until(lambda: "is waiting for cluster quorum" in told().stdout, "the next run waits")
         wait_until(
             lambda: (
                 "report: a run is waiting for cluster quorum" in str(three.api("/problems")).lower()
@@ -142,7 +142,7 @@ class StaleMachineTests(RightsCase, ClusterCase):
         three.start()
         wait_until(lambda: three.api("/cluster")["waiting"], "it has reached nobody")
         self.assertIn("leave --force", three.run("cluster").stdout)
-        self.assertIn("waits for cluster quorum", three.run("status", "diary").stdout)
+        self.assertIn("is waiting for cluster quorum", three.run("status", "diary").stdout)
         self.assertIdle(three)
 
     def check_moved_job_is_not_run_as_missed(self) -> None:
