@@ -200,8 +200,9 @@ class DocumentationTests(SynchronousTestCase):
             self.assertIn(f"({page.relative_to(index.parent)})", index.read_text())
 
     def test_security_table_names_tests_that_exist(self) -> None:
-        page = (ROOT / "docs/reference/security.md").read_text()
-        rows = [line for line in page.splitlines() if line.startswith("|")][2:]
+        page = (ROOT / "docs/internals/security-tests.md").read_text()
+        section = page.split("## Guarantees")[1].split("\n## ")[0]
+        rows = re.findall(r"(?m)^\| (?!Guarantee ).*", section)
         self.assertTrue(rows)
         for row in rows:
             found = _TEST.findall(row)

@@ -15,7 +15,7 @@ from tests.confinement.support import ConfinedTestCase, Site
 from tests.support.http import get
 from tests.support.ood import wait_until
 
-MANUAL = Path(__file__).parents[3] / "docs/reference/security.md"
+MANUAL = Path(__file__).parents[3] / "docs/guides/incident-response.md"
 SPINS = "while :; do :; done"
 FILES = {
     "app.json": json.dumps({"env": {"SESSION_SECRET": {"generator": "secret"}}}),
@@ -123,9 +123,8 @@ class BreakInTests(ConfinedTestCase):
         self.assertEqual(site.tries("connect", neighbour.port), "ECONNREFUSED")
 
     def follow_manual(self, site: Site) -> None:
-        section = MANUAL.read_text().partition("## If a site was broken into")[2]
         (backup,) = self.service.json("backup", "list")["backups"]
-        for line in re.findall(r"^ +sudo ood (.*)", section, re.MULTILINE):
+        for line in re.findall(r"^sudo ood (.*)", MANUAL.read_text(), re.MULTILINE):
             words = line.replace("shop.example", site.name).replace("2026-12-24", backup["name"])
-            asks = line.startswith(("restore", "renew-secrets"))
+            asks = line.startswith(("restore", "rotate-secrets"))
             self.service.ood(*shlex.split(words), *(["--yes"] if asks else []))
