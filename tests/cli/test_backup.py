@@ -27,7 +27,8 @@ class SentenceTests(SynchronousTestCase):
             ("There are no backups", False, {"state": "none"}),
             ("Backups: off", False, {"state": "off"}),
             (
-                "failed 10h 0m ago (the last good one is 4d 0h old): no room (buy a disk)",
+                "failed (last tried 10h 0m ago; the last good one is 4d 0h old): "
+                "no room (buy a disk)",
                 True,
                 {
                     "state": "failed",

@@ -38,7 +38,7 @@ class WhyTests(CliCase):
         self.controller.dead = DeathList(resizings=(slept, grew))
         expected = (
             f"{when}  shop.example: asleep, nobody came\n{when}  shop.example: 1 → 2 workers, the "
-            "workers were busy\n\nNo worker of shop.example has died.\n"
+            "workers were busy\n\nNo worker of shop.example has crashed.\n"
         )
         self.assertEqual(self.ood("why", "shop.example").out, expected)
 

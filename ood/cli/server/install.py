@@ -19,7 +19,7 @@ import click
 
 import ood
 from ood.cli.connection.access import ApiError
-from ood.cli.console.output import Output
+from ood.cli.console.output import Output, adapt_sudo
 from ood.cli.doctor.facts import ListeningPort, Unit
 from ood.cli.doctor.gather import (
     document_of,
@@ -304,7 +304,7 @@ def install(invocation: Invocation, machine: Machine) -> None:
         },
         f"ood is running and starts at boot.  State directory: {home}  Unit: {unit}",
         *(f"{app} no longer responds.  To start it again: ood start {quote(app)}" for app in lost),
-        *([] if known.apps else [*restore_advice(home), *NEXT]),
+        *([] if known.apps else map(adapt_sudo, (*restore_advice(home), *NEXT))),
         *([BEHIND] if known.settings.is_behind_web_server and not before else []),
     )
 

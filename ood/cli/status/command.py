@@ -227,8 +227,8 @@ def backup_sentence(status: Mapping[str, Any], now: datetime) -> str:
         return "There are no backups. To turn on nightly backups: sudo ood backup"
     if state == "failed":
         hint = f" ({status['hint']})" if status["hint"] else ""
-        tried = f" {age(status['tried'], now)} ago" if status["tried"] else ""
-        return f"Backup failed{tried} ({last}): {status['error']}{hint}"
+        tried = f"last tried {age(status['tried'], now)} ago; " if status["tried"] else ""
+        return f"Backups have failed ({tried}{last}): {status['error']}{hint}"
     if state == "late":
         return f"Backups are overdue ({last}). To create one: sudo ood backup"
     where = "; stored only on this server. For off-site backups: sudo ood backup --to REPOSITORY"
