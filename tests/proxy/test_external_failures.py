@@ -62,7 +62,7 @@ class FailureTests(RemoteTestCase):
         await wire.until(b"hi")
         wire.close()
         self.assertIn(b"502 Bad Gateway", await client.response())
-        why = "it ended the reused connection without a response"
+        why = "it closed the reused connection without a response"
         self.assertEqual([f"site: upstream {address} lost a request: {why}"], self.lost)
         (status,) = self.external.status().upstreams
         self.assertEqual(("online", 1), (status.state, status.failures))

@@ -291,7 +291,7 @@ class SiteTests(WatchedTests):
             "init", "job", "--cwd", str(script.parent), "--schedule", "@yearly", *options
         )
         self.service.run("start", "job")
-        self.told("The last run of job has failed", "refused")
+        self.told("The last run of job failed", "refused")
         self.service.ood("delete", "job")
         self.told("Resolved (job was deleted)", "refused")
         self.assertEqual(self.mail.matching(key), [])
@@ -315,7 +315,7 @@ class SiteTests(WatchedTests):
             "init", "job", "--cwd", str(script.parent), "--schedule", "@yearly", *options
         )
         self.service.run("start", "job")
-        self.assertNotIn("AIza", self.told("The last run of job has failed", "***...").text)
+        self.assertNotIn("AIza", self.told("The last run of job failed", "***...").text)
         self.assertNotIn("AIza", str(self.problems()))
 
     def test_failing_health_path_is_told_without_visitors(self) -> None:

@@ -114,7 +114,7 @@ class HttpProbeTests(ProbeCase):
         listener = socket.create_server(("127.0.0.1", 0))
         self.addCleanup(listener.close)
         found = await self.probe(listener.getsockname()[1], type="http", timeout=0.2)
-        self.assertEqual(found, "no answer within 0.2 s")
+        self.assertEqual(found, "no response within 0.2 s")
 
 
 class HttpsProbeTests(ProbeCase):
@@ -174,7 +174,7 @@ class ExpectingProbeTests(ProbeCase):
         silent = self.datagrams(b"")
         self.assertIsNone(await self.probe(silent, type="udp"))
         found = await self.probe(silent, type="udp", send="x", timeout=0.2)
-        self.assertEqual(found, "no answer within 0.2 s")
+        self.assertEqual(found, "no response within 0.2 s")
         for asked in ({}, {"send": "x"}):
             found = await self.probe(self.closed_port(), type="udp", **asked)
             self.assertEqual(found, "the connection was refused")
