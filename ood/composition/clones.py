@@ -19,7 +19,7 @@ def make_clones(
     copier: Copier,
     unfinished: UnfinishedClones,
 ) -> Clones:
-    lifecycle = Lifecycle(controller, copier, unfinished, base.retries)
+    lifecycle = Lifecycle(controller.deletion, copier, unfinished, base.retries)
     clones = Clones(controller, copier, lifecycle, partial(ask_page, base.reactor, base.clock))
     copier.deployments.rehearse = clones.before_migration
     return clones

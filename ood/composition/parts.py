@@ -286,7 +286,7 @@ class Parts:
             deferToThread,
             self.runtime,
             restored=self._retry,
-            settle=lambda app: self.controller.settle_node(app),  # noqa: PLW0108 - made later
+            settle=lambda app: self.controller.nodes.settle(app),  # noqa: PLW0108 - made later
         )
         self.data = AppData(
             self.reactor,
@@ -336,7 +336,7 @@ class Parts:
             memory=self.memory,
             logins=self.databases.placeholders,
             analyzer=self.analyzer,
-            found_exclusive=lambda app: self.controller.found_exclusive(app),  # noqa: PLW0108 - made later
+            found_exclusive=lambda app: self.controller.workers.found_exclusive(app),  # noqa: PLW0108 - made later
             has_other_owner=self.data.has_other_owner,
             between_workers=Handover(self.store, self.data).between_workers,
             inherited_workers=InheritedWorkers(self.left.workers, self.left.joining),
@@ -467,7 +467,7 @@ class Parts:
             facts=self.analyzer.of,
             runs_here=lambda app: self.controller.machines.runs_here(app),  # noqa: PLW0108 - made later
             leads=lambda app: self.controller.machines.updates_here(app),  # noqa: PLW0108 - made later
-            checked=lambda name: self.controller.security.follow_check(name),  # noqa: PLW0108 - made later
+            checked=lambda name: self.controller.release_commands.security.follow_check(name),  # noqa: PLW0108 - made later
         )
         self.interruptions = Interruptions(
             home / DEPLOYMENTS_FILE, self.store, self.sites.copies, self.problems.look
@@ -547,7 +547,7 @@ class Parts:
             hosted=lambda name: [login.engine for login in self.databases.of(name)],
             is_out=lambda: self.effective.is_out,
             member=self.cluster.machine_name if self.cluster else "",
-            locked=self.controller.restoring,
+            locked=self.controller.release_commands.restoring,
             is_locked=self.controller.is_locked,
             users_changed=lambda: self.api.users.read(),  # noqa: PLW0108 - made later
         )
@@ -603,7 +603,7 @@ class Parts:
         return public_url(name, app, ports, self.certificates.has_certificate)
 
     async def _commanded_app(self, name: str) -> BaseApp:
-        await self.controller.prepare_command(name)
+        await self.controller.workers.prepare_command(name)
         app = self.apps.find(name)
         assert isinstance(app, BaseApp), "it has a program"
         return app

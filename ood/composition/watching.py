@@ -92,7 +92,7 @@ class Watching:
         return app if isinstance(app, NodeApp) else None
 
     def _is_working(self) -> bool:
-        return self._parts.controller.is_deploying or self._parts.backups.is_busy
+        return self._parts.controller.deployments.busy or self._parts.backups.is_busy
 
     def usage(self) -> MachineUsage:
         return MachineUsage(

@@ -1,10 +1,11 @@
-"""The parts that commands use."""
+"""The dependencies that all commands share."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -47,7 +48,7 @@ class Parts:
     :ivar nodes: provides versions of Node.
     :ivar clock: measures the duration of deployments.
     :ivar overrides: the service's options, which replace stored settings.
-    :ivar port_is_free: whether a port of this machine is free.
+    :ivar port_is_free: whether a port of this server is free.
     :ivar trouble: returns why the proxy can't reach an app.
     :ivar obstacle: returns why no visitor can be served now.
     :ivar events: receives the results of deployments.
@@ -56,9 +57,9 @@ class Parts:
     :ivar caches: apps' stored responses.
     :ivar push_secret: returns the secrets of an app's webhook.
     :ivar renew: replaces the service by the installed version of ood.
-    :ivar confinement: returns what of confinement is in force.
-    :ivar isolation_fault: returns why this machine can't refuse outgoing connections.
-    :ivar sites: copies sites' data.
+    :ivar confinement: returns the sandbox features in effect.
+    :ivar isolation_fault: returns why this server can't refuse outgoing connections.
+    :ivar sites: takes and restores snapshots.
     :ivar findings: each returns security findings about an app, from memory.
     :ivar problems: returns the problems that affect an app.
     :ivar facts: returns the result of an app's source analysis.
@@ -103,6 +104,10 @@ class Parts:
     building: Callable[[str, Callable[[str], None]], AbstractAsyncContextManager[None]] = (
         lambda *_: nullcontext()
     )
+
+    async def change_app(self, name: str, *, must_last: bool = True, **values: Any) -> None:
+        """Commit new values for attributes of an app; see :meth:`IStore.update`."""
+        await self.store.update(partial(changed, name=name, **values), must_last=must_last)
 
 
 def changed(document: Document, name: str, **values: Any) -> Document:

@@ -1,4 +1,4 @@
-"""Adds and removes the targets of notifications."""
+"""Lists, tests, adds and removes notification channels."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ from typing import Any
 
 import msgspec
 from msgspec.structs import replace
+from twisted.internet.defer import Deferred, succeed
 
+from ood.common.background import deferred
 from ood.control.dependencies import Parts
 from ood.errors import (
     Fault,
@@ -17,6 +19,7 @@ from ood.errors import (
     OodError,
     UnavailableError,
 )
+from ood.interfaces import Notified
 from ood.model.document import Document
 from ood.model.monitoring.notify import ATTENTION, NotifyTarget, TargetStatus, status_of
 from ood.model.schema import changed_settings
@@ -24,35 +27,56 @@ from ood.notify.senders import has_apprise
 
 
 class UndeliveredError(OodError):
-    """A new target didn't take the test message; nothing was saved."""
+    """The test message to a new channel failed; nothing was saved."""
 
     code = "undelivered"
     http_status = 502
 
 
-async def add_target(parts: Parts, values: Mapping[str, Any]) -> TargetStatus:
-    """Test a target, then save it in place of one with the same address and apps."""
-    if parts.notifier is None:
-        raise UnavailableError("this service doesn't support notifications")
-    document = parts.store.document
-    try:
-        (target,) = changed_settings(document.settings, {"notify": [dict(values)]}).notify
-    except InvalidError as error:  # without the setting's syntax, which the user hasn't used
-        raise InvalidError([Fault("target", fault.problem) for fault in error.faults]) from None
-    target = _completed(target, document)
-    for app in target.apps:
-        document.app(app)
-    _with_target(document, target)  # before the test, in case there is no room for it
-    if target.apprise and not has_apprise():
-        raise MissingPackagesError("Apprise, which sends to this kind of URL", ("apprise",))
-    if reason := (await parts.notifier.test_target(target)).error:
-        raise UndeliveredError(f"the test failed, so {target.shown} was not added: {reason}")
-    await parts.store.update(lambda current: _with_target(current, target))
-    return status_of(target)
+class NotificationChannels:
+    def __init__(self, parts: Parts) -> None:
+        self._store, self._notifier = parts.store, parts.notifier
+
+    def listed(self) -> list[TargetStatus]:
+        return [] if self._notifier is None else self._notifier.statuses()
+
+    def test(self) -> Deferred[list[Notified]]:
+        return succeed([]) if self._notifier is None else self._notifier.test()
+
+    @deferred
+    async def add(self, values: Mapping[str, Any]) -> TargetStatus:
+        """Test a target, then save it in place of one with the same address and apps."""
+        if self._notifier is None:
+            raise UnavailableError("this service doesn't support notifications")
+        document = self._store.document
+        try:
+            (target,) = changed_settings(document.settings, {"notify": [dict(values)]}).notify
+        except InvalidError as error:  # without the setting's syntax, which the user hasn't used
+            raise InvalidError([Fault("target", fault.problem) for fault in error.faults]) from None
+        target = _completed(target, document)
+        for app in target.apps:
+            document.app(app)
+        _with_target(document, target)  # before the test, in case there is no room for it
+        if target.apprise and not has_apprise():
+            raise MissingPackagesError("Apprise, which sends to this kind of URL", ("apprise",))
+        if reason := (await self._notifier.test_target(target)).error:
+            raise UndeliveredError(f"the test failed, so {target.shown} was not added: {reason}")
+        await self._store.update(lambda current: _with_target(current, target))
+        return status_of(target)
+
+    @deferred
+    async def remove(self, id_: str) -> None:
+        def change(document: Document) -> Document:
+            kept = [target for target in document.settings.notify if target.id != id_]
+            if len(kept) == len(document.settings.notify):
+                raise NotFoundError(f"there is no notification channel {id_}", "see: ood notify")
+            return _with_targets(document, kept)
+
+        await self._store.update(change)
 
 
 def _completed(target: NotifyTarget, document: Document) -> NotifyTarget:
-    """Treat a webhook as a chat, and send an e-mail the way that the others go."""
+    """Fill in defaults: a chat's events for a webhook, the last mail server for an email."""
     if target.webhook and not target.events:
         return replace(target, events=(ATTENTION,))
     others = [other for other in document.settings.notify if other.smtp]
@@ -72,13 +96,3 @@ def _with_target(document: Document, target: NotifyTarget) -> Document:
 def _with_targets(document: Document, targets: list[NotifyTarget]) -> Document:
     plain = msgspec.to_builtins(targets)
     return replace(document, settings=changed_settings(document.settings, {"notify": plain}))
-
-
-async def remove_target(parts: Parts, id_: str) -> None:
-    def change(document: Document) -> Document:
-        kept = [target for target in document.settings.notify if target.id != id_]
-        if len(kept) == len(document.settings.notify):
-            raise NotFoundError(f"there is no notification channel {id_}", "see: ood notify")
-        return _with_targets(document, kept)
-
-    await parts.store.update(change)

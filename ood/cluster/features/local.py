@@ -71,8 +71,8 @@ class LocalApps(BackgroundService):
         self._store = parts.store
         self._apps = parts.apps
         self._data = parts.data
-        self._purge_here = parts.controller.purge_here
-        self._is_switching = parts.controller.is_switching
+        self._purge_here = parts.controller.deletion.purge_here
+        self._is_switching = parts.controller.data_copies.is_switching
         self._machines = machines
         self._caches = parts.edges.caches
         self.releases = SharedReleases(
@@ -80,7 +80,7 @@ class LocalApps(BackgroundService):
             parts,
             running=self._release,
             changed=self._recheck,
-            removed=parts.controller.prune_nodes,
+            removed=parts.controller.nodes.prune,
         )
         self.problems: dict[str, str] = {}
         self._provisioner = Provisioner(parts, self.releases)

@@ -90,7 +90,7 @@ class SharedReleases(BackgroundService):
         self._store = parts.store
         self._nodes = parts.nodes
         self._running = running
-        self._commanded = parts.controller.commanded_releases
+        self._commanded = parts.controller.deployments.commanded
         self._on_change = changed
         self._removed = removed
         self._copies = ReleaseCopies(

@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from ood.common.background import deferred
 from ood.control.dependencies import Parts, changed
 from ood.control.deploying.deployments import Deployments
 from ood.control.machines import Machines
@@ -60,6 +61,7 @@ class Configuration:
             return {**shown, **self._overrides}
         return every_key(document.app(name), APP_KEYS)
 
+    @deferred
     async def add(self, name: str, values: Mapping[str, Any]) -> dict[str, Any]:
         """Add an app; return its keys, and whether it is new."""
         check_settable(values)
@@ -104,9 +106,11 @@ class Configuration:
             )
         return _with_warnings({**shown, "changed": True}, warnings)
 
-    async def change(self, name: str | None, body: Mapping[str, Any]) -> dict[str, Any]:
+    @deferred
+    async def change(self, name: str | None, changes: Mapping[str, Any]) -> dict[str, Any]:
         """Change the settings or an app's keys; return all keys, and whether any changed."""
-        changes, conditions = split_conditions(body)
+        overwrite = changes.get(OVERWRITE, False)
+        changes, conditions = split_conditions(changes)
         check_settable(changes)
         cluster = self._machines.cluster
         if name is None or cluster is None or "machines" not in changes:
@@ -115,7 +119,6 @@ class Configuration:
             before = self._store.document.app(name)
             after = changed_app(name, before, changes)
             cluster.relocation.check_names(before.machines, after.machines)
-            overwrite = body.get(OVERWRITE, False)
             warnings = await cluster.relocation.check(name, before, after, overwrite=overwrite)
             result = await self._change(name, changes, conditions)
             try:
@@ -189,6 +192,7 @@ class Configuration:
             check_isolated(self._parts.isolation_fault())
         return changed(document, name, preview_password=app.preview_password or new_password())
 
+    @deferred
     async def reload(self) -> dict[str, Any]:
         """Apply edits of the document's file; return the changes."""
         before = self._store.document

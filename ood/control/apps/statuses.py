@@ -9,9 +9,12 @@ from shlex import quote
 
 import msgspec
 
+from ood.common.background import deferred
 from ood.common.clock import stamp
+from ood.control.databases.health import Verdicts
 from ood.control.dependencies import Parts
 from ood.control.machines import Machines
+from ood.model.death import DeathList
 from ood.model.deployment.previews import expiry
 from ood.model.document import HTTPS_PORT, App, Document
 from ood.model.schema import changed_settings
@@ -40,10 +43,11 @@ _NAME = re.compile(rf"(?:^npm:|/)({'|'.join(TOOLS)})(?:\.git|@[^/]*)?(?:/|$)", r
 class AppStatuses:
     """Adds data from other parts to an app's status."""
 
-    def __init__(self, parts: Parts, machines: Machines) -> None:
+    def __init__(self, parts: Parts, machines: Machines, verdicts: Verdicts) -> None:
         self._parts = parts
         self._store = parts.store
         self._machines = machines
+        self._verdicts = verdicts
 
     def all(self) -> Iterator[AppStatus]:
         """Yield the state of all apps, each read when it is needed."""
@@ -82,6 +86,29 @@ class AppStatuses:
             findings=tuple(finding for source in self._parts.findings for finding in source(name)),
             problems=self._parts.problems(name),
         )
+
+    def listed(self, name: str | None) -> list[AppStatus]:
+        if name is None:
+            return list(self.all())
+        self._store.document.app(name)
+        return [self.of(name)]
+
+    def after_command(self, name: str) -> AppStatus:
+        """Return an app's state, with the servers that a command didn't reach."""
+        status = self.of(name)
+        return msgspec.structs.replace(
+            status, trouble=(*status.trouble, *self._machines.missed(name))
+        )
+
+    def deaths(self, name: str) -> DeathList:
+        self._store.document.app(name)
+        return self._parts.apps.find(name).deaths()
+
+    @deferred
+    async def diagnose(self, name: str) -> DeathList:
+        deaths = self.deaths(name)
+        needs, symptoms = await self._verdicts.of_site(name)
+        return msgspec.structs.replace(deaths, needs=tuple(needs), symptoms=tuple(symptoms))
 
     def _secure_urls(self, app: App, certificate: AppCertificate | None) -> list[str]:
         """Return the HTTPS addresses with certificates that browsers trust."""

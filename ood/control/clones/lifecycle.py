@@ -1,17 +1,17 @@
-"""Creates, refreshes and removes the clone of a site with its parts."""
+"""Creates, refreshes and removes the clone of an app and its components."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from shlex import quote
-from typing import Protocol
 
 from msgspec.structs import replace
 from twisted.logger import Logger
 
 from ood.common.background import Retries, to_the_end
+from ood.control.apps.deletion import Deletion
 from ood.control.clones.copying import Copier
 from ood.control.clones.settings import Blueprint, source_digest
 from ood.control.clones.unfinished import UnfinishedClones
@@ -29,26 +29,17 @@ USER = "staging"
 """The user of a clone's generated password."""
 
 
-class Remover(Protocol):
-    """The controller's steps that remove an app."""
-
-    def delete(self, name: str, *, purge: bool) -> Awaitable[None]: ...
-    async def check_purge(self, name: str) -> None: ...
-    async def delete_alone(self, name: str, *, purge: bool) -> None: ...
-    async def purge_here(self, name: str, user: str | None) -> None: ...
-
-
 class Lifecycle:
     log = Logger()
 
     def __init__(
         self,
-        controller: Remover,
+        deletion: Deletion,
         copier: Copier,
         unfinished: UnfinishedClones,
         retries: Retries,
     ) -> None:
-        self._controller, self._copier, self._unfinished = controller, copier, unfinished
+        self._deletion, self._copier, self._unfinished = deletion, copier, unfinished
         self._store, self._deployments = copier.parts.store, copier.deployments
         self._retries = retries
         self._active: dict[str, int] = {}  # the clones of running commands, with their ports
@@ -226,12 +217,12 @@ class Lifecycle:
 
     async def remove(self, name: str) -> None:
         """Purge a clone that no other app uses. If that is interrupted, it is finished later."""
-        await self._controller.check_purge(name)
+        await self._deletion.check_purge(name)
         check_unused(self._store.document, name)
         try:
             self._unfinished.add(name)
         except OSError:  # a full disk is one more reason to remove it
-            await self._controller.delete(name, purge=True)
+            await self._deletion.delete(name, purge=True)
         await self.tidy()
 
     async def _release(self, names: Iterable[str]) -> None:
@@ -270,13 +261,13 @@ class Lifecycle:
         await self._copier.sites.settled(name)  # an interrupted restore may still add the app
         present = self._store.document.apps.get(name)
         if name in self._unfinished and present is not None and present.clone_of:
-            await self._controller.delete_alone(name, purge=True)
+            await self._deletion.delete_alone(name, purge=True)
         async with self._deployments.tidying(name):
             await self._unfinished.remove_saved_data(name)
             former = copies.former(name) if copies else None
             is_other = name in self._store.document.apps or (former and not former.clone_of)
             if name in self._unfinished and not is_other:
-                await self._controller.purge_here(name, None)
+                await self._deletion.purge_here(name, None)
             self._unfinished.discard(name)
 
 

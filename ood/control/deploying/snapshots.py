@@ -1,4 +1,4 @@
-"""The copies of a site with its parts: made before updates, listed, and restored."""
+"""Takes, lists and restores the snapshots of an app and its components."""
 
 from __future__ import annotations
 
@@ -23,11 +23,15 @@ NO_SNAPSHOT = "no snapshot has the previous data; a backup may have it: ood back
 
 
 class DataCopies:
-    """:param copies: None disables copies."""
+    """:param copies: None disables snapshots."""
 
     def __init__(self, store: IStore, copies: ISiteCopies | None) -> None:
         self._store = store
         self.copies = copies
+
+    def is_switching(self, name: str) -> bool:
+        """Whether this server is switching an app to a restored release and data."""
+        return self.copies is not None and self.copies.is_switching(name)
 
     def _by_name(self, site: str) -> dict[str, dict[str, KeptCopy]]:
         """Return the copies of a site and its parts by name, and then by app."""

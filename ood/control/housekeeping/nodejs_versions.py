@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from ood.common.background import deferred
 from ood.control.dependencies import Parts
 from ood.control.deploying.deployments import Deployments
 from ood.control.machines import Machines, RemoteRequest
@@ -18,18 +19,19 @@ class NodejsVersions:
         self._machines = machines
         self._deployments = deployments
 
-    async def update(self, only: str | None) -> list[NodeUpdate]:
+    @deferred
+    async def update(self, name: str | None) -> list[NodeUpdate]:
         """Update apps to the newest version of their major.
 
-        :param only: the app to update; None means all.
+        :param name: the app to update; None means all.
         """
-        names = [only] if only else sorted(self._store.document.apps)
+        names = [name] if name else sorted(self._store.document.apps)
         done: list[NodeUpdate] = []
-        for name in names:
-            ask = RemoteRequest("POST", "/node/update", {"app": name})
-            here = partial(self._update_one, name)
+        for app in names:
+            ask = RemoteRequest("POST", "/node/update", {"app": app})
+            here = partial(self._update_one, app)
             kind = dict[str, list[NodeUpdate]]
-            answer = await (here() if only else self._machines.execute(name, here, ask, kind))
+            answer = await (here() if name else self._machines.execute(app, here, ask, kind))
             done += answer["updates"]
         await self.prune()
         return done
@@ -47,6 +49,12 @@ class NodejsVersions:
         after = self._store.document.app(name).node_version()
         return {"updates": [NodeUpdate(app=name, before=before, after=after)]}
 
+    @deferred
+    async def settle(self, name: str) -> None:
+        """Choose and store the Node of an app whose workers are about to start."""
+        node = await self._machines.provide_node(name, self._store.document.app(name))
+        await self._machines.switch_node(name, node, restart=False)
+
     def listed(self) -> list[NodeUse]:
         """Return the installed versions, the machine's own first, and the apps that use them."""
         apps = self._store.document.apps
@@ -59,6 +67,7 @@ class NodejsVersions:
             for one, names in users.items()
         ]
 
+    @deferred
     async def prune(self) -> None:
         """Remove the versions that no app and no release uses."""
         if self._deployments.busy:

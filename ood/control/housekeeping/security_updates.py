@@ -1,4 +1,4 @@
-"""Closes known holes with a new release, on request or automatically."""
+"""Closes known vulnerabilities with a new release, on request or automatically."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from shlex import quote
 
 from msgspec import structs
 
+from ood.common.background import deferred
 from ood.control.dependencies import Parts
 from ood.control.deploying.access_rules import of_same_source
 from ood.control.deploying.deployments import Deployments
@@ -48,14 +49,15 @@ class SecurityUpdates:
             raise UnavailableError("vulnerability scans are not available in this service")
         return self._parts.audits
 
+    @deferred
     async def audit(self, name: str, *, now: bool) -> AuditReport:
-        """Return an app's known holes."""
+        """Return an app's known vulnerabilities."""
         self._parts.store.document.app(name)
         self._machines.check_here(name)
         return await self._audits.check(name) if now else self._audits.report(name)
 
     async def update(self, name: str, order: Order, report: OnStep) -> None:
-        """Close the holes of a site and its parts. If one fails, the others are still fixed.
+        """Patch an app and its components. If one fails, the others are still patched.
 
         :raises OodError: a hole that had to be closed is still open, or may be.
         """
@@ -79,7 +81,7 @@ class SecurityUpdates:
     ) -> None:
         """Deploy the same sources with fixed packages, and check the result.
 
-        :param alone: whether the command has no other app, so that it fails if it closes no hole.
+        :param alone: whether the command has no other app, so that it fails if it patches nothing.
         """
         before = await self._checked(name, progress, "nothing was changed")
         fixes = order.fixes if isinstance(order, FixOrder) else before.fixes
@@ -121,7 +123,7 @@ class SecurityUpdates:
     # -- without a command
 
     async def follow_check(self, name: str) -> None:
-        """Close an app's critical holes and update its Node, if its settings ask for that."""
+        """Patch an app's critical vulnerabilities and its Node.js, if its settings allow it."""
         with suppress(NotFoundError, ConflictError):  # it was deleted, or checks were turned off
             for step in (self._close_critical, self._patch_node):
                 # A new release is checked before its deployment has ended.

@@ -74,6 +74,10 @@ class SnapshotAdmin:
         return gaps
 
     @deferred
+    async def listed(self, name: str) -> list[KeptCopy]:
+        return self._copies.listed(name)
+
+    @deferred
     async def remove(self, name: str, snapshot: str) -> None:
         async with self._locked(app for app, _ in self._copies.contents(name, snapshot)):
             # The app's own goes last, so that an interrupted removal can be repeated by its name.

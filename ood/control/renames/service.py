@@ -141,7 +141,7 @@ class Renames(TaskService):
             name: msgspec.convert(rewriter.value(to_plain(app)), App)
             for name, app in document.apps.items()
         }
-        return self.controller.checked(msgspec.structs.replace(document, apps=apps))
+        return self.controller.settings.checked(msgspec.structs.replace(document, apps=apps))
 
     async def _carry_out(self, rename: Rename, redirect: bool) -> None:
         old, new = rename.old, rename.new

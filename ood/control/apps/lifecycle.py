@@ -1,0 +1,183 @@
+"""Starts, stops and restarts an app together with its components."""
+
+from __future__ import annotations
+
+from collections.abc import (
+    Awaitable,
+    Callable,
+    Sequence,
+)
+from contextlib import nullcontext, suppress
+from functools import partial
+
+from ood.common.background import deferred
+from ood.control.apps.statuses import AppStatuses
+from ood.control.databases.checks import missing_databases
+from ood.control.databases.health import Verdicts
+from ood.control.dependencies import Parts
+from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.snapshots import DataCopies
+from ood.control.housekeeping.nodejs_versions import NodejsVersions
+from ood.control.machines import Machines, RemoteRequest, keeps_node
+from ood.control.verification.start_failures import naming_start_command, suggest_databases
+from ood.errors import ConflictError, OodError, WorkerError
+from ood.model.apps.types import JOB, NODE
+from ood.model.remarks import NOT_READY
+from ood.model.status import AppStatus
+
+
+class AppLifecycle:
+    def __init__(
+        self,
+        parts: Parts,
+        machines: Machines,
+        deployments: Deployments,
+        *,
+        copies: DataCopies,
+        nodes: NodejsVersions,
+        verdicts: Verdicts,
+        statuses: AppStatuses,
+    ) -> None:
+        self._parts, self._store = parts, parts.store
+        self._machines = machines
+        self._deployments = deployments
+        self._copies = copies
+        self._nodes = nodes
+        self._verdicts = verdicts
+        self._statuses = statuses
+
+    @deferred
+    async def start(self, name: str) -> AppStatus:
+        warnings: list[str] = []
+        if not self._store.document.app(name).running:
+            self._verdicts.note_version(name)
+        try:
+            status = await self._with_components(
+                name, "start", partial(self._start, warnings=warnings)
+            )
+        except WorkerError as error:
+            causes, _ = await self._verdicts.of_site(name)
+            error.hint = "; ".join(
+                filter(None, (*_unreported_cause(causes, error), error.hint, *warnings))
+            )
+            for app in (name, *self._store.document.parts(name)):
+                needs = await missing_databases(self._parts, app)
+                suggest_databases(error, app, [need.engine for need in needs])
+            raise
+        return await self._verdicts.after_start(status, *warnings)
+
+    async def _start(self, name: str, warnings: list[str], *, now: bool = True) -> None:
+        """:param now: whether a job also runs at once."""
+        await self._copies.resumed(name)
+        again = self._store.document.app(
+            name
+        ).running  # an explicit start is a reason to retry failed workers
+        online = again and self._parts.apps.find(name).status().state == "online"
+        await self._nodes.settle(name)
+        guard = self._deployments.restarting(name, self._store.document.app(name), warnings.append)
+        async with nullcontext() if online else guard:
+            await self._copies.resumed(name)  # a restore may have begun meanwhile
+            await self._parts.change_app(name, running=True)
+            with naming_start_command(
+                name, self._parts.releases.plan(name, self._store.document.app(name))
+            ):
+                await self._machines.settled(name, again=again, now=now)
+            app, first_start = self._store.document.app(name), self._parts.first_start
+            if not online and app.type == NODE and first_start is not None:
+                running, placed = (
+                    self._parts.apps.find(name),
+                    self._parts.releases.placed(name, app),
+                )
+                page = await first_start.watch(name, running, placed)
+                facts = partial(self._parts.facts, name, app)
+                warnings += await first_start.warnings(name, running, placed, page, facts)
+
+    @deferred
+    async def stop(self, name: str) -> AppStatus:
+        return await self._with_components(name, "stop", self.stop_alone, site_first=True)
+
+    async def stop_alone(self, name: str) -> None:
+        """Stop an app without its components."""
+        with suppress(ConflictError):  # it is paused
+            await self._copies.resumed(name)
+        # An app that fills the disk must be stoppable.
+        await self._parts.change_app(name, must_last=False, running=False)
+        await self._machines.settled(name)
+
+    @deferred
+    async def restart(self, name: str) -> AppStatus:
+        apps = (name, *self._store.document.parts(name))
+        if not any(self._store.document.app(app).running for app in apps):
+            return await self.start(name)
+        warnings: list[str] = []
+        restart = partial(self._restart, warnings=warnings)
+        try:
+            status = await self._with_components(name, "restart", restart)
+        except WorkerError as error:
+            error.hint = "; ".join(filter(None, (error.hint, *warnings)))
+            raise
+        return await self._verdicts.after_replacement(status, *warnings)
+
+    async def _restart(self, name: str, warnings: list[str]) -> None:
+        app = self._store.document.app(name)
+        if not app.running or (app.is_program and not app.has_workers):
+            await self._start(name, warnings)
+            return
+        async with self._deployments.restarting(name, app, warnings.append):
+            app = self._store.document.app(name)  # it may have been updated during the snapshot
+            node = (
+                app.node_choice if keeps_node(app) else await self._machines.choose_node(name, app)
+            )
+            await self._machines.switch_node(name, node, restart=True)
+
+    async def _with_components(
+        self,
+        name: str,
+        verb: str,
+        here: Callable[[str], Awaitable[None]],
+        *,
+        site_first: bool = False,
+    ) -> AppStatus:
+        """Execute a command for an app and its components; return the app's state.
+
+        :raises OodError: the first failure, after all were tried.
+        """
+        parts = self._store.document.parts(name)
+        states: dict[str, AppStatus] = {}
+        errors: list[OodError] = []
+
+        async def execute(app: str) -> AppStatus:
+            self._machines.check_here(app)
+            await here(app)
+            return self._statuses.after_command(app)
+
+        for app in (name, *parts) if site_first else (*parts, name):
+            request = RemoteRequest("POST", f"/apps/{app}/{verb}", {})
+            try:
+                if app == name:
+                    states[app] = await execute(app)
+                elif verb != "stop" and self._store.document.app(app).type == JOB:
+                    await self._resume_schedule(app)
+                else:
+                    await self._machines.execute(app, partial(execute, app), request, AppStatus)
+            except OodError as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
+        return states[name]
+
+    async def _resume_schedule(self, name: str) -> None:
+        """Start a job without running it."""
+        if self._machines.runs_here(self._store.document.app(name)):
+            await self._start(name, [], now=False)
+        elif not self._store.document.app(name).running:
+            async with self._machines.alone(name):  # its server may have paused it for a restore
+                await self._parts.change_app(name, running=True)
+            await self._machines.agree(name)
+
+
+def _unreported_cause(causes: Sequence[str], error: WorkerError) -> list[str]:
+    """Return the first reason why an app is not ready, omitting clauses that ``error`` has."""
+    new = (part for cause in causes[:1] for part in cause.split("; "))
+    text = "; ".join(part for part in new if part not in f"{error.message} {error.hint}")
+    return [f"{NOT_READY}: {text}"] if text else []

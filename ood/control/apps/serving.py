@@ -1,0 +1,36 @@
+"""Commands that change how the proxy serves an app: maintenance mode and the cache."""
+
+from __future__ import annotations
+
+from shlex import quote
+
+from ood.common.background import deferred
+from ood.control.apps.statuses import AppStatuses
+from ood.control.dependencies import Parts
+from ood.control.machines import Machines
+from ood.errors import ConflictError
+from ood.model.http.rules import Maintenance
+from ood.model.status import AppStatus
+
+
+class Serving:
+    def __init__(self, parts: Parts, machines: Machines, statuses: AppStatuses) -> None:
+        self._parts, self._store = parts, parts.store
+        self._machines = machines
+        self._statuses = statuses
+
+    @deferred
+    async def maintenance(self, name: str, wanted: Maintenance | None) -> AppStatus:
+        await self._parts.change_app(name, maintenance=wanted)
+        return self._statuses.of(name)
+
+    @deferred
+    async def clear_cache(self, name: str, path: str) -> AppStatus:
+        if not self._store.document.app(name).cache:
+            raise ConflictError(
+                f"{name} has no cache", f"to enable it: ood config -a {quote(name)} -s cache true"
+            )
+        if self._parts.caches is not None:
+            await self._parts.caches.clear(name, path)
+        await self._machines.clear_cache(name, path)
+        return self._statuses.of(name)

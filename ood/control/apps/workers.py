@@ -1,0 +1,113 @@
+"""Commands for an app's processes: scaling, signals, cron jobs and one-off commands."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+
+from msgspec import structs
+from twisted.logger import Logger
+
+from ood.common.background import deferred
+from ood.control.apps.statuses import AppStatuses
+from ood.control.dependencies import Parts, changed
+from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.snapshots import DataCopies
+from ood.control.housekeeping.nodejs_versions import NodejsVersions
+from ood.control.machines import Machines
+from ood.control.settings.checks import (
+    check_has_workers,
+    check_job_can_run,
+    scaling_advice,
+)
+from ood.errors import ConflictError
+from ood.model.document import Document
+from ood.model.schema import scaled
+from ood.model.status import Advice, AppStatus
+
+
+class WorkerCommands:
+    log = Logger()
+
+    def __init__(
+        self,
+        parts: Parts,
+        machines: Machines,
+        deployments: Deployments,
+        *,
+        copies: DataCopies,
+        nodes: NodejsVersions,
+        statuses: AppStatuses,
+    ) -> None:
+        self._parts, self._store = parts, parts.store
+        self._machines = machines
+        self._deployments = deployments
+        self._copies = copies
+        self._nodes = nodes
+        self._statuses = statuses
+
+    @deferred
+    async def scale(self, name: str, instances: str) -> AppStatus:
+        def change(document: Document) -> Document:
+            app = document.app(name)
+            check_has_workers(name, app)
+            return changed(document, name, instances=scaled(app, instances))
+
+        before, after = self._store.document.app(name), change(self._store.document).apps[name]
+        advice: tuple[Advice, ...] = ()
+        if before.worker_count() < 2 <= after.worker_count():
+            facts, spread = await self._parts.facts(name, after), self._machines.spreads(after)
+            advice = scaling_advice(name, after, facts.runtime, several_machines=spread)
+        warnings: list[str] = []
+        guard = self._deployments.restarting(name, before, warnings.append)
+        async with guard if before.running and self._machines.runs_here(before) else nullcontext():
+            await self._store.update(change)
+            if self._store.document.app(name).running:
+                await self._machines.settled(name)
+        status = self._statuses.after_command(name)
+        trouble = (*status.trouble, *warnings)
+        return structs.replace(status, advice=advice or status.advice, trouble=trouble)
+
+    @deferred
+    async def send_signal(self, name: str, signal: str) -> AppStatus:
+        check_has_workers(name, self._store.document.app(name))
+        await self._machines.send_signal(name, signal)
+        return self._statuses.after_command(name)
+
+    @deferred
+    async def run_job(self, name: str, job: str) -> AppStatus:
+        check_job_can_run(name, self._store.document.app(name), job)
+        await self._parts.run_job(name, job)
+        return self._statuses.of(name)
+
+    async def prepare_command(self, name: str) -> None:
+        """Prepare an app's Node.js and data for a one-off command, as a start would.
+
+        :raises ConflictError: the app has no program on this server.
+        """
+        app = self._store.document.app(name)
+        if not app.is_program:
+            reason = (
+                f"{name} is of type {app.type}, so it has no Node.js or packages to run a command "
+                "with"
+            )
+            raise ConflictError(reason)
+        self._machines.check_here(name)
+        await self._copies.resumed(name)
+        if not app.running:
+            await self._nodes.settle(name)
+            await self._parts.data.settle(name, self._store.document.app(name))
+            await self._copies.resumed(name)  # a restore may have begun meanwhile
+
+    def found_exclusive(self, name: str) -> None:
+        """Record that an app's workers can't overlap, unless a user has set that explicitly."""
+
+        def change(document: Document) -> Document:
+            app = document.apps.get(name)
+            undecided = app is not None and app.overlap is None
+            return changed(document, name, overlap=False) if undecided else document
+
+        _ = self._store.update(change).addErrback(
+            lambda failure: self.log.failure(
+                "can't save that {name} is a single-instance app", failure, name=name
+            )
+        )

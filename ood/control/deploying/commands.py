@@ -1,0 +1,125 @@
+"""Commands that create, inspect and roll back releases."""
+
+from __future__ import annotations
+
+from collections.abc import (
+    AsyncIterator,
+    Callable,
+    Coroutine,
+    Mapping,
+)
+from contextlib import asynccontextmanager
+from typing import Any
+
+from msgspec import structs
+from twisted.internet.defer import Deferred
+
+from ood.common.background import deferred
+from ood.control.apps.creation import Creation
+from ood.control.apps.statuses import AppStatuses
+from ood.control.databases.health import Verdicts
+from ood.control.dependencies import Parts
+from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.progress import DeploymentProgress
+from ood.control.housekeeping.nodejs_versions import NodejsVersions
+from ood.control.housekeeping.security_updates import SecurityUpdates
+from ood.control.machines import Machines
+from ood.control.pushes import push_hook
+from ood.deploy.planning.recorded import recorded_plan
+from ood.metering import reporting_tasks
+from ood.model.copies import Replaced
+from ood.model.deployment.pushes import PushHook
+from ood.model.deployment.release import OnStep, Order
+from ood.model.plan import Plan
+from ood.model.status import AppStatus
+
+
+class ReleaseCommands:
+    """:ivar security: patches vulnerabilities by deploying."""
+
+    def __init__(
+        self,
+        parts: Parts,
+        machines: Machines,
+        deployments: Deployments,
+        *,
+        nodes: NodejsVersions,
+        verdicts: Verdicts,
+        statuses: AppStatuses,
+        creation: Creation,
+    ) -> None:
+        self._parts, self._store = parts, parts.store
+        self._machines = machines
+        self._deployments = deployments
+        self._verdicts = verdicts
+        self._statuses = statuses
+        self._creation = creation
+        self.security = SecurityUpdates(parts, machines, deployments, nodes, self.deploy)
+
+    def init_from(
+        self, name: str, order: Order, values: Mapping[str, Any], report: OnStep
+    ) -> Deferred[AppStatus]:
+        async def work(report: OnStep) -> AppStatus:
+            await self._creation.init(
+                name, order, values, DeploymentProgress(report, self._parts.clock)
+            )
+            return self._statuses.of(name)
+
+        return self._recorded(name, order, report, work)
+
+    def deploy(self, name: str, order: Order, report: OnStep) -> Deferred[AppStatus]:
+        async def work(report: OnStep) -> AppStatus:
+            deploy = self.security.update if order.security else self._deployments.deploy
+            with reporting_tasks(self._parts.clock, report) as on_step:
+                await deploy(name, order, on_step)
+            return await self._verdicts.after_replacement(self._statuses.after_command(name))
+
+        return self._recorded(name, order, report, work)
+
+    def _recorded(
+        self,
+        name: str,
+        order: Order,
+        report: OnStep,
+        work: Callable[[OnStep], Coroutine[Any, Any, AppStatus]],
+    ) -> Deferred[AppStatus]:
+        if self._parts.builds is None:
+            return Deferred.fromCoroutine(work(report))
+        return self._parts.builds.record(name, order, report, work)
+
+    def plan(self, name: str) -> Plan:
+        releases = self._deployments.listed(name)
+        return next((recorded_plan(release) for release in releases if release.current), Plan())
+
+    @deferred
+    async def preview(
+        self, name: str, order: Order, values: Mapping[str, Any], report: OnStep
+    ) -> dict[str, Plan]:
+        planner = self._deployments if name in self._store.document.apps else self._creation
+        return await planner.preview(
+            name, order, values, DeploymentProgress(report, self._parts.clock)
+        )
+
+    @deferred
+    async def rollback(
+        self, name: str, release: str | None, copy: str | None = None, *, overwrite: bool = False
+    ) -> AppStatus:
+        if copy is None:
+            notes = await self._deployments.rollback(name, release, overwrite=overwrite)
+            replaced = Replaced(notes=tuple(notes)) if notes else None
+        else:
+            replaced = await self._deployments.take_back(name, copy, overwrite=overwrite)
+        status = await self._verdicts.after_replacement(self._statuses.after_command(name))
+        return structs.replace(status, replaced=replaced)
+
+    def push_hook(self, name: str) -> PushHook:
+        secret = self._parts.push_secret(name)
+        return push_hook(secret, name, self._store.document.app(name), self._statuses.of(name).urls)
+
+    @asynccontextmanager
+    async def restoring(self, name: str) -> AsyncIterator[None]:
+        """Exclude deployments of an app while a block restores it on this server."""
+        async with self._deployments.locked(name):
+            await self._machines.prepare_restore(name)
+            await self._machines.apply_user(name)
+            yield

@@ -1,0 +1,18 @@
+"""Switches to the installed version of ood, unless that would interrupt a command."""
+
+from __future__ import annotations
+
+from twisted.internet.defer import Deferred, fail
+
+from ood.control.dependencies import Parts
+from ood.control.deploying.deployments import Deployments
+from ood.errors import ConflictError
+
+
+def upgrade_if_idle(parts: Parts, deployments: Deployments) -> Deferred[None]:
+    if deployments.busy:
+        return fail(ConflictError("an app is being deployed", "try again when that is done"))
+    for name in parts.commands.apps() if parts.commands else ():
+        hint = "try again when it has exited"
+        return fail(ConflictError(f"a command or a shell is running as {name}", hint))
+    return parts.renew()

@@ -1,0 +1,31 @@
+"""Reads and follows an app's output or access log."""
+
+from __future__ import annotations
+
+from collections.abc import (
+    Callable,
+)
+
+from twisted.internet.defer import Deferred
+
+from ood.control.dependencies import Parts
+from ood.interfaces import ILogs
+from ood.model.status import ACCESS_STREAM, LogLine
+
+
+class LogReader:
+    def __init__(self, parts: Parts) -> None:
+        self._parts, self._store = parts, parts.store
+
+    def tail(self, name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
+        return self._log_of(name, stream).tail(name, lines, stream)
+
+    def follow(
+        self, name: str, callback: Callable[[LogLine], None], stream: str | None = None
+    ) -> Callable[[], None]:
+        return self._log_of(name, stream).follow(name, callback)
+
+    def _log_of(self, name: str, stream: str | None) -> ILogs:
+        self._store.document.app(name)
+        access = self._parts.access if stream == ACCESS_STREAM else None
+        return access or self._parts.logs
