@@ -18,8 +18,8 @@ from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite, PageFiles
 from ood.common.background import in_slices
 from ood.common.paths import TOKENS_FILE, UPLOADED_CERTS_DIRECTORY, UPLOADS_DIRECTORY, USERS_FILE
+from ood.composition.assembly import Parts
 from ood.composition.foundation import Foundation
-from ood.composition.parts import Parts
 from ood.control.databases.provisioning import DatabaseAdmin
 from ood.control.incidents.commands import BreakIns
 from ood.control.incidents.secret_rotation import SecretRenewal
@@ -40,12 +40,14 @@ from ood.model.monitoring.resources import MachineUsage
 
 def make_api(parts: Parts, usage: Callable[[], MachineUsage]) -> Api:
     base, store, controller = parts.base, parts.store, parts.controller
-    services = parts.balancer.resource(
+    services = parts.network.balancer.resource(
         base.token,
         lambda: base.listeners(store.document),
         lambda request: requester(request).is_admin,
     )
-    balancer = RecordedResource(parts.actions, "balancer", "Change the load balancer", services)
+    balancer = RecordedResource(
+        parts.records.actions, "balancer", "Change the load balancer", services
+    )
     metrics = MetricsResource(partial(_measure, parts), base.clock)
     tls = base.listening.api_tls
     return Api(
@@ -58,39 +60,39 @@ def make_api(parts: Parts, usage: Callable[[], MachineUsage]) -> Api:
             ),
         },
         store=store,
-        certificates=parts.certificates,
-        history=parts.history,
-        actions=parts.actions,
-        builds=parts.builds,
+        certificates=parts.network.certificates,
+        history=parts.state.history,
+        actions=parts.records.actions,
+        builds=parts.state.builds,
         backups=parts.backups,
         snapshots=controller.snapshots,
         storage=parts.storage,
         moves=parts.moves,
-        clones=parts.clones,
+        clones=parts.cloning.clones,
         renames=parts.renames,
-        problems=parts.problems,
+        problems=parts.records.problems,
         usage=usage,
         databases=DatabaseAdmin(
             store,
             controller.machines,
-            parts.databases,
-            facts=parts.analyzer.of,
+            parts.runtime.databases,
+            facts=parts.runtime.analyzer.of,
             configure=controller.configure,
             locked=controller.locked,
-            copies=parts.sites,
+            copies=parts.state.sites,
             clients=Clients(base.reactor),
             unpacker=DumpUnpacker(Clients(base.reactor), base.home.path),
         ),
         break_ins=BreakIns(
             controller.machines,
-            parts.intrusions,
+            parts.state.intrusions,
             SecretRenewal(
                 store,
                 controller,
-                parts.databases,
-                parts.secrets,
-                parts.sites.variables,
-                push_renewed=parts.pushes.renewed,
+                parts.runtime.databases,
+                parts.network.secrets,
+                parts.state.sites.variables,
+                push_renewed=parts.network.pushes.renewed,
             ),
         ),
         search=LogSearch(controller, base.home.path, base.reactor).here,
@@ -137,8 +139,8 @@ def _make_founder(parts: Parts) -> IClusterFounder:
         base.clock,
         base.home,
         base.file,
-        facts=parts.analyzer.of,
-        data=parts.data,
+        facts=parts.runtime.analyzer.of,
+        data=parts.runtime.data,
         renew=parts.upgrade,
     )
 
@@ -147,11 +149,11 @@ async def _measure(parts: Parts) -> list[Metric | Histogram]:
     of_apps = (app_metrics([status]) for status in parts.controller.statuses())
     return [
         *chain.from_iterable(await in_slices(parts.clock, of_apps)),
-        *proxy_metrics(parts.edges.totals()),
-        *tls_metrics(parts.edges.totals()),
-        *traffic_metrics(parts.traffic),
-        *parts.certificates.metrics(),
-        *problem_metrics(parts.problems.lasting()),
+        *proxy_metrics(parts.network.edges.totals()),
+        *tls_metrics(parts.network.edges.totals()),
+        *traffic_metrics(parts.records.traffic),
+        *parts.network.certificates.metrics(),
+        *problem_metrics(parts.records.problems.lasting()),
         *backup_metrics(parts.backups.status()),
-        *await parts.balancer.metrics(),
+        *await parts.network.balancer.metrics(),
     ]

@@ -1,25 +1,54 @@
-"""Creates the service for clones and rehearsals."""
+"""Creates the services for clones, rehearsals and previews."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 
 from ood.composition.foundation import Foundation
-from ood.control.clones.copying import Copier
+from ood.composition.records import Records
 from ood.control.clones.lifecycle import Lifecycle
 from ood.control.clones.service import Clones
-from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.controller import Controller
+from ood.control.housekeeping.storage import StorageReports
+from ood.control.previews.lifecycle import Previews
+from ood.control.previews.queue import PreviewQueue
+from ood.control.previews.reports import Reports
 from ood.control.verification.home_page import ask_page
+from ood.data.contents.sitedata import SiteData
+from ood.data.databases import Databases
+from ood.interfaces import IStore
+from ood.model.document import App
+from ood.notify.senders import Sender
 
 
-def make_clones(
-    base: Foundation,
-    controller: Controller,
-    copier: Copier,
-    unfinished: UnfinishedClones,
-) -> Clones:
-    lifecycle = Lifecycle(controller.deletion, copier, unfinished, base.retries)
-    clones = Clones(controller, copier, lifecycle, partial(ask_page, base.reactor, base.clock))
-    copier.deployments.rehearse = clones.before_migration
-    return clones
+class Cloning:
+    def __init__(
+        self,
+        base: Foundation,
+        store: IStore,
+        controller: Controller,
+        *,
+        records: Records,
+        sites: SiteData,
+        databases: Databases,
+        storage: StorageReports,
+        sender: Sender,
+        public_url: Callable[[str, App], str],
+    ) -> None:
+        copier = controller.copier(base.home, sites, databases)
+        lifecycle = Lifecycle(controller.deletion, copier, records.unfinished_clones, base.retries)
+        self.clones = Clones(
+            controller, copier, lifecycle, partial(ask_page, base.reactor, base.clock)
+        )
+        copier.deployments.rehearse = self.clones.before_migration
+        self.previews = Previews(
+            parts=copier.parts,
+            controller=controller,
+            deployments=copier.deployments,
+            clones=self.clones,
+            storage=storage,
+            reports=Reports(store, base.clock, records.actions, sender, records.logs.notice),
+            url_of=public_url,
+        )
+        self.preview_queue = PreviewQueue(store, base.clock, self.previews)

@@ -24,6 +24,7 @@ from ood.errors import StartupError
 from ood.events import EventBus
 from ood.model.document import Document
 from ood.net.systemd import SystemdNotifier
+from ood.system.runner import Runner
 
 TOKEN_BYTES = 32
 """Random bytes of a token."""
@@ -34,10 +35,10 @@ TOKEN_LENGTH_MIN = 16
 class Foundation:
     """Resources shared by all parts: configuration, bound ports, clock.
 
-    :param home: ood's home, opened.
+    :param home: the state directory, opened.
     :param overrides: command line options that replace settings, by their key.
     :param systemd: the service manager's notification interface.
-    :ivar file: stores the document of this machine.
+    :ivar file: stores the document of this server.
     :ivar settings: the settings at the start.
     :ivar listening: the bound sockets.
     :ivar token: the token for clients of the API.
@@ -62,6 +63,7 @@ class Foundation:
         self.token = load_or_create_token(home.path)
         self.events = EventBus()
         self.retries = Retries(self.clock)
+        self.run_hook = Runner(reactor, self.clock).run_hook
 
     def secret(self, purpose: str) -> bytes:
         """Return a secret for ``purpose`` that survives restarts."""

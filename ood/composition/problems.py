@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ood.composition.parts import Parts
+from ood.composition.assembly import Parts
 from ood.composition.watching import Watching
 from ood.control.apps.statuses import UNSAVED
 from ood.problems import known
@@ -13,39 +13,43 @@ from ood.proxy.ipc.state import COMMON
 def add_sources(parts: Parts, watching: Watching) -> None:
     """Add every source. Of an app's symptoms, the one of the earliest source is shown."""
     _add_known(parts)
-    parts.problems.add("the notifications", parts.notifier.troubles)
+    parts.records.problems.add("the notifications", parts.notifier.troubles)
     for name, source in watching.sources.items():
-        parts.problems.add(name, source)
+        parts.records.problems.add(name, source)
 
 
 def _add_known(parts: Parts) -> None:
     """Add the sources for what other parts already know."""
-    problems, store, machines = parts.problems, parts.store, parts.controller.machines
+    problems, store, machines = parts.records.problems, parts.store, parts.controller.machines
 
     def common() -> list[str]:
-        return list(dict.fromkeys(filter(None, (machines.fault, *parts.edges.trouble(COMMON)))))
+        return list(
+            dict.fromkeys(filter(None, (machines.fault, *parts.network.edges.trouble(COMMON))))
+        )
 
     def is_mine(name: str) -> bool:
         app = store.document.apps.get(name)
         return app is not None and app.running and machines.leads(app)
 
     def elsewhere(name: str) -> list[str]:
-        return [UNSAVED, *common(), *parts.sites.trouble(name)]
+        return [UNSAVED, *common(), *parts.state.sites.trouble(name)]
 
     def has_database(name: str) -> bool:
-        return name in store.document.apps and bool(parts.databases.of(name))
+        return name in store.document.apps and bool(parts.runtime.databases.of(name))
 
-    apps = AppTroubles(store, parts.controller, elsewhere, problems, parts.masking.masked)
+    apps = AppTroubles(store, parts.controller, elsewhere, problems, parts.state.masking.masked)
     parts.events.subscribe(apps.follow)
     problems.add("the apps", apps)
     problems.add("the service", lambda: known.for_all_apps(common()))
     problems.add("the configuration", lambda: known.unsaved(store, problems.lasting()))
-    problems.add("the sites' data", lambda: known.data(store.document.apps, parts.sites.trouble))
+    problems.add(
+        "the sites' data", lambda: known.data(store.document.apps, parts.state.sites.trouble)
+    )
     problems.add("the backups", lambda: known.backups(parts.backups.status(), has_database))
-    problems.add("the balancer", lambda: known.balancer(parts.balancer.down()))
+    problems.add("the balancer", lambda: known.balancer(parts.network.balancer.down()))
     certificates = known.Certificates(
         problems.clock,
-        parts.certificates.loaded,
+        parts.network.certificates.loaded,
         is_mine,
         web_domain=lambda: store.document.settings.web_domain,
     )

@@ -1,4 +1,4 @@
-"""All parts of an ood as one service."""
+"""All parts as one Twisted service."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ood.common.background import Retries
 from ood.common.home import Home
 from ood.common.paths import PUBLIC_API_SOCKET
 from ood.composition.api import api_services, make_api
-from ood.composition.parts import Parts
+from ood.composition.assembly import Parts
 from ood.composition.problems import add_sources
 from ood.composition.watching import Watching
 from ood.control.records.changes import ConfigChangePublisher
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 
 class OodService(MultiService):
-    """:param home: its home, which is released when the last part has stopped.
+    """:param home: the state directory, which is released when the last part has stopped.
     :param settings: the effective settings, with the API's port to announce.
     :param systemd: notified of the start, and of the end.
     :param retries: announces the port later if the disk is full.
@@ -124,8 +124,11 @@ def _stopping_already(_number: int, _frame: object) -> None:
 def make_service(parts: Parts) -> OodService:
     """Return all parts as one service, with the document applied."""
     base, store = parts.base, parts.store
-    parts.monitor.set_edge(parts.edges)
-    first: list[Callable[[], Awaitable[None]]] = [parts.fdstore.stopping, parts.edges.settle]
+    parts.runtime.monitor.set_edge(parts.network.edges)
+    first: list[Callable[[], Awaitable[None]]] = [
+        parts.fdstore.stopping,
+        parts.network.edges.settle,
+    ]
     retired = [wait_for(parts.reactor, pid) for pid in parts.left.children]
     last = _last(parts, retired)
     service = OodService(
@@ -133,7 +136,7 @@ def make_service(parts: Parts) -> OodService:
         base.settings,
         base.systemd,
         retries=base.retries,
-        stop_seconds=parts.monitor.stop_seconds,
+        stop_seconds=parts.runtime.monitor.stop_seconds,
         when_running=parts.reactor.callWhenRunning,
         first=first,
         last=last,
@@ -152,10 +155,12 @@ def make_service(parts: Parts) -> OodService:
         parts.clock,
         base.home,
         base.systemd,
-        parts.monitor,
-        parts.edges,
+        parts.runtime.monitor,
+        parts.network.edges,
         store=parts.fdstore,
-        others=[part for part in service if part not in {parts.monitor, parts.edges}],
+        others=[
+            part for part in service if part not in {parts.runtime.monitor, parts.network.edges}
+        ],
         last=last[:2],
         retired=retired,
     )
@@ -175,31 +180,37 @@ def make_service(parts: Parts) -> OodService:
     store.subscribe(partial(_converge, parts))
     _keep_saved(base.home.path, store, base.retries)
     _converge(parts, store.document)
-    parts.certificates.subscribe(partial(_follow_urls, parts), lambda: None)
+    parts.network.certificates.subscribe(partial(_follow_urls, parts), lambda: None)
     parts.reactor.callWhenRunning(parts.notifier.startService)  # it stops after the other parts
     return service
 
 
 def _converge(parts: Parts, document: Document) -> None:
-    effective = parts.effective.of(document)
+    effective = parts.runtime.effective.of(document)
     parts.renames.files.converge(document)
-    parts.confiner.hide(document)
-    parts.traffic.converge(effective)
+    parts.runtime.confiner.hide(document)
+    parts.records.traffic.converge(effective)
     parts.public.converge(effective)
-    parts.certificates.converge(parts.public.with_site(effective.sites()))
-    parts.effective.forget_old_urls()  # certificates may only just have been read
-    effective = parts.effective.of(document)
-    parts.edges.converge(parts.public.with_site(effective.sites()))
-    parts.intrusions.converge(effective)
-    for part in (parts.apps, parts.nodes, parts.balancer, parts.notifier, parts.backups):
+    parts.network.certificates.converge(parts.public.with_site(effective.sites()))
+    parts.runtime.effective.forget_old_urls()  # certificates may only just have been read
+    effective = parts.runtime.effective.of(document)
+    parts.network.edges.converge(parts.public.with_site(effective.sites()))
+    parts.state.intrusions.converge(effective)
+    for part in (
+        parts.state.apps,
+        parts.runtime.nodes,
+        parts.network.balancer,
+        parts.notifier,
+        parts.backups,
+    ):
         part.converge(effective)
-    parts.audits.converge(document)
+    parts.control.audits.converge(document)
 
 
 def _follow_urls(parts: Parts) -> None:
     """Give new workers the ``{url}`` that a certificate has changed. Running ones stay."""
-    if parts.effective.forget_old_urls():
-        parts.apps.converge(parts.effective.of(parts.store.document))
+    if parts.runtime.effective.forget_old_urls():
+        parts.state.apps.converge(parts.runtime.effective.of(parts.store.document))
 
 
 def _keep_saved(home: Path, store: IStore, retries: Retries) -> None:
@@ -223,29 +234,29 @@ def _services(parts: Parts) -> Iterable[IService]:
     """Return the parts that are services, in start order."""
     return (
         parts.base.retries,
-        parts.actions,
-        parts.logs,
-        parts.monitor,
-        parts.commands,
-        parts.releases,
-        parts.nodes,
-        parts.data,
-        parts.databases,
-        parts.sites,
-        parts.intrusions,
-        parts.pushes,
-        parts.history,
-        parts.certificates,
-        parts.edges,
-        parts.balancer,
+        parts.records.actions,
+        parts.records.logs,
+        parts.runtime.monitor,
+        parts.runtime.commands,
+        parts.runtime.releases,
+        parts.runtime.nodes,
+        parts.runtime.data,
+        parts.runtime.databases,
+        parts.state.sites,
+        parts.state.intrusions,
+        parts.network.pushes,
+        parts.state.history,
+        parts.network.certificates,
+        parts.network.edges,
+        parts.network.balancer,
         parts.backups,
         parts.moves,
-        parts.clones,
+        parts.cloning.clones,
         parts.renames,
         parts.storage,
-        parts.preview_queue,
-        parts.audits,
-        parts.problems,
+        parts.cloning.preview_queue,
+        parts.control.audits,
+        parts.records.problems,
     )
 
 
@@ -253,9 +264,9 @@ def _last(parts: Parts, retired: Sequence[RootProcess]) -> list[Callable[[], Awa
     """Return functions to call in order once the parts have stopped."""
     return [
         parts.notifier.stopService,
-        parts.access.close,
-        parts.edges.close,
-        parts.databases.end,
+        parts.records.access.close,
+        parts.network.edges.close,
+        parts.runtime.databases.end,
         *([parts.cluster.close] if parts.cluster is not None else []),
         parts.fdstore.close,
         partial(kill_rest, parts.clock, retired),
@@ -272,8 +283,8 @@ def _connect(
     from ood.cluster.features import parts as cluster_parts  # noqa: PLC0415 - only members load it
 
     def withdraw(is_out: bool) -> None:
-        if is_out != parts.effective.is_out:
-            parts.effective.withdraw(is_out=is_out)
+        if is_out != parts.runtime.effective.is_out:
+            parts.runtime.effective.withdraw(is_out=is_out)
             _converge(parts, parts.store.document)
 
     shared = cluster_parts.Parts(
@@ -283,26 +294,26 @@ def _connect(
         service=service,
         first=first,
         store=parts.store,
-        apps=parts.apps,
+        apps=parts.state.apps,
         controller=parts.controller,
-        releases=parts.releases,
-        nodes=parts.nodes,
-        data=parts.data,
-        databases=parts.databases,
-        certificates=parts.certificates,
-        edges=parts.edges,
+        releases=parts.runtime.releases,
+        nodes=parts.runtime.nodes,
+        data=parts.runtime.data,
+        databases=parts.runtime.databases,
+        certificates=parts.network.certificates,
+        edges=parts.network.edges,
         http_port=parts.base.ports[0],
-        balancer=parts.balancer,
+        balancer=parts.network.balancer,
         events=parts.events,
-        logs=parts.logs,
+        logs=parts.records.logs,
         api=parts.api,
-        history=parts.history,
-        problems=parts.problems,
-        permit=parts.monitor.set_permits,
+        history=parts.state.history,
+        problems=parts.records.problems,
+        permit=parts.runtime.monitor.set_permits,
         withdraw=withdraw,
-        pushes=parts.pushes,
-        previews=parts.previews,
-        preview_queue=parts.preview_queue,
-        secrets=parts.secrets,
+        pushes=parts.network.pushes,
+        previews=parts.cloning.previews,
+        preview_queue=parts.cloning.preview_queue,
+        secrets=parts.network.secrets,
     )
     cluster.connect(shared)

@@ -1,4 +1,4 @@
-"""Creates the sources that watch sites, databases and the machine."""
+"""Creates the sources that monitor apps, databases and the server."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from functools import partial
 from twisted.internet.threads import deferToThread
 
 from ood.common.paths import DATABASES_DIRECTORY
-from ood.composition.parts import Parts
+from ood.composition.assembly import Parts
 from ood.model.monitoring.problems import Source
 from ood.model.monitoring.resources import MachineUsage
 from ood.problems.sources.asking import Asker
@@ -29,21 +29,26 @@ from ood.system.runner import Runner
 
 
 class Watching:
-    """:ivar sources: by what they watch."""
+    """:ivar sources: by name. Problem IDs are derived from these names, so they must not change."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
-        reactor, clock, store, problems = parts.reactor, parts.clock, parts.store, parts.problems
-        home, programs = parts.base.home, parts.monitor.long_running
-        asker = Asker(reactor, clock, parts.traffic, self._program)
-        fatalities = Fatalities(self._program, parts.masking.masked)
+        reactor, clock, store, problems = (
+            parts.reactor,
+            parts.clock,
+            parts.store,
+            parts.records.problems,
+        )
+        home, programs = parts.base.home, parts.runtime.monitor.long_running
+        asker = Asker(reactor, clock, parts.records.traffic, self._program)
+        fatalities = Fatalities(self._program, parts.state.masking.masked)
         parts.events.subscribe(fatalities.follow)
-        store.subscribe(parts.home_pages.converge)
+        store.subscribe(parts.records.home_pages.converge)
         servers = DatabaseServers(
             reactor,
             clock,
             store,
-            parts.databases,
+            parts.runtime.databases,
             directory=home.path / DATABASES_DIRECTORY,
             problems=problems,
             in_thread=deferToThread,
@@ -64,31 +69,36 @@ class Watching:
             "the sites' responses": Errors(
                 clock,
                 store,
-                parts.traffic,
+                parts.records.traffic,
                 asker,
                 problems,
                 fatalities=fatalities,
-                home_pages=parts.home_pages,
+                home_pages=parts.records.home_pages,
             ),
             "the sites' tables": Unready(
-                clock, store, parts.traffic, parts.controller, problems, masked=parts.masking.masked
+                clock,
+                store,
+                parts.records.traffic,
+                parts.controller,
+                problems,
+                masked=parts.state.masking.masked,
             ),
             "the apps' variables": UnsafeVariables(
-                store, parts.analyzer.of, parts.controller.machines.leads
+                store, parts.runtime.analyzer.of, parts.controller.machines.leads
             ),
             "the sites' health": Health(clock, store, asker, problems),
             "the workers' event loops": partial(spinning, programs),
-            "redirects": parts.loops,
-            "deployments": parts.interruptions,
+            "redirects": parts.network.loops,
+            "deployments": parts.control.interruptions,
             "the database servers": servers,
             "the disks": self._disks,
-            "the memory": Memory(clock, programs, problems, self._is_working, parts.memory),
+            "the memory": Memory(clock, programs, problems, self._is_working, parts.runtime.memory),
             "the processors": self._processors,
             "Python": interpreter_probe(clock),
         }
 
     def _program(self, name: str) -> NodeApp | None:
-        app = self._parts.monitor.apps.get(name)
+        app = self._parts.runtime.monitor.apps.get(name)
         return app if isinstance(app, NodeApp) else None
 
     def _is_working(self) -> bool:

@@ -1,0 +1,229 @@
+"""Creates all parts of the service in dependency order."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet.defer import Deferred
+
+from ood.api.publiclistener import PublicListener
+from ood.api.site import Api
+from ood.common.home import Home
+from ood.common.paths import (
+    MEMBER_FILE,
+    NOTIFY_DIRECTORY,
+)
+from ood.composition.app_state import AppState
+from ood.composition.backups import make_backups, make_moves
+from ood.composition.clones import Cloning
+from ood.composition.control import Control
+from ood.composition.foundation import Foundation
+from ood.composition.network import Network
+from ood.composition.notify import evidence
+from ood.composition.records import Records
+from ood.composition.runtime import Runtime
+from ood.control.controller import Controller
+from ood.control.renames.files import AppFiles
+from ood.control.renames.service import Renames
+from ood.edgesupervisor.helper import ForkServer
+from ood.interfaces import IStore
+from ood.model.deployment.public_url import USUAL_PORTS, public_url
+from ood.model.document import App
+from ood.net.systemd import SystemdNotifier
+from ood.notify.senders import Sender
+from ood.notify.service import Notifier, Surroundings
+from ood.procmon.fdstore.store import FdStore
+from ood.procmon.upgrade import Inheritance
+from ood.system.runner import Runner
+from ood.upgrade.inplace import InPlaceUpgrade
+
+if TYPE_CHECKING:
+    from ood.cluster.features.clusterpart import ClusterPart
+    from ood.cluster.features.lifecycle.damaged import DamagedCluster
+
+
+class Parts:
+    """The parts of the service, grouped by subject.
+
+    A group that depends on a later one gets a function that returns it, and must not call that
+    function in its constructor.
+
+    :param home: the state directory, opened.
+    :param overrides: command line options that replace settings, by their key.
+    :param open_files: this process's limit of descriptors.
+    :param systemd: the service manager's notification interface.
+    :param launch: starts edges.
+    :param fdstore: keeps workers' descriptors open if this process is killed.
+    :param left: what the previous version of ood left behind.
+    :ivar in_place: replaces the service; set when all parts are composed, as are ``api`` and
+        ``public``.
+    :raises OodError: the document can't be read, or a port can't be bound.
+    """
+
+    controller: Controller
+    state: AppState
+    cloning: Cloning
+    in_place: InPlaceUpgrade
+    api: Api
+    public: PublicListener
+
+    def __init__(
+        self,
+        reactor: Any,
+        home: Home,
+        overrides: Mapping[str, int],
+        open_files: int,
+        systemd: SystemdNotifier,
+        *,
+        launch: ForkServer,
+        fdstore: FdStore,
+        left: Inheritance,
+    ) -> None:
+        self.base = base = Foundation(reactor, home, overrides, systemd)
+        self.reactor, self.clock, self.events = reactor, base.clock, base.events
+        self.fdstore = fdstore
+        self.left = left
+        visitors = (*base.listening.http, *base.listening.https)
+        fdstore.keep_listening([sock.fileno() for sock in visitors])
+        self.cluster = self._find_cluster()
+        self.store: IStore = self.cluster.store if self.cluster else base.file
+        self.records = Records(base, self.store, controller=lambda: self.controller)
+        self._make_notifier()
+        self._make_serving(launch, open_files)
+        self._make_commands()
+
+    def _make_serving(self, launch: ForkServer, open_files: int) -> None:
+        base, store, records = self.base, self.store, self.records
+        self.runtime = Runtime(
+            base,
+            store,
+            records,
+            fdstore=self.fdstore,
+            left=self.left,
+            public_url=self.public_url,
+            apps=lambda: self.state.apps,
+            controller=lambda: self.controller,
+        )
+        self.network = Network(
+            base,
+            store,
+            records,
+            self.runtime.monitor,
+            launch=launch,
+            open_files=open_files,
+            left=self.left,
+            controller=lambda: self.controller,
+            preview_queue=lambda: self.cloning.preview_queue,
+        )
+        self.state = AppState(
+            base,
+            store,
+            records=records,
+            runtime=self.runtime,
+            network=self.network,
+            controller=lambda: self.controller,
+        )
+
+    def _make_commands(self) -> None:
+        base, store, sites = self.base, self.store, self.state.sites
+        self.control = Control(
+            base,
+            store,
+            records=self.records,
+            runtime=self.runtime,
+            network=self.network,
+            state=self.state,
+            notifier=self.notifier,
+            upgrade=self.upgrade,
+        )
+        self.controller = controller = self.control.controller
+        self.backups = make_backups(
+            base,
+            store,
+            sites,
+            controller,
+            records=self.records,
+            runtime=self.runtime,
+            member=self.cluster.machine_name if self.cluster else "",
+            api=lambda: self.api,
+        )
+        self.storage = controller.storage(
+            base.home, Runner(self.reactor, self.clock), self.backups.status
+        )
+        self.moves = make_moves(base, store, sites, controller, is_member=self.cluster is not None)
+        self._make_renames()
+        self.cloning = Cloning(
+            base,
+            store,
+            controller,
+            records=self.records,
+            sites=sites,
+            databases=self.runtime.databases,
+            storage=self.storage,
+            sender=self._sender,
+            public_url=self.public_url,
+        )
+
+    def _make_notifier(self) -> None:
+        around = Surroundings(
+            evidence=lambda app: evidence(
+                self.store, self.state.apps, self.records.logs, self.state.masking, app
+            ),
+            problems=self.records.problems.lasting,
+            is_temporary=lambda app: app in self.records.unfinished_clones,
+            announced=self.records.problems.announced,
+            is_explained=self.records.problems.explains,
+            is_busy=lambda app: self.controller.is_locked(app),  # noqa: PLW0108 - created later
+            obstacle=lambda: self.network.edges.obstacle(),  # noqa: PLW0108 - created later
+        )
+        self._sender = Sender(self.reactor, self.clock, self.base.run_hook, socket.gethostname())
+        self.notifier = Notifier(
+            self.base.home.path / NOTIFY_DIRECTORY,
+            self.clock,
+            self.events,
+            self._sender,
+            pace=self.records.problems.clock,
+            around=around,
+        )
+
+    def _make_renames(self) -> None:
+        self.renames = Renames(
+            journal=self.records.rename_journal,
+            retries=self.base.retries,
+            files=AppFiles(self.base.home),
+            store=self.store,
+            clock=self.clock,
+            controller=self.controller,
+            apps=self.state.apps,
+            data=self.runtime.data,
+            sites=self.state.sites,
+            databases=self.runtime.databases,
+            backups=self.backups,
+            interruptions=self.control.interruptions,
+            logs=self.records.logs,
+            access=self.records.access,
+            history=self.state.history,
+            actions=self.records.actions,
+            is_member=self.cluster is not None,
+            is_cloning=lambda: bool(self.records.unfinished_clones.names),
+        )
+
+    def _find_cluster(self) -> ClusterPart | DamagedCluster | None:
+        base = self.base
+        if not (base.home.path / MEMBER_FILE).exists():
+            return None
+        from ood.cluster.features.clusterpart import make_part  # noqa: PLC0415 - only members load it
+
+        return make_part(base.reactor, base.clock, base.home, base.file, renew=self.upgrade)
+
+    def public_url(self, name: str, app: App) -> str:
+        is_behind_proxy = self.store.document.settings.trusted_proxies
+        ports = USUAL_PORTS if is_behind_proxy else self.base.settings.ports(root=os.geteuid() == 0)
+        return public_url(name, app, ports, self.network.certificates.has_certificate)
+
+    def upgrade(self) -> Deferred[None]:
+        """Replace the service with the installed version of ood."""
+        return self.in_place.upgrade()

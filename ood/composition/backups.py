@@ -1,0 +1,81 @@
+"""Creates the services that back up apps and move them to other servers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.threads import deferToThread
+
+from ood.api.site import Api
+from ood.backups.moves.service import Moves
+from ood.backups.moves.side import MoveContext
+from ood.backups.service import Backups
+from ood.common.paths import (
+    COPIES_DIRECTORY,
+    MOVES_DIRECTORY,
+)
+from ood.composition.foundation import Foundation
+from ood.composition.records import Records
+from ood.composition.runtime import Runtime
+from ood.control.controller import Controller
+from ood.data.contents.sitedata import SiteData
+from ood.interfaces import IStore
+
+
+def make_backups(
+    base: Foundation,
+    store: IStore,
+    sites: SiteData,
+    controller: Controller,
+    *,
+    records: Records,
+    runtime: Runtime,
+    member: str,
+    api: Callable[[], Api],
+) -> Backups:
+    """:param member: the name of this server in its cluster; empty if it is standalone."""
+    return Backups(
+        base.reactor,
+        base.clock,
+        base.home.path,
+        store,
+        sites,
+        configure=controller.configure,
+        status_of=lambda name: controller.status(name)[0],
+        events=base.events,
+        actions=records.actions,
+        seed=base.secret("backups"),
+        renames=records.rename_journal.renames,
+        in_thread=deferToThread,
+        runs_here=controller.machines.runs_here,
+        ready=controller.machines.until_member,
+        check_here=controller.machines.check_restorable,
+        elsewhere=lambda name: {
+            remote.login.engine: remote.machine for remote in runtime.databases.remote(name)
+        },
+        files_elsewhere=controller.machines.files_elsewhere,
+        hosted=lambda name: [login.engine for login in runtime.databases.of(name)],
+        is_out=lambda: runtime.effective.is_out,
+        member=member,
+        locked=controller.release_commands.restoring,
+        is_locked=controller.is_locked,
+        users_changed=lambda: api().users.read(),
+    )
+
+
+def make_moves(
+    base: Foundation, store: IStore, sites: SiteData, controller: Controller, *, is_member: bool
+) -> Moves:
+    context = MoveContext(
+        clock=base.clock,
+        directory=base.home.path / MOVES_DIRECTORY,
+        copied=base.home.path / COPIES_DIRECTORY,
+        store=store,
+        data=sites,
+        copies=sites,
+        ports=lambda: base.ports,
+        start=controller.start,
+        locked=controller.locked,
+        in_thread=deferToThread,
+    )
+    return Moves(context, lambda: is_member)

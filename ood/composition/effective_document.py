@@ -1,0 +1,52 @@
+"""The document as this server applies it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+import msgspec
+
+from ood.model.document import App, Document
+from ood.model.schema import changed_settings
+from ood.model.values.placeholders import URL
+
+
+class EffectiveDocument:
+    """:param overrides: command line options that replace settings, by their key.
+    :param placed: returns an app with its real working directory.
+    :ivar is_out: whether this server was removed from its cluster, so that all apps are stopped.
+    """
+
+    def __init__(self, overrides: Mapping[str, int], placed: Callable[[str, App], App]) -> None:
+        self._overrides = overrides
+        self._placed = placed
+        self._known: dict[str, tuple[App, App]] = {}
+        self.is_out = False
+
+    def withdraw(self, *, is_out: bool) -> None:
+        self.is_out, self._known = is_out, {}
+
+    def forget_old_urls(self) -> bool:
+        """Have apps placed again if their ``{url}`` has changed; return whether there are any."""
+        moved = [
+            name
+            for name, (app, placed) in self._known.items()
+            if not self.is_out and any(URL in text for text in (*app.args, *app.env.values()))
+            if self._placed(name, app) != placed
+        ]
+        for name in moved:
+            del self._known[name]
+        return bool(moved)
+
+    def of(self, document: Document) -> Document:
+        """Return the document with the options' ports and each app's real working directory."""
+        settings = changed_settings(document.settings, self._overrides)
+        before, self._known = self._known, {}
+        for name, app in document.apps.items():
+            known = before.get(name)
+            if known is None or known[0] is not app:
+                wanted = msgspec.structs.replace(app, running=False) if self.is_out else app
+                known = (app, self._placed(name, wanted))
+            self._known[name] = known  # same identity, so consumers see that nothing has changed
+        apps = {name: placed for name, (_, placed) in self._known.items()}
+        return msgspec.structs.replace(document, settings=settings, apps=apps)

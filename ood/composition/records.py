@@ -1,0 +1,60 @@
+"""Creates the parts that keep records: logs, traffic, problems and the history of actions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.threads import deferToThread
+
+from ood.actionlog import ActionLog
+from ood.common.paths import (
+    ACTIONS_FILE,
+    HOME_PAGES_FILE,
+    PROBLEMS_FILE,
+    RENAMES_FILE,
+)
+from ood.composition.foundation import Foundation
+from ood.control.clones.unfinished import UnfinishedClones
+from ood.control.controller import Controller
+from ood.control.renames.journal import RenameJournal
+from ood.interfaces import IStore
+from ood.problems.service import Problems
+from ood.problems.sources.homepages import HomePages
+from ood.procmon.logs import Logs
+from ood.traffic.access import AccessLogs
+from ood.traffic.traffic import Traffic
+
+
+class Records:
+    def __init__(
+        self, base: Foundation, store: IStore, *, controller: Callable[[], Controller]
+    ) -> None:
+        self._store, self._controller = store, controller
+        self.rename_journal = RenameJournal(base.home.path / RENAMES_FILE, store)
+        self.logs = Logs(base.home.logs, base.clock, deferToThread)
+        self.access = AccessLogs(base.home.logs, base.clock, deferToThread)
+        self.traffic = Traffic(base.clock, self.access.of)
+        self.unfinished_clones = UnfinishedClones(base.home.path, deferToThread)
+        self.problems = Problems(
+            base.home.path / PROBLEMS_FILE,
+            base.clock,
+            base.events,
+            self._is_at_rest,
+            closed=self._closed,
+            temporary=self.unfinished_clones,
+        )
+        self.home_pages = HomePages(base.home.path / HOME_PAGES_FILE)
+        self.actions = ActionLog(base.home.path / ACTIONS_FILE, deferToThread)
+        base.events.subscribe(self.actions.follow)
+
+    def _is_at_rest(self, name: str) -> bool:
+        """Return whether an app is deleted, stopped, in maintenance or being deployed."""
+        return bool(self._closed(name)) or self._controller().is_locked(name)
+
+    def _closed(self, name: str) -> str:
+        app = self._store.document.apps.get(name)
+        if app is None:
+            return "was renamed" if name in self._store.document.former_names() else "was deleted"
+        if not app.running:
+            return "is stopped"
+        return "" if app.maintenance is None else "is in maintenance"
