@@ -12,10 +12,7 @@ from twisted.internet.defer import Deferred
 from ood.api.publiclistener import PublicListener
 from ood.api.site import Api
 from ood.common.home import Home
-from ood.common.paths import (
-    MEMBER_FILE,
-    NOTIFY_DIRECTORY,
-)
+from ood.common.paths import MEMBER_FILE, NOTIFY_DIRECTORY
 from ood.composition.app_state import AppState
 from ood.composition.backups import make_backups, make_moves
 from ood.composition.clones import Cloning

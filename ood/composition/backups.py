@@ -10,10 +10,7 @@ from ood.api.site import Api
 from ood.backups.moves.service import Moves
 from ood.backups.moves.side import MoveContext
 from ood.backups.service import Backups
-from ood.common.paths import (
-    COPIES_DIRECTORY,
-    MOVES_DIRECTORY,
-)
+from ood.common.paths import COPIES_DIRECTORY, MOVES_DIRECTORY
 from ood.composition.foundation import Foundation
 from ood.composition.records import Records
 from ood.composition.runtime import Runtime
@@ -59,7 +56,7 @@ def make_backups(
         member=member,
         locked=controller.release_commands.restoring,
         is_locked=controller.is_locked,
-        users_changed=lambda: api().users.read(),
+        users_changed=lambda: api().users.read(),  # noqa: PLW0108 - created later
     )
 
 

@@ -9,10 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
 from ood.audit.service import Audits
-from ood.common.paths import (
-    AUDITS_DIRECTORY,
-    DEPLOYMENTS_FILE,
-)
+from ood.common.paths import AUDITS_DIRECTORY, DEPLOYMENTS_FILE
 from ood.composition.app_state import AppState
 from ood.composition.foundation import Foundation
 from ood.composition.network import Network

@@ -7,11 +7,7 @@ from collections.abc import Callable
 
 from ood.balancer.part import BalancerPart
 from ood.certs.part import CertificatesPart
-from ood.common.paths import (
-    ASSETS_DIRECTORY,
-    BALANCER_FILE,
-    CERTS_DIRECTORY,
-)
+from ood.common.paths import ASSETS_DIRECTORY, BALANCER_FILE, CERTS_DIRECTORY
 from ood.composition.foundation import Foundation
 from ood.composition.records import Records
 from ood.control.controller import Controller

@@ -7,12 +7,7 @@ from collections.abc import Callable
 from twisted.internet.threads import deferToThread
 
 from ood.actionlog import ActionLog
-from ood.common.paths import (
-    ACTIONS_FILE,
-    HOME_PAGES_FILE,
-    PROBLEMS_FILE,
-    RENAMES_FILE,
-)
+from ood.common.paths import ACTIONS_FILE, HOME_PAGES_FILE, PROBLEMS_FILE, RENAMES_FILE
 from ood.composition.foundation import Foundation
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.controller import Controller

@@ -10,12 +10,7 @@ from pathlib import Path
 from twisted.internet.threads import deferToThread
 
 from ood.analyzer.service import Analyzer
-from ood.common.paths import (
-    COMMANDS_SOCKET,
-    DATABASES_DIRECTORY,
-    DATABASES_FILE,
-    NODES_DIRECTORY,
-)
+from ood.common.paths import COMMANDS_SOCKET, DATABASES_DIRECTORY, DATABASES_FILE, NODES_DIRECTORY
 from ood.common.registry import plugins
 from ood.composition.effective_document import EffectiveDocument
 from ood.composition.foundation import Foundation

@@ -6,9 +6,7 @@ which apply it. Then the command waits until it has taken effect.
 
 from __future__ import annotations
 
-from collections.abc import (
-    Callable,
-)
+from collections.abc import Callable
 
 from zope.interface import implementer
 
@@ -18,13 +16,13 @@ from ood.control.apps.configuration import Configuration
 from ood.control.apps.creation import Creation
 from ood.control.apps.deletion import Deletion
 from ood.control.apps.lifecycle import AppLifecycle
+from ood.control.apps.releases import ReleaseCommands
 from ood.control.apps.serving import Serving
 from ood.control.apps.statuses import AppStatuses
 from ood.control.apps.workers import WorkerCommands
 from ood.control.clones.copying import Copier
 from ood.control.databases.health import Verdicts
 from ood.control.dependencies import Parts
-from ood.control.deploying.commands import ReleaseCommands
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.snapshots import DataCopies
 from ood.control.housekeeping.disk_cleanup import Freeing

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import (
-    Sequence,
-)
+from collections.abc import Sequence
 from shlex import quote
 
 from ood.common.background import deferred
@@ -14,9 +12,7 @@ from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.snapshots import DataCopies
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.machines import Machines
-from ood.control.settings.checks import (
-    check_unused,
-)
+from ood.control.settings.checks import check_unused
 from ood.errors import ConflictError, OodError
 from ood.model.apps.types import PROXY
 

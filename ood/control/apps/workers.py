@@ -14,11 +14,7 @@ from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.snapshots import DataCopies
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.machines import Machines
-from ood.control.settings.checks import (
-    check_has_workers,
-    check_job_can_run,
-    scaling_advice,
-)
+from ood.control.settings.checks import check_has_workers, check_job_can_run, scaling_advice
 from ood.errors import ConflictError
 from ood.model.document import Document
 from ood.model.schema import scaled

@@ -12,11 +12,7 @@ from ood.data.core.snapshot_retention import before_last_update, fuller_retry
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteCopies
-from ood.model.copies import (
-    KeptCopy,
-    Occasion,
-    Replaced,
-)
+from ood.model.copies import KeptCopy, Occasion, Replaced
 from ood.model.document import App
 
 NO_SNAPSHOT = "no snapshot has the previous data; a backup may have it: ood backup list"
