@@ -264,7 +264,7 @@ class TogetherTests(SynchronousTestCase):
         )
         rules = {"rules./a": "basicAuth=eve", "rules./b": "rateLimitBurst=2"}
         faults = self.faults(site=changed_app("site", BASE, rules))
-        self.assertIn("names eve, who has no password", faults["apps.site.rules./a"])
+        self.assertIn("lists eve, who has no password", faults["apps.site.rules./a"])
         self.assertIn("without a rateLimit", faults["apps.site.rules./b"])
 
     def test_proxied_because_lists_the_keys_in_use(self) -> None:

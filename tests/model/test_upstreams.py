@@ -65,7 +65,7 @@ class UpstreamsTests(SynchronousTestCase):
             (["a:1 weight=0"], "weight"),
             (["a:1 weight=x"], "weight"),
             (["a:1 wight=1"], "allowed: weight=N"),
-            ([{"addr": "a:1"}], "no addr"),
+            ([{"addr": "a:1"}], "unknown key addr"),
             ([{}], "no address"),
             ([7], "neither a string nor an object"),
             ("[", "JSON"),

@@ -99,7 +99,7 @@ class LifeTests(ContainerTestCase):
         self.converge()
         self.clock.advance(10)
         self.assertEqual((self.states(), len(self.machine.nodes)), (["launching"], 0))
-        self.assertIn("waits for api", self.container.slots[0].reason)
+        self.assertIn("is waiting for api", self.container.slots[0].reason)
         self.dependencies.clear()
         self.clock.advance(DEPENDENCY_POLL_SECONDS)
         (node,) = self.machine.nodes

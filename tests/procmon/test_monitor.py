@@ -167,7 +167,9 @@ class MonitorTests(MonitorTestCase):
             api = App(cwd=str(self.cwd), port=free_port(), script="slow.js", running=True)
             web = msgspec.structs.replace(self.app, depends_on=("api",))
             self.monitor.converge(Document(apps={"app": web, "api": api}))
-            self.assertEqual(self.monitor.apps["app"].status().workers[0].reason, "waits for api")
+            self.assertEqual(
+                self.monitor.apps["app"].status().workers[0].reason, "is waiting for api"
+            )
             await self.monitor.apps["app"].settled()
             self.assertEqual(self.monitor.apps["api"].status().state, "online")
 

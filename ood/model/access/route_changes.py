@@ -35,7 +35,7 @@ def _last_site(before: Document, after: Document) -> Iterator[str]:
     if sum(not app.clone_of for app in before.apps.values()) > 1 and len(left) == 1:
         ((name, app),) = left
         if not (app.default or _has_public_name(name, app)):
-            yield f"{name} is now the only app, so anyone can reach it under any host name."
+            yield f"{name} is now the only web app, so anyone can reach it under any host name."
 
 
 def _has_public_name(name: str, app: App) -> bool:

@@ -227,7 +227,7 @@ class Slot(WorkerOwner):
         return True
 
     def _wait_for(self, what: str) -> None:
-        self.state, self.reason = "launching", f"waits for {what}"
+        self.state, self.reason = "launching", f"is waiting for {what}"
         self._timer = self._app.context.clock.callLater(DEPENDENCY_POLL_SECONDS, self.fill)
 
     def retire(self) -> None:

@@ -82,7 +82,7 @@ class JobTests(MachineTestCase):
     def test_run_waits_for_a_majority_even_across_a_restart(self) -> None:
         self.shared.majority = False
         self.clock.advance(6 * HOUR + 1)
-        self.assertIn("waits for cluster quorum", self.job.status().trouble[0])
+        self.assertIn("is waiting for cluster quorum", self.job.status().trouble[0])
         self.job.end()
         self.job = self.begin()
         self.assertEqual(self.machine.nodes, [])

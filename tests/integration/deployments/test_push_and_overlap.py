@@ -159,7 +159,7 @@ class OverlapTests(RepositoryCase):
     def assert_update_leaves_the_worker(self) -> None:
         self.assertEqual(self.service.run("update", NAME).returncode, 1)
         self.assertIn("whether a second instance", self.service.ood("log", NAME))
-        self.assertNotIn("stopping old workers", self.service.ood("log", NAME))
+        self.assertNotIn("stopping the old one", self.service.ood("log", NAME))
         self.assertEqual((self.page(), self.overlap()), ("first", None))
 
     def test_app_that_cannot_run_twice_is_updated_unless_the_release_is_broken(self) -> None:
