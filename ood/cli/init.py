@@ -308,8 +308,8 @@ def _show_next_steps(
         advise(f"  ood deploy {quote(app)}")
     if scheduled:
         advise(
-            f"The schedule is active (ood status {quote(app)}). To run it now: ood start "
-            f"{quote(app)}"
+            f"The schedule is active (ood status {quote(app)}). To run it now: "
+            f"ood start {quote(app)}"
         )
         return
     advise(f"Next: ood start {quote(app)}")

@@ -147,6 +147,6 @@ def _app(app: AppConfinement, facts: MachineFacts, *, is_whole: bool) -> Finding
     if name in facts.configured and (user := facts.configured[name].user) in facts.ssh_users:
         text = f"{name} is only partly sandboxed: it can add an SSH key for its user"
         return Finding(WARN, CHECK, text, f"usermod --expiredate 1 {user}")
-    how = "confined" if is_whole else "partly sandboxed (see above)"
+    how = "sandboxed" if is_whole else "partly sandboxed (see above)"
     exceptions = f", except for {'; '.join(app.exceptions)}" if app.exceptions else ""
     return Finding(OK, CHECK, f"{name} is {how}{exceptions}")

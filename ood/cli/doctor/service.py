@@ -131,7 +131,7 @@ def check_ports(facts: MachineFacts) -> Iterator[Finding]:
             text = f"port {port} ({key}) is in use by {holder}"
             yield Finding(FAIL, "ports", text, f"stop that program, or {free}")
         elif holder is not None:
-            who = "ood" if facts.service_version else "systemd (for ood)"
+            who = "ood" if facts.service_version else "systemd, for ood,"
             yield Finding(OK, "ports", f"{who} listens on port {port} ({key})")
         elif port < facts.first_free_port and not facts.root and not facts.service_version:
             text = f"{facts.user} is not allowed to listen on port {port} ({key})"

@@ -94,8 +94,8 @@ async def _acknowledge(session: CommandContext, app: str, typed: Sequence[str]) 
         session.output.value({"acknowledged": after, "changed": answer["changed"]})
     else:
         session.output.sentence(
-            f"{app}: acknowledged {', '.join(names)}. To report all vulnerabilities again: ood "
-            f"config -a {quote(app)} --unset acknowledged"
+            f"{app}: acknowledged {', '.join(names)}. To report all vulnerabilities again: "
+            f"ood config -a {quote(app)} --unset acknowledged"
         )
 
 

@@ -41,7 +41,7 @@ async def list_problems(session: CommandContext) -> None:
         if answer["ended"]:
             output.say()
         for problem in answer["ended"][:ENDED_SHOWN]:
-            output.sentence(f"Resolved: {cause_of(problem)} (ended {moment(problem['ended'])})")
+            output.sentence(f"Resolved at {moment(problem['ended'])}: {cause_of(problem)}")
     if any_unsilenced(answer["problems"]):
         raise DegradedError
 
