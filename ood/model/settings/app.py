@@ -6,7 +6,7 @@ from typing import Annotated
 from ood.model.apps import program
 from ood.model.http.rule_parsers import MAINTENANCE
 from ood.model.http.rules import Maintenance
-from ood.model.settings.key import Key, Needs
+from ood.model.settings.key import Group, Key, Needs
 from ood.model.settings.snapshots import SnapshotSettings
 from ood.model.values import kinds
 from ood.model.values.names import APP, APPS, RELEASE
@@ -115,6 +115,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
             "app's files, so no other app can use these names.",
             needs=Needs.NOTHING,
             for_edges=True,
+            group=Group.ADDRESSES,
         ),
     ] = ()
     origins: Annotated[

@@ -26,17 +26,22 @@ class Needs(Flag):
 
 
 class Group(Enum):
-    """Sections of the web page's forms, in their order."""
+    """Subjects of settings, in the order of the manual and the web interface."""
 
     PORTS = "Ports and API"
+    SOURCE = "Source and build"
     PROGRAM = "Program"
-    ADDRESSES = "Addresses"
+    ADDRESSES = "Domains and HTTPS"
     VISITORS = "Visitors"
     WORKERS = "Workers"
-    UPSTREAMS = "Other servers (reverse proxy)"
+    JOBS = "Jobs"
+    UPSTREAMS = "Upstream servers"
     HEALTH = "Health and restarts"
-    FILES = "Files"
-    REQUESTS = "Requests and access"
+    RESOURCES = "Resource limits"
+    FILES = "Files and caching"
+    REQUESTS = "Request rules"
+    ACCESS = "Access rules"
+    SANDBOX = "User and sandbox"
     CERTIFICATES = "Certificates"
     NOTIFICATIONS = "Notifications"
     UPDATES = "Updates"

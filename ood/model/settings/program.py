@@ -141,6 +141,7 @@ class ProgramSettings(
             needs=Needs.NOTHING,  # until it changes nodeChoice
             in_project=True,
             chooses_node=True,
+            group=Group.PROGRAM,
         ),
     ] = None
     env: Annotated[
@@ -239,7 +240,7 @@ class ProgramSettings(
             types=BUILT,
             needs=Needs.RESTART,
             chooses_owner=True,
-            group=Group.PROGRAM,
+            group=Group.SANDBOX,
         ),
     ] = None
     group: Annotated[
@@ -250,7 +251,7 @@ class ProgramSettings(
             types=BUILT,
             needs=Needs.RESTART,
             chooses_owner=True,
-            group=Group.PROGRAM,
+            group=Group.SANDBOX,
         ),
     ] = None
     handoff: Annotated[
@@ -412,7 +413,7 @@ class ProgramSettings(
             types=LASTING,
             needs=Needs.NOTHING,
             in_project=True,
-            group=Group.HEALTH,
+            group=Group.RESOURCES,
             basic=Basic(
                 Group.PROGRAM, "Memory", "A worker that uses more is replaced without downtime."
             ),
@@ -426,7 +427,7 @@ class ProgramSettings(
             types=PROGRAMS,
             needs=Needs.RESTART,
             in_project=True,
-            group=Group.HEALTH,
+            group=Group.RESOURCES,
         ),
     ] = None
     cpu_limit: Annotated[
@@ -437,7 +438,7 @@ class ProgramSettings(
             types=PROGRAMS,
             needs=Needs.RESTART,
             in_project=True,
-            group=Group.HEALTH,
+            group=Group.RESOURCES,
         ),
     ] = None
     overlap: Annotated[
@@ -451,6 +452,7 @@ class ProgramSettings(
             types=LASTING,
             needs=Needs.NOTHING,
             in_project=True,
+            group=Group.WORKERS,
         ),
     ] = None
     cron_restart: Annotated[
@@ -473,6 +475,7 @@ class ProgramSettings(
             needs=Needs.NOTHING,
             in_project=True,
             shape=True,
+            group=Group.JOBS,
         ),
     ] = None
     timezone: Annotated[
@@ -484,6 +487,7 @@ class ProgramSettings(
             types=PROGRAMS,
             needs=Needs.NOTHING,
             in_project=True,
+            group=Group.JOBS,
         ),
     ] = None
     watch: Annotated[
@@ -566,7 +570,7 @@ class ProgramSettings(
             "request rules don't apply to them.",
             types=(NODE,),
             needs=Needs.NOTHING,
-            group=Group.ADDRESSES,
+            group=Group.ACCESS,
         ),
     ] = ()
     machines: Annotated[
@@ -576,6 +580,7 @@ class ProgramSettings(
             "Cluster members that run the app; by default all except witnesses.",
             needs=Needs.NOTHING,
             for_edges=True,
+            group=Group.WORKERS,
         ),
     ] = ()
     source: Annotated[
@@ -585,6 +590,7 @@ class ProgramSettings(
             "Default source of new releases for ood deploy and ood update, such as a git URL.",
             needs=Needs.BUILD,
             shape=True,
+            group=Group.SOURCE,
         ),
     ] = None
     ref: Annotated[
@@ -594,6 +600,7 @@ class ProgramSettings(
             "Branch, tag or commit to deploy; by default the repository's default branch.",
             needs=Needs.BUILD,
             shape=True,
+            group=Group.SOURCE,
         ),
     ] = None
     on_push: Annotated[
@@ -609,6 +616,7 @@ class ProgramSettings(
                 "A push to the app's git repository deploys a new release.",
                 types=BUILT,
             ),
+            group=Group.SOURCE,
         ),
     ] = False
     security_updates: Annotated[
@@ -626,6 +634,7 @@ class ProgramSettings(
                 "patch releases.",
                 types=PROGRAMS,
             ),
+            group=Group.UPDATES,
         ),
     ] = False
     acknowledged: Annotated[
@@ -646,6 +655,7 @@ class ProgramSettings(
             needs=Needs.RESTART | Needs.BUILD,
             in_project=True,
             shape=True,
+            group=Group.SOURCE,
         ),
     ] = ""
     shared: Annotated[
@@ -656,6 +666,7 @@ class ProgramSettings(
             "directory and shared by all releases.",
             needs=Needs.NOTHING,
             in_project=True,
+            group=Group.FILES,
         ),
     ] = ()
     confine: Annotated[
@@ -667,7 +678,7 @@ class ProgramSettings(
             default_doc="`true` for new apps deployed from a source",
             types=BUILT,
             needs=Needs.RESTART,
-            group=Group.PROGRAM,
+            group=Group.SANDBOX,
         ),
     ] = False
     allow_read: Annotated[
@@ -677,7 +688,7 @@ class ProgramSettings(
             "Additional files and directories that a sandboxed app may read.",
             types=BUILT,
             needs=Needs.RESTART,
-            group=Group.PROGRAM,
+            group=Group.SANDBOX,
         ),
     ] = ()
     allow_write: Annotated[
@@ -687,7 +698,7 @@ class ProgramSettings(
             "Additional files and directories that a sandboxed app may read and write.",
             types=BUILT,
             needs=Needs.RESTART,
-            group=Group.PROGRAM,
+            group=Group.SANDBOX,
         ),
     ] = ()
     allow_run: Annotated[
@@ -698,7 +709,7 @@ class ProgramSettings(
             "if they are writable by the app.",
             types=BUILT,
             needs=Needs.RESTART,
-            group=Group.PROGRAM,
+            group=Group.SANDBOX,
         ),
     ] = ()
     allow_connect: Annotated[
@@ -709,7 +720,7 @@ class ProgramSettings(
             "the apps in dependsOn.",
             types=BUILT,
             needs=Needs.NOTHING,
-            group=Group.PROGRAM,
+            group=Group.SANDBOX,
         ),
     ] = ()
     allow_outgoing: Annotated[
@@ -721,7 +732,7 @@ class ProgramSettings(
             default_doc="anywhere; `none` for a clone",
             types=BUILT,
             needs=Needs.NOTHING,
-            group=Group.PROGRAM,
+            group=Group.SANDBOX,
         ),
     ] = ()
     process_limit: Annotated[
@@ -732,7 +743,7 @@ class ProgramSettings(
             default_doc="2048, or 64 for each worker",
             types=BUILT,
             needs=Needs.RESTART,
-            group=Group.PROGRAM,
+            group=Group.RESOURCES,
         ),
     ] = None
     install_env: Annotated[
@@ -743,7 +754,7 @@ class ProgramSettings(
             "a sandboxed app's dependencies.",
             types=BUILT,
             needs=Needs.BUILD,
-            group=Group.PROGRAM,
+            group=Group.SOURCE,
         ),
     ] = ()
     extra_packages: Annotated[
@@ -754,7 +765,7 @@ class ProgramSettings(
             "them as dependencies in package.json.",
             types=BUILT,
             needs=Needs.BUILD,
-            group=Group.PROGRAM,
+            group=Group.SOURCE,
         ),
     ] = ()
     install_command: Annotated[
@@ -767,7 +778,7 @@ class ProgramSettings(
             needs=Needs.BUILD,
             for_developers=True,
             in_project=True,
-            group=Group.PROGRAM,
+            group=Group.SOURCE,
         ),
     ] = None
     build_command: Annotated[
@@ -780,7 +791,7 @@ class ProgramSettings(
             needs=Needs.BUILD,
             for_developers=True,
             in_project=True,
-            group=Group.PROGRAM,
+            group=Group.SOURCE,
         ),
     ] = None
     release_command: Annotated[
@@ -794,7 +805,7 @@ class ProgramSettings(
             needs=Needs.BUILD,
             for_developers=True,
             in_project=True,
-            group=Group.PROGRAM,
+            group=Group.SOURCE,
         ),
     ] = None
     start_command: Annotated[
@@ -807,7 +818,7 @@ class ProgramSettings(
             needs=Needs.BUILD,
             for_developers=True,
             in_project=True,
-            group=Group.PROGRAM,
+            group=Group.SOURCE,
         ),
     ] = None
     deployed_start: Annotated[
@@ -831,7 +842,7 @@ class ProgramSettings(
             types=BUILT,
             needs=Needs.BUILD,
             in_project=True,
-            group=Group.PROGRAM,
+            group=Group.SOURCE,
         ),
     ] = None
     skip_detected: Annotated[
@@ -843,6 +854,6 @@ class ProgramSettings(
             types=BUILT,
             needs=Needs.BUILD,
             in_project=True,
-            group=Group.PROGRAM,
+            group=Group.SOURCE,
         ),
     ] = ()

@@ -76,7 +76,7 @@ class ServiceSettings(
             "with less than 1 GB of memory.",
             needs=Needs.NOTHING,
             per_machine=True,
-            group=Group.PORTS,
+            group=Group.RESOURCES,
         ),
     ] = None
     api_tls: Annotated[
@@ -201,6 +201,7 @@ class ServiceSettings(
             needs=Needs.NOTHING,
             for_edges=True,
             per_machine=True,
+            group=Group.RESOURCES,
         ),
     ] = None
     memory_reserve: Annotated[
@@ -212,6 +213,7 @@ class ServiceSettings(
             default_doc="1/16 of the memory, at most 256M",
             needs=Needs.NOTHING,
             per_machine=True,
+            group=Group.RESOURCES,
         ),
     ] = None
     acme_agree_tos: Annotated[
@@ -313,6 +315,7 @@ class ServiceSettings(
             HTTPS_URL,
             "Mirror of https://nodejs.org/dist, for downloading Node.js.",
             needs=Needs.NOTHING,
+            group=Group.SOURCE,
         ),
     ] = None
     build_timeout: Annotated[
@@ -321,6 +324,7 @@ class ServiceSettings(
             kinds.DURATION,
             "Timeout of each command that installs or builds an app; 0 means no limit.",
             needs=Needs.NOTHING,
+            group=Group.SOURCE,
         ),
     ] = 1_800_000
     backup_to: Annotated[
@@ -332,6 +336,7 @@ class ServiceSettings(
             "inside the state directory",
             needs=Needs.NOTHING,
             per_machine=True,
+            group=Group.SNAPSHOTS,
         ),
     ] = None
     backup_daily: Annotated[
@@ -340,6 +345,7 @@ class ServiceSettings(
             kinds.integer(1, COUNT_MAX),
             "Number of daily backups to keep.",
             needs=Needs.NOTHING,
+            group=Group.SNAPSHOTS,
         ),
     ] = 7
     backup_weekly: Annotated[
@@ -348,6 +354,7 @@ class ServiceSettings(
             kinds.integer(0, COUNT_MAX),
             "Number of weekly backups to keep.",
             needs=Needs.NOTHING,
+            group=Group.SNAPSHOTS,
         ),
     ] = 4
     backup_monthly: Annotated[
@@ -356,6 +363,7 @@ class ServiceSettings(
             kinds.integer(0, COUNT_MAX),
             "Number of monthly backups to keep.",
             needs=Needs.NOTHING,
+            group=Group.SNAPSHOTS,
         ),
     ] = 12
     audit: Annotated[

@@ -165,6 +165,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             for_edges=True,
             in_project=True,
             shape=True,
+            group=Group.FILES,
         ),
     ] = ""
     index: Annotated[
@@ -315,7 +316,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             needs=Needs.NOTHING,
             for_edges=True,
             proxied=True,
-            group=Group.ADDRESSES,
+            group=Group.REQUESTS,
         ),
     ] = {}
     redirects: Annotated[
@@ -328,7 +329,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             for_edges=True,
             in_project=True,
             proxied=True,
-            group=Group.ADDRESSES,
+            group=Group.REQUESTS,
             basic=Basic(Group.ADDRESSES, "Redirects", "Redirect one path or domain to another."),
         ),
     ] = {}
@@ -344,7 +345,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             in_project=True,
             proxied=True,
             has_paths=True,
-            group=Group.ADDRESSES,
+            group=Group.REQUESTS,
         ),
     ] = None
     rewrites: Annotated[
@@ -358,7 +359,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             for_edges=True,
             in_project=True,
             proxied=True,
-            group=Group.ADDRESSES,
+            group=Group.REQUESTS,
         ),
     ] = {}
     headers: Annotated[
@@ -421,7 +422,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             proxied=True,
             guard=True,
             may_loosen=True,
-            group=Group.REQUESTS,
+            group=Group.ACCESS,
             basic=Basic(
                 Group.VISITORS,
                 "Password for visitors",
@@ -441,7 +442,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             in_project=True,
             guard=True,
             may_loosen=True,
-            group=Group.REQUESTS,
+            group=Group.ACCESS,
         ),
     ] = ()
     allow: Annotated[
@@ -458,7 +459,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             guard=True,
             may_loosen=True,
             by_address=True,
-            group=Group.REQUESTS,
+            group=Group.ACCESS,
         ),
     ] = ()
     deny: Annotated[
@@ -474,7 +475,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             proxied=True,
             guard=True,
             by_address=True,
-            group=Group.REQUESTS,
+            group=Group.ACCESS,
         ),
     ] = ()
     client_ca: Annotated[
@@ -489,7 +490,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             in_project=True,
             proxied=True,
             guard=True,
-            group=Group.REQUESTS,
+            group=Group.ACCESS,
         ),
     ] = ""
     rate_limit: Annotated[
@@ -504,7 +505,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             proxied=True,
             guard=True,
             by_address=True,
-            group=Group.REQUESTS,
+            group=Group.ACCESS,
         ),
     ] = None
     rate_limit_burst: Annotated[
@@ -519,7 +520,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             in_project=True,
             guard=True,
             may_loosen=True,
-            group=Group.REQUESTS,
+            group=Group.ACCESS,
         ),
     ] = None
     rate_limit_allow: Annotated[
@@ -533,7 +534,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             in_project=True,
             guard=True,
             may_loosen=True,
-            group=Group.REQUESTS,
+            group=Group.ACCESS,
         ),
     ] = ()
     body_limit: Annotated[
@@ -577,6 +578,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             in_project=True,
             proxied=True,
             cacheable=True,
+            group=Group.REQUESTS,
         ),
     ] = None
     error_pages: Annotated[
@@ -604,7 +606,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             for_edges=True,
             may_loosen=True,
             by_address=True,
-            group=Group.REQUESTS,
+            group=Group.ACCESS,
         ),
     ] = ()
     request_id: Annotated[

@@ -20,7 +20,7 @@ class TaskSettings(SiteSettings, frozen=True, kw_only=True):
             types=LASTING,
             needs=Needs.NOTHING,
             for_developers=True,
-            group=Group.WORKERS,
+            group=Group.JOBS,
             secret=True,
         ),
     ] = {}
@@ -33,7 +33,7 @@ class TaskSettings(SiteSettings, frozen=True, kw_only=True):
             types=LASTING,
             needs=Needs.NOTHING,
             for_developers=True,
-            group=Group.WORKERS,
+            group=Group.JOBS,
             secret=True,
         ),
     ] = {}
@@ -43,6 +43,6 @@ class TaskSettings(SiteSettings, frozen=True, kw_only=True):
             kinds.BOOLEAN,
             "Whether the app's cron jobs and background workers run.",
             needs=Needs.NOTHING,
-            group=Group.WORKERS,
+            group=Group.JOBS,
         ),
     ] = True
