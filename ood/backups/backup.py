@@ -32,6 +32,7 @@ from ood.backups.pieces import DEPLOYMENT_CHECK_SECONDS, Pieces, note_status
 from ood.backups.restic import Restic
 from ood.common.paths import USERS_FILE
 from ood.common.progress import metered
+from ood.common.reporting import logged
 from ood.errors import OodError, PartlySavedError
 from ood.model.apps.former_names import identity
 from ood.model.copies import Gap
@@ -208,7 +209,7 @@ class _Backup:
         await self._context.with_room(attempt)
 
     async def _tidy(self) -> None:
-        with suppress(OodError):  # that only takes space
+        with logged("can't remove the remains of an interrupted backup"):
             await self._restic.tidy()
 
     async def _save_site(self, name: str, earlier: Contents) -> None:

@@ -6,7 +6,6 @@ import os
 import re
 import shutil
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -28,8 +27,9 @@ from ood.backups.errors import BackupError, LockedError, NoRoomError
 from ood.backups.machine import ThisMachine
 from ood.backups.process import CHOWN, READ, ResticProcesses
 from ood.common.clock import wall_time
+from ood.common.reporting import added_to
 from ood.common.system import SYSTEM_PATH
-from ood.errors import OodError, UnavailableError
+from ood.errors import UnavailableError
 from ood.model.apps.former_names import Rename
 from ood.model.data.backups import is_elsewhere
 from ood.model.data.persistent_files import STAGING
@@ -139,9 +139,9 @@ class Restic:
 
         try:
             await self._run_locked(command, cwd=str(directory), on_line=parse_line)
-        except BackupError:
-            # Restic keeps incomplete snapshots; the first error is the relevant one.
-            with suppress(OodError):
+        except BackupError as error:
+            # Restic keeps an incomplete backup, and lists it like a complete one.
+            with added_to(error, "can't remove the incomplete backup"):
                 if stored:
                     await self.forget(stored)
             raise

@@ -16,6 +16,7 @@ from zope.interface import Interface
 from ood.common.clock import watched
 from ood.common.descriptors import file_with
 from ood.common.progress import metered
+from ood.common.reporting import added_to
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.common.waiting import Waiters
 from ood.errors import ConflictError, NotFoundError, OodError, WorkerError
@@ -57,12 +58,12 @@ def client_user(login: Login) -> struct_passwd | None:
 
 
 @asynccontextmanager
-async def undoing(undo: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
-    """Call ``undo`` if the block fails; the block's error takes precedence over ``undo``'s."""
+async def undoing(undo: Callable[[], Awaitable[None]], failure: str) -> AsyncIterator[None]:
+    """Call ``undo`` if the block fails. If that fails too, add ``failure`` to the block's error."""
     try:
         yield
-    except BaseException:
-        with suppress(OodError):
+    except BaseException as error:
+        with added_to(error, failure):
             await undo()
         raise
 

@@ -424,7 +424,8 @@ class Databases(Service):
                 is_old = login.password == old.password
                 return msgspec.structs.replace(login, password=password) if is_old else login
 
-            async with undoing(lambda: server.set_password(old)):
+            failure = f"can't restore the previous {engine.title} password of {app}"
+            async with undoing(lambda: server.set_password(old), failure):
                 await server.set_password(renewed(old))
                 await engine.check(self.for_site(app, renewed(old)))
                 apps = {

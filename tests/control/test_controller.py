@@ -555,6 +555,13 @@ class Deployments(ControllerCase):
         self.assertEqual(self.monitor.candidates[1], before)
         self.assertEqual(self.names(), [])
 
+    def test_failure_to_switch_back_is_added_to_the_error(self):
+        self.start_app()
+        self.monitor.bad_directories.add(str(self.site))
+        self.store.update = lambda change: maybeDeferred(_raise, StoreError("disk full"))
+        error = self.failureResultOf(self.deploy(), StoreError).value
+        self.assertRegex(error.message, "^disk full; .* back to its previous release: .* status 1")
+
     def test_one_at_a_time(self):
         """During a deployment, the app can't be deployed, rolled back or deleted."""
         self.releases.held = []

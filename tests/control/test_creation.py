@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, fail
 
 from ood.control.apps import creation
 from ood.errors import (
@@ -151,7 +151,7 @@ class PartsTests(SourceCase):
         self.assertEqual(api.answers, {"directory": "server"})
         self.assertEqual(site.answers, {"directory": "client", "api": f"5000 {api.port}"})
 
-    def fail_front_end(self) -> None:
+    def fail_front_end(self) -> str:
         self.releases.found = {"script": "server.js"}
         made = self.releases.build
 
@@ -161,7 +161,12 @@ class PartsTests(SourceCase):
             return made(name, app, *others, **options)
 
         self.patch(self.releases, "build", build)
-        self.failureResultOf(self.bring_both(), ReleaseError)
+        return str(self.failureResultOf(self.bring_both(), ReleaseError).value)
+
+    def test_failed_cleanup_is_reported_for_both_apps(self) -> None:
+        self.patch(self.data, "remove_user", lambda *_: fail(ConflictError("userdel failed")))
+        self.assertRegex(self.fail_front_end(), f"^npm failed; .* for {self.API}: userdel failed")
+        self.assertRegex(self.notes[-1], f"^warning: .* for {self.NAME}: userdel failed")
 
     def test_failure_keeps_what_a_deleted_api_has_left(self) -> None:
         self.successResultOf(self.bring_both())

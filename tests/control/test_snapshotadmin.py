@@ -6,7 +6,7 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, fail
 
 from ood.errors import ConflictError, NotFoundError, OodError
 from tests.control.test_controller import ControllerCase
@@ -37,11 +37,18 @@ class ManualSnapshotTests(ControllerCase):
         self.successResultOf(self.snapshots.remove("shop", taken.name))
         self.assertEqual(self.names(), [])
 
-    def test_failure_of_a_part_leaves_no_half_snapshot(self) -> None:
+    def fail_in_component(self) -> str:
         (self.machine.home / "copies").mkdir(exist_ok=True)
         (self.machine.home / "copies/api").touch()
-        self.failureResultOf(self.snapshots.take("shop"), OodError)
+        return str(self.failureResultOf(self.snapshots.take("shop"), OodError).value)
+
+    def test_failure_of_a_part_leaves_no_half_snapshot(self) -> None:
+        self.assertNotIn("can't remove", self.fail_in_component())
         self.assertEqual(self.names(), [])
+
+    def test_half_snapshot_that_cannot_be_removed_is_reported(self) -> None:
+        self.patch(self.machine.sites, "forget", lambda *_: fail(OodError("I/O error")))
+        self.assertIn("incomplete snapshot of shop: I/O error", self.fail_in_component())
 
     def test_nothing_is_removed_while_a_part_is_deployed(self) -> None:
         async def remove(name: str) -> None:

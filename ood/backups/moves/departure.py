@@ -12,7 +12,8 @@ import msgspec
 
 from ood.backups.moves.differences import write_lists
 from ood.backups.moves.side import MoveSide
-from ood.errors import ConflictError, OodError
+from ood.common.reporting import logged
+from ood.errors import ConflictError, NotFoundError
 from ood.model.apps.types import PROXY
 from ood.model.copies import Gap, KeptCopy, Occasion, rollback_command
 from ood.model.data.moves import COPY, HOLD, LEAVE, MoveState, MoveStep
@@ -138,8 +139,9 @@ class Departure(MoveSide):
             await self._forget(copy)
 
     async def _forget(self, copy: KeptCopy) -> None:
-        """Remove a copy; any leftovers are removed along with the next copy."""
-        with suppress(OodError, OSError):
+        """Remove a snapshot; any leftovers are removed along with the next one."""
+        failure = f"can't remove the snapshot {copy.name} of {self.name}"
+        with logged(failure, OSError), suppress(NotFoundError):
             await self.context.copies.forget(self.name, copy.name)
 
     def _occasion(self) -> Occasion:

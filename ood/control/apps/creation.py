@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import Any, NamedTuple
 
 import msgspec
 
 from ood.common.background import to_the_end
+from ood.common.reporting import added_to, reported
 from ood.control.apps.configuration import Configuration
 from ood.control.apps.new_app import NewApp
 from ood.control.dependencies import Parts
@@ -32,7 +33,6 @@ from ood.errors import (
     ConflictError,
     Fault,
     InvalidError,
-    OodError,
     QuestionError,
     SiteWithApi,
 )
@@ -51,6 +51,8 @@ SHARED_WITH_API = (
 """Settings of a new site that also apply to its API."""
 ONLY_FOR_API = ("releaseCommand",)
 """The API has the database."""
+
+_CLEANUP_FAILED = "can't remove the files or the user created for {}"
 
 
 class _Remains(NamedTuple):
@@ -116,18 +118,18 @@ class Creation:
         try:
             pages, own = _for_pages(name, site, order, values, self._store.document.app(api).port)
             return await self._init(name, pages, own, progress)
-        except BaseException:
+        except BaseException as error:
             if is_new:
-                await to_the_end(self._undo(api, earlier))
+                await to_the_end(self._undo(api, earlier, error))
             raise
 
-    async def _undo(self, name: str, earlier: _Remains) -> None:
+    async def _undo(self, name: str, earlier: _Remains, error: BaseException) -> None:
         app = self._store.document.app(name)
         await self._store.update(lambda document: document.without_app(name))
         if earlier.exist and self._sites is not None:
-            with suppress(OodError):  # report the first failure
+            with added_to(error, f"can't record which release has the data of {name}"):
                 self._sites.remember(name, app)  # its release has the data now
-        with suppress(OodError):  # report the first failure
+        with added_to(error, _CLEANUP_FAILED.format(name)):
             await self._remove(name, app.user or "", earlier)
 
     async def _init(
@@ -210,7 +212,7 @@ class Creation:
                 yield with_renewed_secrets(app, self._sites.former(name) if self._sites else None)
             finally:
                 if name not in self._store.document.apps:
-                    with suppress(OodError):  # the first error is the relevant one
+                    with reported(_CLEANUP_FAILED.format(name), progress.note):
                         await to_the_end(self._remove(name, user, earlier))
 
     def _confined(self, name: str, app: App, progress: DeploymentProgress) -> App:

@@ -9,12 +9,12 @@ from functools import partial
 
 import msgspec
 
+from ood.common.reporting import reported
 from ood.control.apps.configuration import Configuration
 from ood.control.dependencies import Parts
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.deploying.risks import Risk
 from ood.control.machines import Machines
-from ood.control.reporting import reported
 from ood.control.settings.checks import (
     check_files,
     single_machine_reason,

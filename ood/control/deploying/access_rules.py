@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
+from ood.common.reporting import added_to
 from ood.control.dependencies import Parts
 from ood.control.machines import Machines
 from ood.control.settings.provenance import (
@@ -18,7 +19,6 @@ from ood.control.settings.provenance import (
 from ood.errors import (
     InvalidError,
     NotFoundError,
-    OodError,
 )
 from ood.model.deployment.release import (
     Release,
@@ -51,7 +51,7 @@ class ReleaseGuards:
 
     @asynccontextmanager
     async def ahead(self, name: str, coming: Release | None) -> AsyncIterator[None]:
-        """Apply a release's guards before its workers answer; undo that if the block fails."""
+        """Apply a release's access rules before it serves; undo that if the block fails."""
         app = self._store.document.app(name)
         if coming is None or not (app.running and app.has_workers):
             yield
@@ -75,10 +75,10 @@ class ReleaseGuards:
                 await self._store.update(with_guards)
                 await self._machines.agree(name)
             yield
-        except BaseException:
+        except BaseException as error:
             del self._coming[name]
             if adds_guards:
-                with suppress(OodError):  # the first error is the relevant one
+                with added_to(error, f"can't restore the previous access rules of {name}"):
                     await self._store.update(undone)
             raise
         del self._coming[name]

@@ -13,6 +13,7 @@ import msgspec
 from twisted.internet.task import deferLater
 
 from ood.common.background import to_the_end
+from ood.common.reporting import reported
 from ood.common.waiting import Waiters
 from ood.control.dependencies import Parts, changed
 from ood.control.deploying.access_rules import ReleaseGuards, of_same_source
@@ -26,7 +27,6 @@ from ood.control.deploying.switching import Switching
 from ood.control.deploying.update_guard import Rehearse, UpdateGuard
 from ood.control.machines import Machines
 from ood.control.records.interruptions import Note
-from ood.control.reporting import reported
 from ood.control.settings.checks import check_has_files
 from ood.control.settings.provenance import (
     on_release,

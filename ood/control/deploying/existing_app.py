@@ -12,6 +12,7 @@ from contextlib import (
 from dataclasses import dataclass
 from functools import partial
 
+from ood.common.reporting import reported
 from ood.control.dependencies import Parts
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.deploying.risks import MIGRATION, START, Risk
@@ -19,7 +20,6 @@ from ood.control.deploying.startup_guard import Starts
 from ood.control.deploying.switching import Switching
 from ood.control.deploying.update_guard import UpdateGuard
 from ood.control.machines import Machines
-from ood.control.reporting import reported
 from ood.control.settings.provenance import (
     notes,
     on_release,

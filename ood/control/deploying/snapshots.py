@@ -7,7 +7,7 @@ from shlex import quote
 
 from msgspec.structs import replace
 
-from ood.control.reporting import reported
+from ood.common.reporting import reported
 from ood.data.core.snapshot_retention import before_last_update, fuller_retry
 from ood.errors import NotFoundError
 from ood.interfaces import IStore

@@ -10,11 +10,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from shlex import join, quote
 
+from ood.common.reporting import reported
 from ood.control.dependencies import Parts, changed
 from ood.control.deploying.risks import START, Risk
 from ood.control.deploying.snapshots import NO_SNAPSHOT, DataCopies
 from ood.control.records.interruptions import BEFORE_START
-from ood.control.reporting import reported
 from ood.data.contents.guard.restored import erasing_start, may_erase, recovery
 from ood.data.contents.guard.watch import Watch
 from ood.data.core.losses import A_TENTH, HALF

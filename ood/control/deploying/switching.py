@@ -10,13 +10,13 @@ import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import (
     asynccontextmanager,
-    suppress,
 )
 
 import msgspec
 
 from ood.common import userfiles
 from ood.common.background import to_the_end
+from ood.common.reporting import added_to
 from ood.control.dependencies import Parts, changed
 from ood.control.deploying.access_rules import ReleaseGuards
 from ood.control.deploying.snapshots import DataCopies
@@ -222,9 +222,9 @@ class Switching:
                     await self._machines.restart(name, candidate)
             try:
                 await self._store.update(recorded)
-            except OodError:
+            except OodError as error:
                 if app.running and name in self._store.document.apps:
-                    with suppress(OodError):  # the first error is the relevant one
+                    with added_to(error, f"can't switch {name} back to its previous release"):
                         await self._machines.restart(name, app)
                 raise
         await self._machines.agree(name)

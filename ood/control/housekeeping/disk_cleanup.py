@@ -15,12 +15,12 @@ from twisted.logger import Logger
 from ood.common.background import InThread
 from ood.common.home import Home
 from ood.common.paths import NODES_DIRECTORY
+from ood.common.reporting import logged
 from ood.control.dependencies import Parts
 from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.deploy.releases import failed_build_cache, reuse
 from ood.deploy.releases.files import remove_tree
-from ood.errors import OodError
 from ood.logfile import rotated_files
 from ood.model.deployment.release import Release
 from ood.system.runner import Runner
@@ -47,7 +47,7 @@ class Freeing:
     ) -> None:
         self._home, self._parts, self._deployments, self._nodes = home, parts, deployments, nodes
         self._runner, self._in_thread = runner, in_thread
-        # What is missed least comes first.
+        # Least valuable first.
         self._steps: Sequence[tuple[Path, Callable[[], AsyncIterator[str]]]] = (
             (home.apps, self._caches),
             (home.path / NODES_DIRECTORY, self._unused_nodes),
@@ -83,7 +83,7 @@ class Freeing:
         for name in list(self._parts.store.document.apps):
             paths: list[Path] = await self._in_thread(_caches_in, apps / name)
             if paths and not self._deployments.commanded(name):
-                with suppress(OodError):  # it is being deployed
+                with logged(f"can't remove the build caches of {name}"):
                     async with self._deployments.tidying(name):
                         for path in paths:
                             await remove_tree(self._runner, path)
@@ -92,7 +92,7 @@ class Freeing:
     async def _old_releases(self) -> AsyncIterator[str]:
         for name in list(self._parts.store.document.apps):
             removed = 0
-            with suppress(OodError):  # it is being deployed, or what it wrote can't be set aside
+            with logged(f"can't remove the old releases of {name}"):
                 if await self._in_thread(_has_many, self._home.apps / name / "releases"):
                     async with self._deployments.tidying(name):
                         for release in self._superfluous(name):
@@ -118,7 +118,7 @@ class Freeing:
 
     async def _unused_nodes(self) -> AsyncIterator[str]:
         before = set(self._parts.nodes.present())
-        with suppress(OodError):
+        with logged("can't remove unused versions of Node.js"):
             await self._nodes.prune()
         for version in sorted(before - set(self._parts.nodes.present())):
             yield f"the unused Node.js {version}"

@@ -10,10 +10,11 @@ from msgspec.structs import replace
 from zope.interface import implementer
 
 from ood.common.background import deferred
+from ood.common.reporting import added_to
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.snapshots import DataCopies
 from ood.control.machines import Machines
-from ood.errors import ConflictError, OodError, UnavailableError
+from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteCopies
 from ood.interfaces.storage import ISnapshotAdmin
@@ -66,9 +67,10 @@ class SnapshotAdmin:
             for app in apps:
                 gaps += await self._machines.files_elsewhere(app)
                 gaps += (await self._sites.keep(app, occasion, whole=False)).gaps
-        except OodError:
+        except OodError as error:
             for app in apps:
-                with suppress(OodError):
+                failure = f"can't remove the incomplete snapshot of {app}"
+                with added_to(error, failure), suppress(NotFoundError):  # it may have none yet
                     await self._sites.forget(app, occasion.name)
             raise
         return gaps

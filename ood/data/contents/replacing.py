@@ -20,6 +20,7 @@ from twisted.logger import Logger
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.background import InThread
+from ood.common.reporting import logged
 from ood.data.clients import IEmptyingEngine
 from ood.data.contents.directories import ReplaceableDirectory, discard_staging
 from ood.data.contents.journal import (
@@ -190,7 +191,7 @@ class Replacer:
             work = replace(work, state=PREPARING)
             self.journals.write(name, work)
         for engine in work.created:
-            with suppress(OodError):  # it is empty
+            with logged(f"can't remove the empty {engine} database of {name}"):
                 await self.databases.remove(name, engine)
         if work.before is None:
             await self.set_app(name, None)
@@ -200,7 +201,7 @@ class Replacer:
         await self._clean(name, work)
 
     async def _cancel_snapshot(self, name: str, work: Replacement) -> None:
-        with suppress(OSError, OodError):  # it keeps its gap, or the next pruning removes the rest
+        with logged(f"can't discard the unfinished snapshot of {name}", OSError):
             await self.undos.cancel(name, work)
 
     async def _load_back(self, name: str, work: Replacement) -> None:

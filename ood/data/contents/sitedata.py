@@ -9,6 +9,7 @@ from pathlib import Path
 from msgspec.structs import replace
 from zope.interface import implementer
 
+from ood.common.reporting import added_to
 from ood.data import namedfiles
 from ood.data.contents.checking import check_database, check_files
 from ood.data.contents.directories import ReplaceableDirectory
@@ -20,7 +21,7 @@ from ood.data.contents.replacing import remove_empty, settings_of
 from ood.data.contents.restoring import ASIDE, Restoration
 from ood.data.contents.saved import SavedDirectory
 from ood.data.inventory import service_files, variables
-from ood.errors import ConflictError, OodError, UnsafeError
+from ood.errors import ConflictError, UnsafeError
 from ood.interfaces.data import ISiteData
 from ood.model.apps.types import PROXY
 from ood.model.copies import Gap, Occasion, Replaced
@@ -114,10 +115,10 @@ class SiteData(OnePath):
                 occasion or self.occasion("the restore"),
                 overwrite=overwrite,
             )
-        except BaseException:
+        except BaseException as error:
             is_gone = name not in self._store.document.apps and not self._recovery.is_pending(name)
             if is_new and is_gone:
-                with suppress(OodError):  # the first error is the relevant one
+                with added_to(error, f"can't remove the partly restored app {name}"):
                     await self._remove_new(name)
             raise
 

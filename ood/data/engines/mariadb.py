@@ -186,7 +186,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         await self._server.reach()
         if {login.database, login.user} & {*await self._admin.run(sql.TAKEN)}:
             raise TakenError(f"MariaDB already has a database or user {login.database}")
-        async with undoing(lambda: self.drop(login)):
+        async with undoing(lambda: self.drop(login), "can't clean up the new database"):
             await self._admin.run(sql.creation(login))
             self._local[login.database] = login
             await self._apply_settings()

@@ -81,7 +81,7 @@ class Staging:
         login = self._new_login()
         session = Session(self._clients, login)
         with open_dump(directory / FILE) as dump:
-            async with undoing(self.discard):
+            async with undoing(self.discard, "can't clean up the temporary database"):
                 remarks = await self._load(session, login, dump, details)
                 return [*details.remarks(), *remarks, *await self._prepare(session)]
 

@@ -184,7 +184,7 @@ class MongodbEngine:
         server = self._server(login)
         if server.directory.exists():
             raise TakenError(f"there is already a server on port {login.port}")
-        async with undoing(lambda: self.drop(login)):
+        async with undoing(lambda: self.drop(login), "can't clean up the new database"):
             server.create()
             await server.ready(login, stays=False)
 

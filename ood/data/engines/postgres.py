@@ -174,7 +174,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         superuser = await self._superuser(login.port)
         if {login.database, login.user} & {*await superuser.run(sql.TAKEN)}:
             raise TakenError(f"PostgreSQL already has a database or user {login.database}")
-        async with undoing(lambda: self.drop(login)):
+        async with undoing(lambda: self.drop(login), "can't clean up the new database"):
             await self._prepare(login, create=True)
             await superuser.run(sql.new_database(login.database, await superuser.default_locale()))
             await superuser.run(sql.hand_over(login), login.database)
@@ -260,7 +260,9 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     async def load(self, login: Login, directory: Path) -> Sequence[str]:
         if self.can_stage(login):
             remarks = await self.stage(login, directory)
-            async with undoing(lambda: self.unstage(login)):
+            async with undoing(
+                lambda: self.unstage(login), "can't clean up the temporary database"
+            ):
                 await self.switch(login, keep_old=False)
         else:
             dump = Dump(self._clients, login, directory)

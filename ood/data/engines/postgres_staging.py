@@ -92,7 +92,7 @@ class Staging:
         with suppress(DatabaseError):  # left by an interrupted switch, and in nobody's way yet
             await self._drop(self._replaced)
         summary = await dump.summary()
-        async with undoing(self.discard):
+        async with undoing(self.discard, "can't clean up the temporary database"):
             return await self._fill(dump, summary)
 
     async def _fill(self, dump: Dump, summary: Summary) -> Sequence[str]:

@@ -206,7 +206,7 @@ class RedisEngine:
         server_directory, user = self._server_directory(login), self._user()
         if server_directory.exists():
             raise TakenError(f"there is already a server on port {login.port}")
-        async with undoing(lambda: self.drop(login)):
+        async with undoing(lambda: self.drop(login), "can't clean up the new database"):
             make_data(server_directory, user)
             self._close_directory()
             self._configure(login)

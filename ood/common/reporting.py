@@ -1,0 +1,50 @@
+"""Reports failures that must neither abort a command nor replace its error."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from twisted.logger import Logger
+
+from ood.errors import OodError
+
+_log = Logger()
+
+
+@contextmanager
+def reported(failure: str, note: Callable[[str], None]) -> Iterator[None]:
+    """Turn an error in the block into a warning that begins with ``failure``."""
+    try:
+        yield
+    except OodError as error:
+        note(f"warning: {failure}: {error.message}")
+
+
+@contextmanager
+def logged(failure: str, *others: type[Exception]) -> Iterator[None]:
+    """Turn an error in the block into a warning in the service's log.
+
+    :param others: exceptions to catch besides :class:`OodError`.
+    """
+    caught: tuple[type[Exception], ...] = (OodError, *others)
+    try:
+        yield
+    except caught as error:
+        _log.warn("{what}: {why}", what=failure, why=str(error))
+
+
+@contextmanager
+def added_to(original: BaseException, failure: str) -> Iterator[None]:
+    """Clean up after ``original``; if the block fails too, append ``failure`` to its message.
+
+    The failure is also logged, because a cancelled command has no caller to read the message.
+    """
+    with logged(failure):
+        try:
+            yield
+        except OodError as error:
+            if isinstance(original, OodError):
+                reason = "" if error.message in original.message else f": {error.message}"
+                original.message += f"; in addition, ood {failure}{reason}"
+            raise
