@@ -145,7 +145,7 @@ class DiagnosisTests(SynchronousTestCase):
         """The diagnosis reports a name that doesn't resolve or points elsewhere, else nothing."""
         self.assertIn("doesn't resolve", self.said("a.de", []))
         elsewhere = self.said("a.de", ["203.0.113.7", "127.0.0.1"])
-        self.assertIn("resolves to 203.0.113.7, not to this machine", elsewhere)
+        self.assertIn("resolves to 203.0.113.7, not to this server", elsewhere)
         self.assertEqual(self.said("a.de", ["127.0.0.1"]), "")
         self.assertEqual(self.said("*.a.de", []), "")
 

@@ -423,4 +423,4 @@ class AvailabilityTests(PoolTestCase):
         for name in ("site", "gone"):
             self.assertTrue(IBackends.providedBy(self.pools.backends(name)))
         error = self.failureResultOf(self.pools.backends("gone").when_available()).value
-        self.assertIn("gone has no program", str(error))
+        self.assertIn("gone has no responding process", str(error))
