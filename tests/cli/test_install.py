@@ -323,6 +323,12 @@ class InstallTests(SynchronousTestCase):
         install(self.invocation, self.machine)
         self.assertNotIn("ood init", self.out.getvalue(), "its administrator knows how")
 
+    def test_next_steps_use_sudo_if_the_installation_did(self) -> None:
+        self.patch(os, "environ", {**os.environ, "SUDO_USER": "ann"})
+        self.patch(os, "geteuid", lambda: 0)
+        install(self.invocation, self.machine)
+        self.assertIn("Next: sudo ood init", self.out.getvalue())
+
     def test_installation_without_apps_points_to_local_backups(self) -> None:
         self.invocation.home = str(self.base)
         repository = self.base / "backups/repository"

@@ -475,7 +475,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         service.check_notify,
         {"document": Document(apps=SHOP, settings=Settings(notify=BLOG_ONLY))},
         WARN,
-        "of the machine, or of shop",
+        "with the server or with shop",
         "ood notify add",
     ),
     (
