@@ -36,10 +36,12 @@ class WhyTests(CliCase):
         slept = Resizing(time=when, workers=0, before=2, reason="nobody came")
         grew = Resizing(time=when, workers=2, before=1, reason="the workers were busy")
         self.controller.dead = DeathList(resizings=(slept, grew))
-        expected = (
-            f"{when}  shop.example: asleep, nobody came\n{when}  shop.example: 1 → 2 workers, the "
-            "workers were busy\n\nNo worker of shop.example has crashed.\n"
-        )
+        expected = f"""\
+{when}  shop.example: asleep, nobody came
+{when}  shop.example: 1 → 2 workers, the workers were busy
+
+No worker of shop.example has crashed.
+"""
         self.assertEqual(self.ood("why", "shop.example").out, expected)
 
     def test_every_known_detail_is_shown_on_a_labelled_line(self) -> None:

@@ -398,7 +398,7 @@ class VersionsTests(unittest.TestCase):
         choice = await self.versions.choose(self.app(">=26"), steps.append)
         self.assertEqual(choice.version, "24.2.0")
         self.assertIn("needs the library libatomic.so.1", choice.lacking)
-        self.assertEqual(len([one for one in steps if "Node 26" in one]), 1, steps)
+        self.assertEqual(len([one for one in steps if "Node.js 26" in one]), 1, steps)
         with self.assertRaisesRegex(UnavailableError, "26.2.0 .*apt install libatomic1"):
             await self.versions.choose(self.app(node="26"))
 

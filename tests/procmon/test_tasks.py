@@ -18,7 +18,7 @@ class TaskTests(ContainerTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.converge(instances="0-1", cron_jobs={"report": JOB})
-        self.node_app.resize(0, "receives no requests")
+        self.node_app.resize(0, "nobody visits it")
         self.finish_stops()
 
     def finish_stops(self) -> None:

@@ -148,7 +148,7 @@ class NewDatabaseTests(HintCase):
         "to use an existing database",
         "this is probably {}: start it. If",
         "ood database add {app}",
-        "a setup command in its README",
+        "the app's README may give a command",
     )
     def test_hints_add_a_database_and_its_tables(self) -> None:
         self.add_site("needy", "client password must be a string", '{"dependencies": {"pg": "8"}}')
