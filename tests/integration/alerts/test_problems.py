@@ -117,9 +117,7 @@ class ProblemTests(SynchronousTestCase):
         service.ood("backup")
         service.ood("backup", "check")
         for command in ("status", "doctor"):
-            self.assertRegex(
-                service.run(command).stdout, "last good backup is .* old.*test restore"
-            )
+            self.assertRegex(service.run(command).stdout, "last good one is .* old.*test restore")
         self.place.rename(self.place.with_name("unmounted"))
         self.assertEqual(service.run("backup").returncode, 1)
         for command in ("status", "doctor"):
