@@ -16,7 +16,6 @@ from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import job_sentence
 from ood.model.data.engines import SQL, TITLES
 from ood.model.logins import ASK, DATABASE
-from ood.model.remarks import IN_PART
 
 
 def init_from_source(
@@ -95,7 +94,7 @@ async def _lack(session: CommandContext, app: str, start: str, *, is_part: bool)
     """Describe what the build of an app has found missing; empty if nothing."""
     releases = (await session.client.ask("GET", app_path(app, "releases")))["releases"]
     current: Mapping[str, Any] = next((record for record in releases if record["current"]), {})
-    part = IN_PART.format(app) if is_part else ""
+    subject = f"its component {app}" if is_part else "it"
     # SQL comes last, because adding it builds the app, which may need the others.
     missing = sorted(current.get("missingDatabases", ()), key=lambda engine: engine in SQL)
     if missing:
@@ -111,8 +110,9 @@ async def _lack(session: CommandContext, app: str, start: str, *, is_part: bool)
     if missing:
         titles = " and ".join(TITLES[engine] for engine in missing)
         adding = " && ".join(f"ood database add {quote(app)} {quote(engine)}" for engine in missing)
-        return f"deployed, but {part}it seems to need {titles}. Next: {adding} && {start}"
+        return f"deployed, but {subject} seems to need {titles}. Next: {adding} && {start}"
     if (current.get("tables") or {}).get("failure"):
         session.invocation.is_incomplete = True
-        return f"not ready: {part}its tables are not set up. If it creates them itself: {start}"
+        tables = f"the tables of {subject}" if is_part else "its tables"
+        return f"not ready: {tables} are not set up. If they are created at startup: {start}"
     return ""

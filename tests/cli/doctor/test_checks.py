@@ -585,14 +585,14 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         apps.check_names,
         {"names": {"a.example": frozenset({"192.0.2.5"})}, **a_cluster({}, {})},
         OK,
-        "points to a machine of the cluster",
+        "points to a cluster member",
         "",
     ),
     (
         apps.check_names,
         {"names": {"a.example": frozenset({"192.0.2.5", "192.0.2.9"})}, **a_cluster({}, {})},
         WARN,
-        "also points to 192.0.2.9, which is not a machine of the cluster",
+        "also points to 192.0.2.9, which is not a cluster member",
         "dig +short a.example",
     ),
     (
