@@ -40,7 +40,7 @@ _DOTTED_NAME = re.compile(r"(?<![\w./-])(?:ood|tests)(?:\.\w+)+")
 _VARIABLE = re.compile(r"\bOOD_[A-Z_]+")
 _PLACEHOLDER = re.compile(r"[A-Z]+")
 PROCESS_TITLES = (["edge"], ["helper"])
-NOT_PYTHON = {"ood.json", "ood.pem", "ood.flight"}
+NOT_PYTHON = {"ood.json", "ood.pem", "ood.flight", "ood.example.com"}
 
 
 def source_files() -> Iterator[Path]:
@@ -192,12 +192,15 @@ class DocumentationTests(SynchronousTestCase):
     def test_no_page_says_pip_install_ood(self) -> None:
         """No page says ``pip install ood``: that PyPI package is a different project."""
         for page in PAGES:
-            self.assertNotRegex(page.read_text(), r"pip install[^`\n]* ['\"]?ood\b", str(page))
+            self.assertNotRegex(page.read_text(), r"pip install[^`&\n]* ['\"]?ood\b", str(page))
 
-    def test_index_links_to_every_page(self) -> None:
+    def test_index_and_website_list_every_page(self) -> None:
         index = ROOT / "docs/README.md"
         for page in {*MANUAL} - {index}:
             self.assertIn(f"({page.relative_to(index.parent)})", index.read_text())
+            self.assertIn(
+                f"- {page.relative_to(index.parent)}\n", (ROOT / "mkdocs.yml").read_text()
+            )
 
     def test_security_table_names_tests_that_exist(self) -> None:
         page = (ROOT / "docs/internals/security-tests.md").read_text()

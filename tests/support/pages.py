@@ -23,7 +23,7 @@ _BLOCK = re.compile(r"(?ms)^ *```(\w*)\n(.*?)^ *```")
 _SPAN = re.compile(r"(`+)(.+?)\1", re.DOTALL)
 _SHELL_LANGUAGES = ("", "sh", "bash", "console")
 _PROMPT = re.compile(r"^\w*\$ ")
-_COMMAND = re.compile(r"(?:^|&& |\| |: )(?:sudo )?ood (.+?)(?= [&|<>#]| {2}|$)")
+_COMMAND = re.compile(r"(?:^|&& |\| |: )(?:sudo )?ood ((?:'[^']*'|.)+?)(?= [&|<>#]| {2}|$)")
 """A command ends at a shell operator, or at a comment in the next column."""
 
 

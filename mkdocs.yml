@@ -1,0 +1,103 @@
+site_name: ood
+use_directory_urls: false
+theme:
+  font: false # no requests to other hosts
+  features: [content.code.copy, navigation.tabs, navigation.sections]
+markdown_extensions:
+  - pymdownx.superfences
+  - toc: { permalink: true }
+nav:
+  - Contents: README.md
+  - Guides:
+      - First steps:
+          - guides/getting-started.md
+          - guides/installing.md
+          - guides/migrating.md
+      - Deploying:
+          - guides/deploying.md
+          - guides/environment-variables.md
+          - guides/build-command.md
+          - guides/ci.md
+          - guides/uploads.md
+          - guides/cron.md
+          - guides/staging.md
+          - guides/previews.md
+          - guides/static-sites.md
+      - Domains and traffic:
+          - guides/domains.md
+          - guides/https.md
+          - guides/behind-nginx.md
+          - guides/behind-cloudflare.md
+          - guides/request-rules.md
+          - guides/access-rules.md
+      - Data:
+          - guides/databases.md
+          - guides/backups.md
+          - guides/restoring.md
+          - guides/moving-apps.md
+      - Operating:
+          - guides/troubleshooting.md
+          - guides/logs.md
+          - guides/alerts.md
+          - guides/scaling.md
+          - guides/memory.md
+          - guides/web-interface.md
+          - guides/access.md
+          - guides/remote.md
+          - guides/clusters.md
+      - Upgrades and security:
+          - guides/upgrading.md
+          - guides/system-upgrade.md
+          - guides/security-updates.md
+          - guides/incident-response.md
+  - Reference:
+      - General:
+          - reference/commands.md
+          - reference/settings.md
+          - reference/paths.md
+          - reference/limits.md
+          - reference/exit-codes.md
+          - reference/glossary.md
+          - reference/api.md
+          - reference/service.md
+          - reference/apt-repository.md
+      - Apps:
+          - reference/releases.md
+          - reference/plan.md
+          - reference/projects.md
+          - reference/apps.md
+          - reference/clones.md
+      - Traffic:
+          - reference/domains.md
+          - reference/https.md
+          - reference/request-rules.md
+          - reference/static-files.md
+          - reference/caching.md
+          - reference/upstreams.md
+          - reference/balancer.md
+          - reference/cluster.md
+      - Databases and backups:
+          - reference/data.md
+          - reference/databases.md
+          - reference/migrations.md
+          - reference/postgres.md
+          - reference/mariadb.md
+          - reference/mongodb.md
+          - reference/backups.md
+          - reference/snapshots.md
+      - Monitoring and security:
+          - reference/monitoring.md
+          - reference/notifications.md
+          - reference/metrics.md
+          - reference/security.md
+          - reference/sandbox.md
+          - reference/vulnerabilities.md
+          - reference/intrusions.md
+  - Internals:
+      - internals/architecture.md
+      - internals/dependencies.md
+      - internals/join-protocol.md
+      - internals/web-sessions.md
+      - internals/security-tests.md
+      - internals/raft.md
+      - internals/raft-spec/README.md

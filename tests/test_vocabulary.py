@@ -1,0 +1,55 @@
+"""Messages, help and the manual use the glossary's terms."""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.model.remarks import EXPOSED
+from tests.support.pages import ROOT, prose
+
+RETIRED = re.compile(
+    r"""(?xi)(?<![-\w./"'])(
+        holes? | break-ins? | confined | sealed | hosters? | e-mails? | processors? | ood's\ home
+        | floating\ address(es)? | renew-secrets | ood\ copies
+        | (a|an|the|this|each|all|other|another)\ (sites?|machines?|edges?|guards?)
+    )(?![-\w/]|\ setting)"""
+)
+USER_PAGES = (ROOT / "README.md", *ROOT.glob("docs/guides/*.md"), *ROOT.glob("docs/reference/*.md"))
+_NAMES = re.compile(r"`[^`]*`|(?m:^Aliases: .*)")
+"""Released names keep their spelling."""
+
+
+def messages(module: Path) -> Iterator[str]:
+    """Yield the string literals of several words that aren't docstrings."""
+    nodes = list(ast.walk(ast.parse(module.read_text())))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    for node in nodes:
+        if isinstance(node, ast.Constant) and node not in docstrings and " " in str(node.value):
+            yield str(node.value)
+
+
+class VocabularyTests(SynchronousTestCase):
+    maxDiff = None
+
+    def test_messages_use_no_retired_term(self) -> None:
+        found = [
+            f"{module.relative_to(ROOT)}: {text}"
+            for module in ROOT.glob("ood/**/*.py")
+            if "raft" not in module.parts and RETIRED.search(module.read_text().replace('"', " "))
+            for text in messages(module)
+            if RETIRED.search(text) and text != EXPOSED  # released clients recognize it
+        ]
+        self.assertEqual(found, [])
+
+    def test_manual_and_help_use_no_retired_term(self) -> None:
+        found = [
+            f"{page.relative_to(ROOT)}: {term[0]}"
+            for page in USER_PAGES
+            for term in RETIRED.finditer(_NAMES.sub("", prose(page)))
+        ]
+        self.assertEqual(found, [])
