@@ -9,7 +9,6 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.remarks import EXPOSED
 from tests.support.pages import ROOT, prose
 
 RETIRED = re.compile(
@@ -18,6 +17,13 @@ RETIRED = re.compile(
         | floating\ address(es)? | renew-secrets | ood\ copies
         | (a|an|the|this|each|all|other|another)\ (sites?|machines?|edges?|guards?)
     )(?![-\w/]|\ setting)"""
+)
+KEPT = re.compile(
+    r"""(?x) [Tt]his\ site                                # on error pages, for visitors
+        | ^the\ (sites|machines|processors)('\ \w+)?$    # stored in the IDs of problems
+        | ^ood:\ names\ of\ this\ machine$               # the local CA's name
+        | ^other\ machines\ can\ connect                 # released clients recognize it
+    """
 )
 USER_PAGES = (ROOT / "README.md", *ROOT.glob("docs/guides/*.md"), *ROOT.glob("docs/reference/*.md"))
 _NAMES = re.compile(r"`[^`]*`|(?m:^Aliases: .*)")
@@ -42,7 +48,7 @@ class VocabularyTests(SynchronousTestCase):
             for module in ROOT.glob("ood/**/*.py")
             if "raft" not in module.parts and RETIRED.search(module.read_text().replace('"', " "))
             for text in messages(module)
-            if RETIRED.search(text) and text != EXPOSED  # released clients recognize it
+            if RETIRED.search(text) and not KEPT.search(text)
         ]
         self.assertEqual(found, [])
 

@@ -84,7 +84,7 @@ def all_commands() -> OodGroup:
 
 
 def _topics() -> dict[str, str]:
-    from ood.cli.manual.pages import GUIDES, REFERENCE, topics
+    from ood.cli.topics import GUIDES, REFERENCE, topics
 
     return {
         "Guides, as in: ood help getting-started": _without_broken_names(topics(GUIDES)),

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ood.cli.help import PAGES
 from ood.cli.manual.__main__ import GENERATED
-from ood.cli.manual.pages import ALIASES, FOLDERS, GUIDES, INSTALLED, REFERENCE, find_page, topics
+from ood.cli.topics import ALIASES, FOLDERS, GUIDES, INSTALLED, REFERENCE, find_page, topics
 from tests.cli.support import CliCase
 from tests.compat.surface import released
 from tests.support.pages import PAGES as ALL_PAGES

@@ -43,7 +43,7 @@ async def list_snapshots(session: CommandContext, app: str) -> None:
     await _show(session, app)
 
 
-@command("copies", "ood copies example.com")
+@command("copies", "ood snapshots example.com")
 @click.argument("app", type=APP)
 async def copies_command(session: CommandContext, app: str) -> None:
     """Alias for ood snapshots list."""

@@ -12,9 +12,9 @@ from click.shell_completion import get_completion_class
 
 from ood.cli.console.output import is_terminal
 from ood.cli.help import OodGroup
-from ood.cli.manual.pages import GUIDES, find_page
 from ood.cli.root import VARIABLE, command, ood
 from ood.cli.session import Invocation
+from ood.cli.topics import GUIDES, find_page
 
 WIDTH_MAX = 100
 """Maximum width, because longer lines are hard to read."""

@@ -53,7 +53,7 @@ def _definitions(rows: Iterable[tuple[str, str]]) -> str:
 
 
 class MarkdownFormatter(click.HelpFormatter):
-    """Formats help as Markdown, without the options in ``common``."""
+    """Formats help as Markdown, without ``--help`` and the options in ``common``."""
 
     def __init__(self, common: Iterable[tuple[str, str]]) -> None:
         super().__init__()
@@ -79,7 +79,7 @@ class MarkdownFormatter(click.HelpFormatter):
                 self.buffer.append(f"\n{escape(paragraph)}\n")
 
     def write_dl(self, rows: Iterable[tuple[str, str]], *_: int, **__: int) -> None:
-        if own := [row for row in rows if row not in self._common]:
+        if own := [row for row in rows if row not in self._common and "--help" not in row[0]]:
             self.buffer.append(f"\n{_definitions(own)}")
         else:
             self.buffer.pop()  # the heading
@@ -100,7 +100,7 @@ def _section(ctx: click.Context, common: Iterable[tuple[str, str]]) -> str:
 
 def page() -> str:
     root = root_context()
-    options = [option for option in root.command.get_params(root) if option.name != "version"]
+    options = [option for option in root.command.params if option.name != "version"]
     common = [record for option in options if (record := option.get_help_record(root))]
     commands = {ctx.info_name: ctx for ctx in subcommands(root)}
     blocks = [HEAD, _definitions(common)]

@@ -39,7 +39,7 @@ ALIASES = {
 
 
 def _root() -> Path:
-    checkout = Path(__file__).parents[3] / "docs"
+    checkout = Path(__file__).parents[2] / "docs"
     is_checkout = (checkout / GUIDES).is_dir()
     return checkout if is_checkout else Path(sysconfig.get_path("data"), INSTALLED)
 
