@@ -373,7 +373,7 @@ process.exit(3);
         self.service.ood("config", "-a", "mended", "-s", "env.COLOR", "red")
         self.mend("app", "needs a restart")
         if os.geteuid() == 0:
-            self.mend("user", "runs as root")
+            self.mend("user", "mended runs as root")
             self.service.ood("delete", "mended", "--purge")
 
     def throwing(self, name: str, error: str, unless: str = "false") -> None:
