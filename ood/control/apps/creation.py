@@ -52,7 +52,7 @@ SHARED_WITH_API = (
 ONLY_FOR_API = ("releaseCommand",)
 """The API has the database."""
 
-_CLEANUP_FAILED = "can't remove the files or the user created for {}"
+_CLEANUP_FAILED = "can't remove the data or the user created for {}"
 
 
 class _Remains(NamedTuple):

@@ -389,11 +389,7 @@ class Deployments:
             publish("cancelled", f"the {noun} of {name} was cancelled; RELEASE stays in use")
             raise
         app = self._store.document.apps.get(name)
-        text = (
-            "runs RELEASE"
-            if app is not None and app.running
-            else "is stopped, and will start with RELEASE"
-        )
+        text = "runs RELEASE" if app is not None and app.running else "(stopped) is on RELEASE"
         publish("succeeded", f"{name} {text} after a {noun}")
 
     def record(self, name: str, release: str) -> Release:

@@ -138,9 +138,8 @@ class Starts:
         is_unseen = app.running and not watch.before and facts.databases.uses_sqlite
         copy, gaps = None, list[str]()
         if expected and app.snapshots != NEVER:
-            with reported(
-                "can't take a snapshot before starting the app", warn
-            ):  # it must not stay down
+            # A failed snapshot must not keep the app down.
+            with reported("can't take a snapshot before starting the app", warn):
                 copy = await self._snapshot(BEFORE_START, name, gaps.append)
             watch = await self._watch(name, app, copy is not None)  # the snapshot took time
         try:

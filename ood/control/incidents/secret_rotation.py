@@ -147,8 +147,8 @@ class SecretRenewal:
         )
         if ACTIONS_KEY in variables:
             progress.notes.append(
-                f"Next.js reads {ACTIONS_KEY} at build time, so forms may fail until you run: ood "
-                f"deploy {quote(name)}"
+                f"Next.js reads {ACTIONS_KEY} at build time, so forms may fail until you run: "
+                f"ood deploy {quote(name)}"
             )
 
     async def _renew_password(self, name: str, login: Login, progress: _Progress) -> None:
