@@ -87,7 +87,7 @@ class PasswordTests(CliCase):
         self.ood("password", "shop.example", "ann.b")
         self.assertNotEqual(first, self.users["ann.b"])
         result = self.ood("password", "shop.example", "ann.b", "--remove")
-        self.assertIn("open to everyone", result.out)
+        self.assertIn("no longer requires a password", result.out)
         self.assertEqual({}, self.users)
 
     def test_password_is_decoded_the_same_from_any_common_encoding(self) -> None:

@@ -117,7 +117,7 @@ async def set_password(session: CommandContext, app: str, user: str, secret: str
     else:
         session.output.say(f"{user} can log in to {app} with this password.")
     if secret is None and not values["basicAuth"] and not session.output.json:
-        session.output.say(f"There are no users left: {app} is open to everyone.")
+        session.output.say(f"There are no users left: {app} no longer requires a password.")
 
 
 cache = group(

@@ -88,7 +88,7 @@ async def list_databases(session: CommandContext) -> None:
             [one["app"], one["title"], one["database"], _server(one), _note(one)]
             for one in answer["databases"]
         ]
-        session.output.table(("app", "engine", "database", "server", ""), rows)
+        session.output.table(("app", "engine", "database", "server", "note"), rows)
         for problem in await ask_problems(session):
             if problem["kind"] == "database":
                 session.output.remark(f"{problem['cause']} Run: {problem['command']}")

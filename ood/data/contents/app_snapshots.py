@@ -62,7 +62,7 @@ class SiteCopies(Snapshots):
             loads.loads.append(Load(engine, directory, loads.require(engine)))
             return [Target(name, loads)]
 
-        occasion = self.occasion("the load of a dump", apps=(name,))
+        occasion = self.occasion("loading a dump", apps=(name,))
         return await self._replace(targets, occasion, overwrite=overwrite)
 
     @operation

@@ -31,7 +31,9 @@ REPLACING = "stopping old workers, then starting new ones"
 HELD_BACK = "nothing new was pushed since the rollback"
 SWITCHING = "switching"
 REMOVING = "removing old releases"
-UNCANCELLABLE_STEPS = frozenset({KEEPING, STARTING, REPLACING, SWITCHING, REMOVING})
+_FORMER_STEPS = ("starting it beside the old one", "stopping the old one, then starting it")
+"""How services of earlier releases report ``STARTING`` and ``REPLACING``."""
+UNCANCELLABLE_STEPS = frozenset({KEEPING, STARTING, REPLACING, SWITCHING, REMOVING, *_FORMER_STEPS})
 """Steps during which a deployment continues even if the client disconnects."""
 
 RUNNING = "running"

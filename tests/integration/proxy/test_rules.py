@@ -153,7 +153,7 @@ class GateTests(RulesTestCase):
         self.assertNotIn("s3cret", (self.service.home / "config.json").read_text())
         self.service.ood("config", "-a", "site.example", "--unset", "basicAuthPaths")
         out = self.service.ood("password", "site.example", "ann", "--remove")
-        self.assertIn("open to everyone", out)
+        self.assertIn("no longer requires a password", out)
         self.assertEqual(200, self.get("/").status)
 
     def set_password(self, secret: str) -> None:
