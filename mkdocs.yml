@@ -3,6 +3,7 @@ use_directory_urls: false
 theme:
   font: false # no requests to other hosts
   features: [content.code.copy, navigation.tabs, navigation.sections]
+extra_css: [site.css]
 markdown_extensions:
   - pymdownx.superfences
   - toc: { permalink: true }

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from pathlib import Path
-from shlex import quote
 
 import click
 from click.shell_completion import get_completion_class
@@ -16,21 +14,6 @@ from ood.cli.root import VARIABLE, command, ood
 from ood.cli.session import Invocation
 from ood.cli.topics import GUIDES, find_page
 
-WIDTH_MAX = 100
-"""Maximum width, because longer lines are hard to read."""
-_LINK = re.compile(r"\[([^]]+)\]\((?:\.\./(\w+)/)?([\w-]+)\.md[^)]*\)")
-"""A link to another page: its text, folder and name."""
-
-
-def _with_help_commands(text: str, folder: str) -> str:
-    """Replace links with the commands that show their pages."""
-
-    def replace(link: re.Match[str]) -> str:
-        topic = f"{link[2] or folder}/{link[3]}".removeprefix(f"{GUIDES}/")
-        return f"{link[1]} (`ood help {quote(topic)}`)"
-
-    return _LINK.sub(replace, text)
-
 
 def _show(page: Path, footer: str) -> None:
     """Show a page: formatted and paged on a terminal, otherwise verbatim."""
@@ -38,17 +21,9 @@ def _show(page: Path, footer: str) -> None:
     if not is_terminal(sys.stdout):
         click.echo(text, nl=False)
         return
-    text = _with_help_commands(text, page.parent.name)
-    from rich.console import Console
-    from rich.markdown import Markdown
-    from rich.theme import Theme
+    from ood.cli.manual.rendering import render
 
-    # No background colour: it would clash with many terminal themes.
-    theme = Theme({"markdown.code": "bold", "markdown.code_block": "none"})
-    console = Console(width=min(Console().width, WIDTH_MAX), theme=theme)
-    with console.capture() as captured:
-        console.print(Markdown(text, code_theme="ansi_dark", hyperlinks=False))
-    click.echo_via_pager(captured.get())  # less shows colours only if it is told to
+    click.echo_via_pager(render(text, page.parent.name))  # less shows colours only if it is told to
 
 
 @command(

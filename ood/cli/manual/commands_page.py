@@ -9,6 +9,7 @@ import click
 
 from ood.cli.commands import ALIASES, all_commands
 from ood.cli.sections import SECTIONS
+from ood.model.schema import APP_KEYS, SETTINGS_KEYS
 
 VERBATIM = "\b\n"
 """Begins a paragraph that click doesn't wrap."""
@@ -53,7 +54,7 @@ def _definitions(rows: Iterable[tuple[str, str]]) -> str:
 
 
 class MarkdownFormatter(click.HelpFormatter):
-    """Formats help as Markdown, without ``--help`` and the options in ``common``."""
+    """Formats help as Markdown, without ``--help`` and the definitions in ``common``."""
 
     def __init__(self, common: Iterable[tuple[str, str]]) -> None:
         super().__init__()
@@ -104,6 +105,8 @@ def page() -> str:
     common = [record for option in options if (record := option.get_help_record(root))]
     commands = {ctx.info_name: ctx for ctx in subcommands(root)}
     blocks = [HEAD, _definitions(common)]
+    # The settings have a page of their own.
+    common += ((name, key.doc) for keys in (APP_KEYS, SETTINGS_KEYS) for name, key in keys.items())
     for title, names in SECTIONS.items():
         blocks.append(f"## {title}\n")
         blocks += (_section(ctx, common) for name in names for ctx in walk(commands[name]))

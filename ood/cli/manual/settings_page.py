@@ -95,10 +95,12 @@ A project's [`ood.json`](projects.md) can contain any app setting except
 def _default(value: object, entry: Key) -> str:
     if entry.default_doc:
         return entry.default_doc
-    if value is None or value in ((), {}):
+    if value is None or value in ("", (), {}):
         return ""
     if entry.kind is kinds.DURATION and isinstance(value, int):
         return f"`{format_duration_ms(value)}`"
+    if entry.kind is kinds.SIZE and isinstance(value, int):
+        return f"`{format_size_bytes(value)}`"
     return f"`{msgspec.json.encode(value).decode()}`".replace('"', "")
 
 

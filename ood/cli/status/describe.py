@@ -268,11 +268,11 @@ def tasks(app: Status) -> Sequence[Status]:
 def task_sentence(app: Status, task: Status) -> str:
     """Describe the state of a cron job or a background worker, without its name."""
     if app["running"] and task["state"] == "stopped":
-        return "is off (runTasks is false)"
+        return "off (runTasks is false)"
     if task["job"] is not None:
-        return "; ".join((job_sentence(task), *task["trouble"]))
+        return "; ".join((job_sentence(task).removeprefix("is "), *task["trouble"]))
     reasons = dict.fromkeys(worker["reason"] for worker in task["workers"] if worker["reason"])
-    return "; ".join((f"is {task['state']}", *reasons))
+    return "; ".join((task["state"], *reasons))
 
 
 def task_lines(apps: Iterable[Status]) -> Iterable[str]:
