@@ -107,7 +107,7 @@ class EtcdProcessTests(TestCase):
         log.write_bytes(b"x" * 4096)
         self.etcd.process = self.etcd.new_process()
         self.etcd.process.startService()
-        await until(lambda: "ended" in self.etcd.process.problem)
+        await until(lambda: "exited" in self.etcd.process.problem)
         self.assertRegex(self.etcd.process.problem, r"it exited \(.*wal.*\); see ")
 
     async def test_etcd_has_its_own_user_and_cannot_read_other_files(self):

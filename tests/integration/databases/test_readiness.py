@@ -126,7 +126,7 @@ class ReadinessTests(SiteCase):
         self.write({"migrations/2.sql": RENAME, "server.js": code})
         self.update()
         output = self.ood("rollback", HOST)
-        self.assertIn("later migrations: migrations/2.sql.", output)
+        self.assertRegex(output, r"later migrations remain .*: migrations/2\.sql\.")
         self.follow(output.replace("--data", "--data --yes"), "from that time, too")
         self.assertEqual(self.users(), ["ada"])
 

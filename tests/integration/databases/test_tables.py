@@ -355,7 +355,7 @@ class TablesTests(SiteCase):
         self.init({**plain_site(), ".env": "DATABASE_URL=postgres://me@db.invalid/shop\n"})
         self.ood("start", HOST)
         added = self.service.run("database", "add", HOST, "postgres")
-        self.assertIn("place of DATABASE_URL", " ".join((added.stdout + added.stderr).split()))
+        self.assertIn("override DATABASE_URL", " ".join((added.stdout + added.stderr).split()))
 
     def test_dump_of_a_newer_server_creates_the_tables(self) -> None:
         dump = (

@@ -98,7 +98,7 @@ class AuditTestCase(SynchronousTestCase):
     def refusal(self) -> str:
         done = self.service.run("update", self.name, "--security")
         self.assertEqual(done.returncode, 1, done.stdout + done.stderr)
-        self.assertNotIn("closed:", done.stdout)
+        self.assertNotIn("patched:", done.stdout)
         return done.stderr
 
     def record_events(self) -> Path:
