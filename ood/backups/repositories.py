@@ -59,6 +59,8 @@ class Repositories:
         config = Path(place) / "config"
         if not is_elsewhere(place) and not await self._mounts.access(Path(place), config.exists):
             hint = f"is its disk mounted? To start over there: ood backup --to {quote(place)}"
+            if not (key or self.key(place)):  # this server has never had backups there
+                hint = "check the path, or create the first backup: ood backup"
             raise NoRepositoryError(f"there are no backups in {place}", hint)
         file = recovery_key(self._home, place)
         if key and find_key(key) != self.key(place):

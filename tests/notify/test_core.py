@@ -144,7 +144,7 @@ class MessageTests(SynchronousTestCase):
 
     def test_message_that_covers_several_events_gives_their_count(self) -> None:
         batch = Notification(event(5), 4, "2026-01-01T00:00:02.000Z")
-        text = "[h] site death (4 similar events since 2026-01-01T00:00:02.000Z)"
+        text = "[h] site death (the latest of 4 related events since 2026-01-01T00:00:02.000Z)"
         self.assertEqual(message.sentence(batch, "h"), text)
         environment = message.environment(batch, "h")
         self.assertEqual(environment["OOD_EVENT_COUNT"], "4")

@@ -126,6 +126,13 @@ class SelectionTests(NotifierCase):
         self.deploying.clear()
         self.assertEqual(self.told(PERSON), ["failed"])
 
+    def test_update_that_finds_nothing_new_notifies_no_person(self) -> None:
+        result = {"action": "deploy", "outcome": "succeeded", "before": "1"}
+        self.events.publish("deploy", "up to date", "shop", release="1", **result)
+        self.assertEqual(self.told(PERSON), [])
+        self.events.publish("deploy", "done", "shop", release="2", **result)
+        self.assertEqual(self.told(PERSON), ["succeeded"])
+
     def test_target_of_an_app_hears_of_a_cause_that_affects_several(self) -> None:
         target = msgspec.structs.replace(PERSON, apps=("blog",))
         self.use(target)

@@ -60,6 +60,6 @@ class PublicGuard(Guard):
     def _check_token(self, request: WebRequest, token_header: str) -> None:  # noqa: ARG002
         if not self._admit_named_token(request, bearer_token(request)):
             raise NoTokenError(
-                f"{self.domain} needs a login or a named token, and doesn't accept the root token",
-                "see: ood help token",
+                f"{self.domain} needs a login or a valid API token",
+                "the root token doesn't work here; see: ood help token",
             )

@@ -55,7 +55,8 @@ def show_suggestions(output: Output, suggestions: Sequence[Suggestion]) -> None:
     for suggestion in suggestions:
         text = f"Warning: {suggestion.text}" if suggestion.warning else suggestion.text
         if suggestion.evidence not in text:
-            text += f" ({suggestion.evidence})"
+            colon = ":" if text.endswith(":") else ""  # it introduces the command
+            text = f"{text.removesuffix(colon)} ({suggestion.evidence}){colon}"
         output.sentence(INDENT + text)
         if suggestion.command:
             output.advise(2 * INDENT + suggestion.command)

@@ -287,7 +287,7 @@ async def set_config(
 
         await ask_for_terms(session)
         session.output.remark("To check its certificate: ood cert list")
-        session.output.remark("To let somebody log in there: ood user invite NAME")
+        session.output.remark("To invite a developer: ood user invite NAME --app APP")
 
 
 def show_warnings(output: Output, result: Mapping[str, Any]) -> None:

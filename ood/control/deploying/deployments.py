@@ -229,7 +229,7 @@ class Deployments:
         """Return a site and its parts to a copy, with its releases and data."""
         apps = [app for app, _ in self._copies.contents(name, copy)]
         async with self.locked(name, *apps):
-            with self._publishing(name, "rollback", "roll-back"):
+            with self._publishing(name, "rollback", "rollback"):
                 return await to_the_end(self._take_back(name, apps, copy, overwrite), final=True)
 
     async def _take_back(self, name: str, apps: list[str], copy: str, overwrite: bool) -> Replaced:
@@ -288,7 +288,8 @@ class Deployments:
                 await Pipeline(self._releases, target, progress).run()
             except NothingNewError:
                 if not isinstance(order, PushOrder):  # that may have been held back
-                    progress.note(f"there is nothing new: {name} already runs this version")
+                    where = f" in {order.ref}" if order.ref else ""
+                    progress.note(f"there is nothing new{where}: {name} already runs this version")
             except BaseException:
                 await to_the_end(self._switching.resume(name))
                 raise
@@ -307,7 +308,7 @@ class Deployments:
         await self._copies.resumed(name)
         names = [record.name for record in self.listed(name)]
         wanted = earlier_release(name, self._app(name), names, release)
-        with self._publishing(name, "rollback", "roll-back"):
+        with self._publishing(name, "rollback", "rollback"):
             await self._machines.apply_user(name)
             record = None if wanted is None else self.record(name, wanted)
 
@@ -389,6 +390,9 @@ class Deployments:
             publish("cancelled", f"the {noun} of {name} was cancelled; RELEASE stays in use")
             raise
         app = self._store.document.apps.get(name)
+        if action == "deploy" and app is not None and app.release == before:
+            publish("succeeded", f"{name} is up to date; RELEASE stays in use")
+            return
         text = "runs RELEASE" if app is not None and app.running else "(stopped) is on RELEASE"
         publish("succeeded", f"{name} {text} after a {noun}")
 

@@ -187,7 +187,8 @@ class UpdateGuard:
             what = "the data as it was after an earlier failed update, which had no snapshot"
         elif first is own:
             what = "the previous data"
-        self._offer(f"{lead}; to restore {what}", first)
+        advice = "to restore" if self.has_losses else "only if it is damaged, restore"
+        self._offer(f"{lead}; {advice} {what}", first)
         if first.fuller:
             command = rollback_command(self._site, first.fuller)
             self._note(f"to restore the next, more complete snapshot: {command}")

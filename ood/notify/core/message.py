@@ -112,7 +112,9 @@ def _shortened(text: str, length: int) -> str:
 
 def _summary(batch: Notification) -> str:
     text = batch.summary or batch.event.text
-    return f"{text} ({batch.count} similar events since {batch.since})" if batch.count > 1 else text
+    if batch.count == 1:
+        return text
+    return f"{text} (the latest of {batch.count} related events since {batch.since})"
 
 
 def sentence(batch: Notification, host: str) -> str:

@@ -65,7 +65,7 @@ def wants(target: NotifyTarget, event: Event, *, is_echo: bool = False) -> bool:
         return covers(target, event)
     if ATTENTION in selected:
         is_update = event.kind == "security" and "outcome" in event.data
-        wanted = event.kind in {"problem", "outage", "deploy"} or is_update
+        wanted = event.kind in {"problem", "outage"} or _is_deployment_news(event) or is_update
     else:
         wanted = not selected and _is_default(event) and not is_echo
     return wanted and covers(target, event)
@@ -74,6 +74,13 @@ def wants(target: NotifyTarget, event: Event, *, is_echo: bool = False) -> bool:
 def wants_held(target: NotifyTarget, death: Event) -> bool:
     """Return whether a target gets a death that :class:`Deaths` has released."""
     return ATTENTION in target.selected and covers(target, death) and not wants(target, death)
+
+
+def _is_deployment_news(event: Event) -> bool:
+    """Whether it reports a rollback or a deployment, except an update that found nothing new."""
+    data = event.data
+    has_succeeded = (data.get("action"), data.get("outcome")) == ("deploy", "succeeded")
+    return event.kind == "deploy" and not (has_succeeded and data["before"] == data["release"])
 
 
 def _is_default(event: Event) -> bool:

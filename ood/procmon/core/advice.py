@@ -389,7 +389,7 @@ def refused(_: SiteFacts, address: str) -> str:
     if port in ENGINES:
         return (
             f"this is probably {service}: start it. If the app has its database elsewhere, set "
-            "the environment variable for its address. To create a database on this server: ood "
+            "the environment variable for its address. If it has no database yet, create one: ood "
             f"database add {{app}} {shlex.quote(ENGINES[port])}{RESTART}"
         )
     install = f"apt install {package}" if package else "from the vendor's packages; Debian has none"
