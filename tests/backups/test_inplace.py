@@ -154,11 +154,6 @@ class InPlaceTests(AppBackupCase):
         file.write_bytes(bytes(100))
         self.assertEqual((await restic.contents()).unused_pieces(()), [])
 
-    async def test_restore_before_the_first_backup_suggests_creating_one(self) -> None:
-        self.start()
-        with self.assertRaisesRegex(OodError, "create the first backup"):
-            await self.here.restore("shop")
-
     async def test_files_without_their_dump_are_no_backup(self) -> None:
         self.start()
         (database := self.top / "home/databases/shop").unlink()

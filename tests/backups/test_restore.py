@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from ood.errors import OodError
 from ood.model.data.backups import RestoreOrder
 from tests.backups.quick import KEY
@@ -19,6 +21,10 @@ class RestoreTests(BackupCase):
         await here.sites.add("shop-api", OLD, part_of="shop")
         await here.make()
         return here
+
+    async def test_repository_that_was_never_used_is_not_taken_for_an_unmounted_disk(self) -> None:
+        with self.assertRaisesRegex(OodError, "create the first backup"):
+            await self.machine().restore(place=str(Path(self.mktemp()).absolute()))
 
     async def test_plan_and_result_have_each_sites_time(self) -> None:
         here = await self.saved()
