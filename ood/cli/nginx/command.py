@@ -77,5 +77,5 @@ async def _print_server_block(session: CommandContext, name: str) -> None:
     session.output.result({"serverBlock": block}, *block.splitlines())
     if config["https"] == "auto" and not session.output.json:
         session.output.remark(
-            f"Once nginx has a certificate for it: ood config -a {quote(name)} -s https only"
+            f"Once nginx has the app's certificate: ood config -a {quote(name)} -s https only"
         )

@@ -10,7 +10,7 @@ SHARED_TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm")  # noqa: S108 - nothing is c
 
 NOT_ROOT = "ood doesn't run as root"
 NO_LANDLOCK = "the kernel has no Landlock"
-NO_MOUNTS = "the service may not create mount namespaces"
+NO_MOUNTS = "the service is not allowed to create mount namespaces"
 NO_PROPAGATION = "/ is a private mount, so apps wouldn't see disks that are mounted later"
 
 
