@@ -116,7 +116,7 @@ def check_files(facts: MachineFacts) -> Iterator[Finding]:
         return
     level = FAIL if facts.open_files < OPEN_FILES_FAIL else WARN
     fix = "sudo ood install sets LimitNOFILE; in a shell: ulimit -n 65536"
-    yield Finding(level, "files", text, fix)
+    yield Finding(level, "files", f"{text}, too few for a busy app", fix)
 
 
 def check_clock(facts: MachineFacts) -> Iterator[Finding]:

@@ -169,7 +169,7 @@ class LifetimeTests(CommandCase):
         self.service.stop()
         self.service.start()
         self.assertFalse(process.is_running())
-        self.assertIn(b"ood is stopping", client.communicate(b"", COMMAND_SECONDS)[1])
+        self.assertIn(b"ood is shutting down", client.communicate(b"", COMMAND_SECONDS)[1])
 
     def test_command_ends_before_its_data_is_replaced_or_deleted(self) -> None:
         self.service.ood("deploy", self.name)

@@ -134,7 +134,7 @@ class TaskTests(SynchronousTestCase):
         self.service.run("cron", "run", APP, "bad")
         wait_until(lambda: self.status()["problems"], "the problem")
         [problem] = self.status()["problems"]
-        self.assertIn("cron job bad has failed", problem["cause"])
+        self.assertIn("cron job bad failed", problem["cause"])
         self.assertEqual((problem["kind"], self.status()["state"]), ("task", "online"))
         self.assertIn("cron.bad", self.ood("why", APP))
         added = self.service.run("worker", "add", APP, "typo", "--", "nodde")

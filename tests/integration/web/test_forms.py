@@ -247,7 +247,7 @@ class FormTests(WebPageCase):
         self.labelled("Name").fill("bob")
         self.labelled("Password").fill("another one")
         self.button("Add", self.dialog()).click()
-        self.dialog().get_by_text("bob exists already").wait_for()
+        self.dialog().get_by_text("bob already exists").wait_for()
         self.assertEqual(self.api("/users")["users"], [{"name": "bob", "readOnly": True}])
 
     def test_tab_follows_logins_and_logouts_in_another_tab(self) -> None:

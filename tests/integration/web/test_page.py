@@ -281,7 +281,7 @@ class WebPageTests(
         self.said("deployment succeeded")
         self.assertEqual(self.ask("/"), "first")
         newest = self.page.locator("tbody tr").first
-        newest.filter(has_text=str(self.shop)).get_by_text("current").wait_for()
+        newest.filter(has_text=str(self.shop)).get_by_text("current", exact=True).wait_for()
         self.page.locator("tbody tr").nth(1).get_by_text("cancelled").wait_for()
         release.get_by_role("button", name="Roll back to").click()
         self.dialog().get_by_label("Also restore its data").check()
@@ -357,7 +357,7 @@ class WebPageTests(
         self.assertEqual(self.status("sent")["state"], "online")
         self.assertEqual(self.ask("/", "sent"), "sent")
         self.show("#/apps/sent/releases")
-        self.page.get_by_text("current").wait_for()
+        self.page.get_by_text("current", exact=True).wait_for()
         own = self.page.get_by_role("button", name="Run from its own directory")
         self.assertEqual(own.count(), 0, "it has none")
         self.service.ood("delete", "sent", "--purge")
