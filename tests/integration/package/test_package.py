@@ -38,7 +38,7 @@ class PackageTests(SynchronousTestCase):
         files = Path(self.mktemp()).absolute()
         self.run_it("dpkg-deb", "-x", str(package), str(files))
         python = f"{files}/opt/ood/bin/python"
-        self.assertIn("ood/proxy/client.cpython-", self.run_it(python, "-Ic", WHERE))
+        self.assertIn("ood/proxy/http1/client.cpython-", self.run_it(python, "-Ic", WHERE))
         self.assertEqual(self.run_it(python, "-Ic", CLASSES).count("method 'write' of"), 2)
         self.assertEqual(os.readlink(files / "usr/bin/ood"), "/opt/ood/bin/ood")
         machine = Machine(packaged_units=files / "usr/lib/systemd/system")
