@@ -64,7 +64,6 @@ T = TypeVar("T")
 
 TIDY_SECONDS = 3600.0
 """Interval between cleanups of the remains of failed builds."""
-RESUMED = "the installed packages are kept: the next attempt resumes from there"
 ONCE_MORE = "the build failed with cached files: retrying without them"
 
 
@@ -331,7 +330,7 @@ class ReleaseStore(TaskService):
 
 
 async def _after_failure(steps: Steps, error: ReleaseError) -> None:
-    """Have a build repeated if reused parts may be to blame; otherwise say what is kept.
+    """Have a build repeated if reused parts may be to blame.
 
     :raises _ReuseFailedError: it is to be repeated. A migration never is.
     """
@@ -339,5 +338,3 @@ async def _after_failure(steps: Steps, error: ReleaseError) -> None:
     await reuse.forget_writes()
     if reuse.is_used and not steps.has_migrated and not isinstance(error, UndecidedMigrationError):
         raise _ReuseFailedError
-    if reuse.package_trees:
-        error.hint = "; ".join(filter(None, (RESUMED, error.hint)))

@@ -109,7 +109,9 @@ def required_by(
     required = _with_packages(required, packages.indirect, machine)
     if required is None and app.interpreter in NODE_PROGRAMS:
         if machine is None:
-            return RequiredVersion(supported_lts(today()), "Node.js", "none was installed")
+            return RequiredVersion(
+                supported_lts(today()), "Node.js", "the operating system provides none"
+            )
         if machine[0] < GUARDED_SINCE:
             why = f"the system's Node.js {format_version(machine)} is too old"
             return RequiredVersion(supported_lts(today()), "Node.js", why)
