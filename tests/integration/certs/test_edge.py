@@ -273,7 +273,7 @@ class WithoutCaTests(EdgeCase):
         self.assertNotEqual(first, second)
         write_pair(files, [SHOP], wall_time(), timedelta(minutes=-1))
         self.service.ood("cert", "renew", SHOP)
-        self.assertIn("has expired", self.state(SHOP)["trouble"])
+        self.assertIn("expired on", self.state(SHOP)["trouble"])
         self.assertEqual(peer(self.service.https_port, SHOP), second)
         refused = self.service.run("cert", "add", cert, key)
         self.assertEqual(refused.returncode, 1)

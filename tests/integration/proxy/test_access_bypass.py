@@ -491,7 +491,7 @@ class OwnerTests(WaysTestCase):
         done = self.service.run(
             "init", "docs", "--static", str(site), "--port", str(*free_ports(1))
         )
-        self.assertIn("ood.json is not used", done.stderr)
+        self.assertIn("ood.json is ignored", done.stderr)
 
     def test_script_is_told_each_time_that_a_site_runs_as_root(self) -> None:
         if os.geteuid() != 0:
