@@ -277,7 +277,7 @@ class WithoutCaTests(EdgeCase):
         self.assertEqual(peer(self.service.https_port, SHOP), second)
         refused = self.service.run("cert", "add", cert, key)
         self.assertEqual(refused.returncode, 1)
-        self.assertIn("has expired", refused.stderr)
+        self.assertIn("expired on", refused.stderr)
         self.service.ood("cert", "remove", SHOP)
         self.assertEqual(self.state(SHOP).get("source"), "acme")
 
