@@ -4,7 +4,7 @@
     npm install --prefix ../cache-tests --omit dev
     python benchmarks/cache/conformance.py ../cache-tests [--side SIDE]... [--test ID]
 
-``docs/internals/security-tests.md`` has the results.
+``benchmarks/README.md`` has the results.
 """
 
 from __future__ import annotations

@@ -3,7 +3,8 @@
     python benchmarks/cluster/healed.py [--rounds 6] [--json]
 
 Two machines run keepalived with ood's configuration, and both hold the floating address during the
-partition. ``benchmarks/README.md`` explains the figures.
+partition. Afterwards, clients go to the wrong one until their ARP entry is corrected. "repeated" is
+ood's configuration, which announces the address periodically; "once" omits that.
 """
 
 from __future__ import annotations

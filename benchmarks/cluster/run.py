@@ -2,8 +2,9 @@
 
     python benchmarks/cluster/run.py [--apps 30,300] [--machines 1,3,7] [--json]
 
-The machines are network namespaces, each with its own ood and etcd. ``benchmarks/README.md``
-explains the figures.
+The machines are network namespaces, each with its own ood and etcd; "alone" has no cluster.
+"ms CPU" is the time of ood and etcd on all machines, less their idle use; "took" is real time. The
+report ends with any cost that grows faster than the number of apps or machines.
 """
 
 from __future__ import annotations

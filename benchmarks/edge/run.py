@@ -2,7 +2,9 @@
 
     python benchmarks/edge/run.py [--mode MODE]... [--side SIDE]... [--rounds 5] [--seconds 3]
 
-``benchmarks/README.md`` explains the figures.
+Each side reports its median rate with the extremes, and its CPU time per request with and without
+Node.js. CPU time is the steadier figure. Ratios above 1 are better than nginx. A run with errors
+doesn't count. Sides that aren't installed are left out.
 """
 
 from __future__ import annotations

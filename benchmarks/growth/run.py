@@ -2,7 +2,9 @@
 
     python benchmarks/growth/run.py [--apps 10,100,1000] [--json]
 
-``benchmarks/README.md`` explains the figures.
+Only two apps have workers, so this measures ood rather than Node.js. Times are the service's CPU
+time, except for "wait", the 99th percentile of visitors' response times. "too much" marks a cost
+that grows faster than the number of apps, or a request time that grows at all.
 """
 
 from __future__ import annotations

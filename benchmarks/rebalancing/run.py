@@ -2,7 +2,8 @@
 
     python benchmarks/rebalancing/run.py [--clients 64] [--json]
 
-``benchmarks/README.md`` explains the figures.
+No client reconnects. The load is even once no worker has answered more than 1.25 times the average
+for three seconds.
 """
 
 from __future__ import annotations

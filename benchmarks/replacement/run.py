@@ -2,7 +2,8 @@
 
     python benchmarks/replacement/run.py [--part duration] [--rounds 10] [--pm2 PROGRAM] [--json]
 
-``benchmarks/README.md`` explains the figures.
+"failed" counts requests with no response or a wrong one, and "closed" counts keep-alive connections
+that were closed while idle. After a kill, the time without a spare is mostly Node's startup.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
     python benchmarks/restart/run.py [--rounds 5]
 
-The exit status is 1 if the goal is missed. ``benchmarks/README.md`` explains the figures.
+The exit status is 1 if eight take more than four times as long as one, or a request fails.
 """
 
 from __future__ import annotations

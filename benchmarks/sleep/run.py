@@ -2,7 +2,9 @@
 
 python benchmarks/sleep/run.py [--part memory|waking|growing] [--json]
 
-``benchmarks/README.md`` explains the figures.
+"waking" times the first response of a sleeping app beside that of ``node server.js``. "growing"
+raises the load tenfold; ``belowTwiceAfterSeconds`` is the time until the median response time stays
+below twice its normal value.
 """
 
 from __future__ import annotations
