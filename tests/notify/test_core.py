@@ -66,6 +66,22 @@ class CoalesceTests(SynchronousTestCase):
                 sent += one.ready(due)
             self.assertEqual([batch.event.id for batch in sent], [0, 1, 3, 4])
 
+    def test_failure_is_not_combined_with_a_success(self) -> None:
+        one, sent = Coalescer(), []
+        for number, outcome in enumerate(("succeeded", "failed", "succeeded")):
+            one.take(event(number, "deploy", outcome=outcome))
+            sent += one.ready(float(number))
+        self.assertEqual([batch.event.data["outcome"] for batch in sent], ["succeeded", "failed"])
+        self.assertEqual([batch.event.id for batch in one.ready(WINDOW_SECONDS)], [2])
+
+    def test_failure_does_not_overtake_an_earlier_success(self) -> None:
+        one, sent = Coalescer(), []
+        for number, outcome in enumerate(("succeeded", "succeeded", "failed")):
+            one.take(event(number, "deploy", outcome=outcome))
+            sent += one.ready(float(number))
+        sent += one.ready(WINDOW_SECONDS)
+        self.assertEqual([batch.event.id for batch in sent], [0, 1, 2])
+
     def test_messages_over_the_hourly_limit_are_held(self) -> None:
         """Messages over the hourly limit are held until the limit allows them."""
         one = Coalescer()

@@ -1,26 +1,26 @@
 """Combines many events into few messages.
 
-The first event of a kind is sent at once. Later ones within a few minutes are combined into one
-message with a count, and the number of messages per hour is limited.
+The first event of a kind is sent at once. Later ones with the same outcome within a few minutes are
+combined into one message with a count, and the number of messages per hour is limited.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from ood.model.monitoring.notify import Event
 
 WINDOW_SECONDS = 300.0
-"""Minimum interval between messages of the same app and kind, for example in a crash loop."""
+"""Minimum interval between messages of the same app, kind and outcome, as in a crash loop."""
 MESSAGES_PER_HOUR_MAX = 60
 """Maximum number of messages per hour to one target; nobody would read more."""
 HOUR_SECONDS = 3600.0
 KEYS_MAX = 1024
-"""Maximum number of (app, kind) pairs to track, which bounds memory use."""
-OPPOSITES = {"errored": "recovered", "recovered": "errored"}
-"""Kinds of events whose order tells an app's state."""
+"""Maximum number of combinations of app, kind and outcome to track, which bounds memory use."""
+OPPOSITES = {"recovered": "errored"}
+"""Kinds of events that are the other outcome of another kind."""
 DISTINCT = ("problem", "outage")
 """Kinds of events that each get a message of their own; their sources keep them rare."""
 
@@ -47,7 +47,7 @@ class Notification:
 
 @dataclass
 class _Pending:
-    """Coalescing state for one (app, kind) pair.
+    """Coalescing state for one app, kind and outcome.
 
     :ivar sent: when the last message was sent; None: never.
     """
@@ -63,17 +63,22 @@ class _Pending:
         return float("-inf") if self.sent is None else self.sent + WINDOW_SECONDS
 
 
+def _topic(event: Event) -> tuple[str, str]:
+    kind = OPPOSITES.get(event.kind, event.kind)
+    return event.app, str(event.id) if kind in DISTINCT else kind
+
+
 class Coalescer:
     """Creates the messages for one target."""
 
     def __init__(self) -> None:
-        self._pending: dict[tuple[str, str], _Pending] = {}
+        self._pending: dict[tuple[str, ...], _Pending] = {}
         self._recent: deque[float] = deque(maxlen=MESSAGES_PER_HOUR_MAX)
 
     def take(self, event: Event) -> None:
-        key = event.app, str(event.id) if event.kind in DISTINCT else event.kind
+        key: tuple[str, ...] = (*_topic(event), event.data.get("outcome", event.kind))
         if key not in self._pending and len(self._pending) >= KEYS_MAX:
-            key = "", ""
+            key = ()
         pending = self._pending.setdefault(key, _Pending(event))
         if not pending.count:
             pending.since = event.time
@@ -82,13 +87,8 @@ class Coalescer:
 
     def ready(self, now: float) -> list[Notification]:
         """Return the messages that are due."""
-        waiting = [
-            pending
-            for pending in self._pending.values()
-            if pending.count and self._due(pending) <= now
-        ]
         batches = []
-        for pending in sorted(waiting, key=lambda one: one.event.id):
+        for pending in [pending for pending, due in self._waiting() if due <= now]:
             if self._full_until(now) > now:
                 break
             self._recent.append(now)
@@ -102,23 +102,24 @@ class Coalescer:
 
     def flush(self) -> list[Notification]:
         """Flush all pending events as messages, at shutdown."""
-        waiting = [pending for pending in self._pending.values() if pending.count]
-        return [
-            self._drain(pending, 0.0) for pending in sorted(waiting, key=lambda one: one.event.id)
-        ]
+        return [self._drain(pending, 0.0) for pending, _ in self._waiting()]
 
     def due(self, now: float) -> float | None:
         """Return when to call :meth:`ready` again; None if nothing is pending."""
-        moments = [self._due(pending) for pending in self._pending.values() if pending.count]
+        moments = [due for _, due in self._waiting()]
         return max(min(moments), self._full_until(now), now) if moments else None
 
-    def _due(self, pending: _Pending) -> float:
-        """Return when a message may be sent: never before an older one that it contradicts."""
-        event = pending.event
-        other = self._pending.get((event.app, OPPOSITES.get(event.kind, "")))
-        if other is not None and other.count and other.event.id < event.id:
-            return max(pending.due, other.due)
-        return pending.due
+    def _waiting(self) -> Iterator[tuple[_Pending, float]]:
+        """Yield the unsent messages, oldest first, with the time when each may be sent.
+
+        None overtakes an older one on its topic, so the last message tells the current state.
+        """
+        unsent = (pending for pending in self._pending.values() if pending.count)
+        due: dict[tuple[str, str], float] = {}
+        for pending in sorted(unsent, key=lambda pending: pending.event.id):
+            topic = _topic(pending.event)
+            due[topic] = max(pending.due, due.get(topic, pending.due))
+            yield pending, due[topic]
 
     def _full_until(self, now: float) -> float:
         """Return when the hourly limit allows another message."""
