@@ -205,6 +205,31 @@ class MakingTests(ReleasesCase):
         self.assertIn("no such branch, tag or commit", error.message)
 
     @run
+    async def test_older_commits_are_fetched_from_a_server_that_sends_only_tips(self) -> None:
+        self.write("lib/index.js", "// a part")
+        self.git("init", "-q", "-b", "main", at="lib")
+        self.git("add", ".", at="lib")
+        self.git("commit", "-qm", "1", at="lib")
+        self.git("init", "-q", "-b", "main")
+        module = f"file://{self.directory}/lib"
+        self.git("-c", "protocol.file.allow=always", "submodule", "--quiet", "add", module, "lib")
+        self.git("add", ".")
+        self.git("commit", "-qm", "1")
+        first = self.git("rev-parse", "HEAD")
+        for name in ("site/server.js", "lib/index.js"):
+            self.write(name, "// newer")
+            self.git("commit", "-qam", "2", at=name.partition("/")[0])
+        self.app = structs.replace(self.app, env={"GIT_CONFIG_PARAMETERS": "'protocol.version=0'"})
+        url = f"file://{self.site}"
+        for ref, text in ((first, "// a server"), (first[:7], "// a server"), ("main", "// newer")):
+            release = await self.made(source=url, ref=ref)
+            self.assertEqual((release / "server.js").read_text(), text, ref)
+            self.assertEqual((release / "lib/index.js").read_text(), "// a part", ref)
+        shutil.rmtree(self.apps)
+        error = await self.refused(ReleaseError, source=url, ref="1" * 40)
+        self.assertIn("no such branch, tag or commit", error.message)
+
+    @run
     async def test_error_names_an_expired_upload(self) -> None:
         """An upload expires after an hour; the error names it instead of its internal path."""
         error = await self.refused(ReleaseError, source="/srv/ood/run/uploads/1a2b/shop-2.tgz")

@@ -6,7 +6,7 @@ Pure functions; ``ood.deploy.releases`` runs the commands.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from urllib.parse import unquote
@@ -248,21 +248,33 @@ def may_be_short_commit(ref: str) -> bool:
     return _SHORT_COMMIT.fullmatch(ref) is not None
 
 
-def fetch_commands(source: DirectorySource | GitSource, target: str) -> Sequence[tuple[str, ...]]:
+def needs_history(output: Iterable[str]) -> bool:
+    """Whether git failed because the server sends only the tips of its branches and tags.
+
+    That is the case with version 0 of git's protocol, which a stock SSH server uses.
+    """
+    return any("unadvertised object" in line for line in output)
+
+
+def fetch_commands(
+    source: DirectorySource | GitSource, target: str, *, with_history: bool = False
+) -> Sequence[tuple[str, ...]]:
     """Return the commands that fetch ``source`` into the empty directory ``target``."""
     match source:
         case DirectorySource(path=path):
             return (("cp", "-a", "--no-preserve=ownership", "--", f"{path}/.", target),)
         case GitSource(url=url, ref=ref):
             git = ("git", "-C", target)
-            modules = ("submodule", "-q", "update", "--init", "--recursive", "--depth", "1")
+            depth = () if with_history else ("--depth", "1")
+            history = [(*git, "fetch", "-q", "--tags", "origin")] if with_history else []
             # Submodules with relative URLs and large files (LFS) need the remote origin.
             return (
                 (*git, "init", "-q"),
                 (*git, "remote", "add", "--", "origin", remote_url(url)),
-                (*git, "fetch", "-q", "--depth", "1", "origin", ref or "HEAD"),
+                *history,
+                (*git, "fetch", "-q", *depth, "origin", ref or "HEAD"),
                 (*git, "-c", "advice.detachedHead=false", "checkout", "-q", "FETCH_HEAD"),
-                (*git, *modules),
+                (*git, "submodule", "-q", "update", "--init", "--recursive", *depth),
             )
 
 

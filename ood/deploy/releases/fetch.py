@@ -209,8 +209,17 @@ class SourceFetch:
             env["HOME"] = home
         if source.ref is not None and core.may_be_short_commit(source.ref):
             source = core.GitSource(source.url, await self._in_full(source.url, source.ref, env))
-        for command in core.fetch_commands(source, self._target):
-            await self._steps.run(command, FETCH_SECONDS_MAX, env=env)
+        run = partial(self._steps.run, seconds=FETCH_SECONDS_MAX, env=env)
+        try:
+            for command in core.fetch_commands(source, self._target):
+                await run(command)
+        except ReleaseError as error:
+            if not core.needs_history(error.log):
+                raise
+            self._steps.begin("fetching the full history, which the git server requires")
+            await run(("find", self._target, "-mindepth", "1", "-delete"))
+            for command in core.fetch_commands(source, self._target, with_history=True):
+                await run(command)
         await self._fetch_large_files(env)
 
     async def _in_full(self, url: str, ref: str, env: dict[str, str]) -> str:
