@@ -65,7 +65,8 @@ class DeployKey:
         if self._path.exists():
             with Tree(lent.parent, context.account) as tree:
                 tree.write(LENT, self._path.read_bytes(), mode=0o600)
-            options += [f"-i{key}" for key in (str(lent), *OWN_KEYS)]
+            # Unlike -i, IdentityFile doesn't warn of a missing file.
+            options += [f"-i{lent}", *(f"-oIdentityFile={key}" for key in OWN_KEYS)]
         ssh = context.env.get("GIT_SSH_COMMAND", "ssh")
         try:
             yield {"GIT_SSH_COMMAND": f"{ssh} {shlex.join(options)}"}
