@@ -102,7 +102,7 @@ class CauseTests(SynchronousTestCase):
         )
         self.assertIn("cannot open it", cause(code=1, err=later).text)
         for line in ("0 errors found", "no error here", '{"level":30,"msg":"started"}'):
-            self.assertIn("process.exit()", cause(code=1, err=(line,)).text, line)
+            self.assertIn("its log may explain", cause(code=1, err=(line,)).text, line)
 
     def test_keys_of_outside_services_can_be_done_without(self) -> None:
         own = ("JWT_SECRET", "STRIPE_WEBHOOK_SECRET", "API_KEY")
@@ -286,6 +286,12 @@ class CauseTests(SynchronousTestCase):
         kinds = {code: cause(code=code).kind for code in (0, 13, 42, 127, 137)}
         expected = {0: "ended", 13: "unsettled", 42: "exit", 127: "no-command", 137: "killed"}
         self.assertEqual(kinds, expected)
+
+    def test_app_with_a_database_is_not_advised_to_create_one(self) -> None:
+        err = ("Error: connect ECONNREFUSED 127.0.0.1:5432",)
+        own = SiteFacts(database_ports=frozenset({"5432"}))
+        self.assertIn("ood database add", cause(code=1, err=err).advice)
+        self.assertNotIn("ood database add", cause(code=1, err=err, site=own).advice)
 
     def test_logged_by_itself(self) -> None:
         """A cause is found in the app's own log messages, even if it then exits with status 0."""

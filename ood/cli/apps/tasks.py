@@ -14,8 +14,8 @@ from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext
 from ood.cli.status.describe import Status, task_sentence, tasks
-from ood.errors import ConflictError, NotFoundError, WorkerError
-from ood.model.apps.program import SCHEDULE_NAMES
+from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, WorkerError
+from ood.model.apps.program import SCHEDULE
 from ood.model.apps.tasks import name_for
 from ood.model.apps.types import CRON, TASK_NOUNS, WORKER
 
@@ -79,7 +79,10 @@ async def add_job(
 
     A command given as a single argument is run by the shell.
     """
-    job = {"schedule": SCHEDULE_NAMES.get(schedule, schedule), "command": _shell_command(words)}
+    try:
+        job = {"schedule": SCHEDULE.parse(schedule), "command": _shell_command(words)}
+    except ValueError as error:
+        raise InvalidError([Fault("schedule", str(error), SCHEDULE.allowed)]) from None
     job |= {"timezone": timezone} if timezone else {}
     if not name:
         name = name_for(job["command"])

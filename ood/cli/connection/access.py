@@ -157,7 +157,7 @@ def _no_token(home: Path) -> OodError:
     if not home.exists() and SYSTEM_HOME.exists():
         return NoAccessError(
             f"there is no ood state directory at {home}, but there is one at {SYSTEM_HOME}",
-            "to use that one: sudo ood, or specify a directory with --home",
+            "repeat the command with sudo, or specify a directory with --home",
         )
     if _is_unrelated_directory(home):
         return NoAccessError(

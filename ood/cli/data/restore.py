@@ -48,7 +48,7 @@ class Restoration:
         what = f"{path} of {site['name']} {_as_of(site['time'])}"
         if not yes and not is_interactive(self._output):
             raise UnconfirmedError(f"this restores {what}", "confirm it with --yes")
-        question = f"Restore {what}? Any existing version is moved aside, and the app restarts."
+        question = f"Restore {what}? If it still exists, ood moves it aside and restarts the app."
         if not yes and not confirm(question, default=True):
             raise click.Abort
         result = await follow(self._session, "/backups/restore", self._order)

@@ -290,8 +290,10 @@ class Deployments:
                 if not isinstance(order, PushOrder):  # that may have been held back
                     where = f" in {order.ref}" if order.ref else ""
                     progress.note(f"there is nothing new{where}: {name} already runs this version")
-            except BaseException:
+            except BaseException as error:
                 await to_the_end(self._switching.resume(name))
+                if isinstance(error, OodError) and self._app(name).release == app.release:
+                    progress.note(f"the deployment failed, so {name} stays on its current release")
                 raise
 
     async def _ensure_user(self, name: str) -> None:

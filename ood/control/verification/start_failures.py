@@ -23,8 +23,8 @@ def naming_start_command(name: str, plan: Plan, *, is_new: bool = False) -> Iter
         if _is_failed_start(error) and (start := plan.entry(START)):
             how = "repeat the command with" if is_new else f"ood config -a {quote(name)}"
             origin = (
-                f"the start command comes from {start.evidence}; "
-                f"to change it: {how} -s {start.setting} COMMAND"
+                f"if the start command from {start.evidence} is wrong, change it: "
+                f"{how} -s {start.setting} COMMAND"
             )
             error.hint = "; ".join(filter(None, (origin, error.hint)))
         raise

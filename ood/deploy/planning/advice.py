@@ -9,7 +9,7 @@ from shlex import join
 from ood.deploy.core.commanderrors import UNEXPLAINED
 from ood.deploy.planning.situation import Situation
 from ood.errors import ReleaseError
-from ood.model.plan import NONE, Entry
+from ood.model.plan import Entry
 
 
 def how_to_set(situation: Situation, key: str, value: str) -> str:
@@ -26,7 +26,7 @@ def attributed(situation: Situation, step: Entry) -> Iterator[None]:
         yield
     except ReleaseError as error:
         origin = (
-            f"the {step.kind} command comes from {step.evidence}; to change it ({NONE} skips it): "
+            f"if the {step.kind} command from {step.evidence} is wrong, change it: "
             f"{how_to_set(situation, step.setting, 'COMMAND')}"
         )
         # The likeliest remedy comes last, where it is easy to copy.

@@ -8,7 +8,7 @@ from shlex import join, quote
 
 from ood.deploy.core import drizzle
 from ood.deploy.planning.databases import Provided
-from ood.deploy.planning.migration import LEFT_TO_SERVER, MAY_REPLACE, Decision
+from ood.deploy.planning.migration import LEFT_TO_SERVER, MAY_REPLACE, NOT_EMPTY, Decision
 from ood.deploy.planning.orms import unknown_version
 from ood.deploy.planning.situation import Situation
 from ood.detect.schema.facts import RELEASE_COMMAND, SETS_UP, Step
@@ -106,6 +106,13 @@ def guessed(situation: Situation, step: Step) -> str:
     return (
         f"ood inferred that step from {step.evidence}; to change it ({NONE} skips it): "
         f"{_setting(situation, 'COMMAND')}"
+    )
+
+
+def not_repeated(situation: Situation, step: Step) -> str:
+    return (
+        f'updates won\'t run "{step.name}" again, because {NOT_EMPTY}. To run it at every '
+        f"deployment: {_adopting(situation, step)}"
     )
 
 

@@ -332,6 +332,8 @@ class Migration:
             self._observed |= {"step": MIGRATES, "origin": step.origin}
         elif created or rows is None:
             self._observed |= {"step": SETS_UP, "origin": step.origin}
+            if step.is_repeatable and not step.title:
+                self.notes.append(migrationplan.not_repeated(self._situation, step))
 
     def _report_failure(self, reason: str) -> None:
         """Let a new database do without its step; the next update tries again."""

@@ -49,6 +49,7 @@ class SiteFacts:
     :ivar extra_packages: the app's setting ``extraPackages``.
     :ivar database_user: the user in its variables for an SQL database; may be empty.
     :ivar database_name: the database in those variables; may be empty.
+    :ivar database_ports: the ports of the databases that ood provides for it.
     :ivar aliases: the beginnings of the short names that its tsconfig.json gives to its files.
     :ivar resolving_script: a script of its package.json that starts it with those; may be empty.
     """
@@ -81,6 +82,7 @@ class SiteFacts:
     extra_packages: tuple[str, ...] = ()
     database_user: str = ""
     database_name: str = ""
+    database_ports: frozenset[str] = frozenset()
     aliases: tuple[str, ...] = ()
     resolving_script: str = ""
 
@@ -377,10 +379,12 @@ ENGINES = {"3306": "mariadb", "5432": "postgres", "6379": "redis", "27017": "mon
 """Databases that ood provides, by port."""
 
 
-def refused(_: SiteFacts, address: str) -> str:
+def refused(site: SiteFacts, address: str) -> str:
     """Name the service that refused the connection, for users who don't know the app."""
     port = address.rpartition(":")[2]
     service, package = SERVICES.get(port, ("", ""))
+    if port in site.database_ports:
+        return "this is the app's database server. To see its state: ood database list"
     if not service:
         return (
             "start that service first. If ood runs it too, the app can wait for it: ood "

@@ -103,7 +103,7 @@ class ExitFacts:
     refused: bool = False
 
 
-BY_ITSELF = "it exited by itself, for example with process.exit()"
+BY_ITSELF = "it exited with an error, which its log may explain"
 
 
 @dataclass(frozen=True)

@@ -83,6 +83,7 @@ def site_facts(
     unset = (*_unset_logins(app, facts), *unset)
     engine, variables = _missing_database(app, facts, () if running else (*unset, *output))
     unavailable = app.node_choice.lacking if app.node_choice is not None else ""
+    ports = _database_ports(app, logins or {})
     return SiteFacts(
         handed=app.handoff != "never",
         user=name_of(app.user, app.group),
@@ -110,23 +111,28 @@ def site_facts(
         newer_node=_newer_node(node),
         released=app.release is not None,
         sealed=app.release is not None and app.confine,
-        fixed_login=_login_in_code(app, facts.databases, output, logins or {}),
+        fixed_login=_login_in_code(facts.databases, output, ports),
         extra_packages=app.extra_packages,
         database_user=_database_part(app, "user", _DATABASE_USER),
         database_name=_database_part(app, "name", _DATABASE_NAME),
+        database_ports=frozenset(ports.values()),
         aliases=facts.runtime.aliases,
         resolving_script=facts.runtime.alias_script,
     )
 
 
+def _database_ports(app: App, logins: Mapping[str, str]) -> dict[str, str]:
+    """Return the ports of the databases in an app's variables, by engine."""
+    placeholders = DATABASE.findall(" ".join(app.env.values()))
+    engines = sorted({placeholder[1:].partition(".")[0] for placeholder in placeholders})
+    return {engine: database_port(logins, engine) for engine in engines}
+
+
 def _login_in_code(
-    app: App, facts: DatabaseFacts, output: Iterable[str], logins: Mapping[str, str]
+    facts: DatabaseFacts, output: Iterable[str], ports: Mapping[str, str]
 ) -> tuple[str, str] | None:
     """Explain the refusal of a database in ``output``, if the code ignores the app's own login."""
     text = "\n".join(output)
-    placeholders = DATABASE.findall(" ".join(app.env.values()))
-    engines = sorted({placeholder[1:].partition(".")[0] for placeholder in placeholders})
-    ports = {engine: database_port(logins, engine) for engine in engines}
     elsewhere = {*_REFUSED_PORT.findall(text)} - {*ports.values()}  # else the server is down
     if not elsewhere and not _REFUSED_LOGIN.search(text):
         return None

@@ -79,7 +79,7 @@ class ReadinessTests(SiteCase):
         for script in ("missing.js", "crash.js"):
             self.ood("config", "-a", HOST, "-s", "startCommand", f"node {script}")
             output = self.ood("update", HOST, status=1)
-            self.assertIn("comes from your setting startCommand", output)
+            self.assertIn("command from your setting startCommand", output)
             self.assertNotIn("--script", output)
         self.assertIn(adding, output)
 

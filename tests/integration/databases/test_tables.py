@@ -157,7 +157,8 @@ class TablesTests(SiteCase):
     def test_script_without_a_journal_runs_once_and_its_change_needs_a_decision(self) -> None:
         sql = "CREATE TABLE IF NOT EXISTS users (name text); UPDATE users SET name = 'imported';"
         files = plain_site(migrate="psql -Xf tables.sql") | {"tables.sql": sql}
-        self.init(files, "--database", "postgres")
+        output = self.init(files, "--database", "postgres")
+        self.assertIn('updates won\'t run "npm run migrate" again', output)
         self.ood("start", HOST)
         self.assert_user_survives_update()
         self.write({"tables.sql": "UPDATE users SET name = upper(name)"})

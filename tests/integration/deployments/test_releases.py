@@ -167,6 +167,7 @@ class ReleasesTests(SynchronousTestCase):
                 done = self.service.run("deploy", HOST, str(bad))
                 self.assertEqual(done.returncode, 1, done.stdout)
                 self.assertIn(reason, done.stderr)
+                self.assertIn(f"{HOST} stays on its current release", done.stdout + done.stderr)
             package = {"name": "site", "dependencies": {"dep": "file:nowhere/dep.tgz"}}
             (bad / "package.json").write_text(json.dumps(package))
             done = self.service.run("deploy", HOST, str(bad))

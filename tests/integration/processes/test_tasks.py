@@ -86,6 +86,8 @@ class TaskTests(SynchronousTestCase):
     def test_job_runs_as_its_app_and_only_when_asked(self) -> None:
         for _ in range(2):
             self.ood("cron", "add", APP, NEVER, "--", "npm", "run", "invoices")
+        invalid = self.service.run("cron", "add", APP, "0 25 * * *", "--", "true")
+        self.assertIn("allowed: a cron expression such as", invalid.stderr)
         other = self.service.run("cron", "add", APP, NEVER, "--", "node", "invoices.js")
         self.assertIn("already has a cron job invoices", other.stderr)
         self.ood("stop", APP)

@@ -174,7 +174,7 @@ class CommandTests(SynchronousTestCase):
     def test_failed_build_names_the_setting_that_replaces_it(self) -> None:
         write_sources(self.site, {"package.json": {"scripts": {"build": "false"}}})
         failed = self.service.run("init", "a.example", str(self.site))
-        self.assertIn('comes from package.json, "build"', failed.stderr)
+        self.assertIn('command from package.json, "build"', failed.stderr)
         self.assertIn("-s buildCommand COMMAND", failed.stderr)
         self.ood(f"init a.example {self.site} -s buildCommand none")
 
