@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import select
 import socket
 import ssl
 import threading
@@ -383,6 +384,8 @@ class BoundTests(HttpsTestCase):
     async def test_stopping_in_the_middle(self) -> None:
         """Shutdown closes connections without a request, including those in mid-handshake."""
         ready = await self.blocking(lambda: self.connect(trusting()))
+        # The server finishes the handshake after the client, and then sends a session ticket.
+        await self.eventually(lambda: bool(select.select([ready], [], [], 0)[0]))
         begun = await self.client(self.tls_port)
         begun.send(b"\x16\x03\x01\x01")
         await self.settle()
