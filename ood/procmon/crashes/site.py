@@ -115,7 +115,7 @@ def site_facts(
         extra_packages=app.extra_packages,
         database_user=_database_part(app, "user", _DATABASE_USER),
         database_name=_database_part(app, "name", _DATABASE_NAME),
-        database_ports=frozenset(ports.values()),
+        database_ports=frozenset(filter(None, ports.values())),
         aliases=facts.runtime.aliases,
         resolving_script=facts.runtime.alias_script,
     )
