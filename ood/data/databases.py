@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from functools import cached_property
 from itertools import count
 from pathlib import Path
 from shlex import quote
 from typing import Protocol
 
 import msgspec
+from msgspec.structs import replace
 from twisted.application.service import Service
 from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
@@ -22,12 +22,12 @@ from ood.common.atomic import replace_file
 from ood.common.background import Background, deferred
 from ood.data.clients import TakenError, undoing
 from ood.data.core.external_data import uses
-from ood.data.core.mongodb import INTERNAL
-from ood.data.logins import MONGODB, PASSWORD_BYTES, includes, may_be_same, namesake, url_of
+from ood.data.instances import Engines, Makers, generation
+from ood.data.logins import PASSWORD_BYTES, includes, may_be_same, namesake, url_of, with_saved_name
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
-from ood.interfaces.data import IDatabaseEngine, IDatabases, IRenewingEngine, ISharedEngine
+from ood.interfaces.data import IDatabaseEngine, IDatabases, IRenewingEngine
 from ood.model.document import App
-from ood.model.logins import Catalog, Login
+from ood.model.logins import Login
 
 SCRATCH = "ood-check"
 """Prefix of the names of temporary databases."""
@@ -40,7 +40,7 @@ DUMPING = {"postgres": "sudo -u postgres pg_dump", "mariadb": "sudo mariadb-dump
 class _Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """:ivar apps: each site's databases by engine.
     :ivar unfinished: databases that are being created for sites, which the next ood drops.
-    :ivar temporary: databases for checks, which it drops too.
+    :ivar temporary: databases for checks, and those that no app has any more; it drops them too.
     """
 
     apps: Mapping[str, Mapping[str, Login]] = {}
@@ -82,9 +82,7 @@ class RemoteDatabases(Protocol):
 @implementer(IDatabases)
 class Databases(Service):
     """:param path: file with all logins.
-    :param servers: directory of the servers that ood runs itself.
-    :param find_engines: returns the engines' factories by name. It imports some MB of code, so it
-        is only called if a site has a database, or may get one.
+    :param servers: as for :class:`~ood.data.instances.Engines`, as is ``find_engines``.
     :param apps: returns the sites' settings.
     :raises StartupError: the file can't be read.
     :ivar others: None if there is only this machine.
@@ -96,15 +94,14 @@ class Databases(Service):
         self,
         path: Path,
         servers: Path,
-        find_engines: Callable[[], Mapping[str, Callable[[], IDatabaseEngine]]],
+        find_engines: Callable[[], Makers],
         apps: Callable[[], Mapping[str, App]] = dict,
     ) -> None:
         self._apps = apps
         self._in_use: set[Login] = set()
+        self._successors: dict[str, Login] = {}
         self._path = path
-        self._servers = servers
-        self._find_engines = find_engines
-        self._engines: dict[str, IDatabaseEngine] = {}
+        self._engines = Engines(servers, find_engines)
         self._lock = DeferredLock()
         self._background = Background()
         self._known = _Record()
@@ -117,37 +114,27 @@ class Databases(Service):
                 reason = f"can't read the apps' databases {path}: {error}"
                 raise StartupError(reason, "restore the file from a backup") from None
 
-    @cached_property
-    def _makers(self) -> Mapping[str, Callable[[], IDatabaseEngine]]:
-        return self._find_engines()
-
     # -- the service
 
     def startService(self) -> None:
         """Start the servers that ood runs itself, and clean up after an earlier run."""
         super().startService()  # type: ignore[no-untyped-call]
-        if self._known == _Record() and not self._servers.exists():
+        if self._known == _Record() and not self._engines.servers.exists():
             return  # no databases, and no server was ever started
-        logins = self._all()
-        # All engines, because an earlier ood may have left a server running.
-        for name in self._makers:
-            engine, its_logins = self.engine(name), [one for one in logins if one.engine == name]
-            if its_logins:
-                engine.start(its_logins)
-        if self._known.unfinished or self._known.temporary:
-            self._background.run("removing unfinished databases", self._clean_up())
+        self._engines.start(self._all())
+        self._background.run("removing unfinished databases", self._clean_up())
 
     @deferred
     async def stopService(self) -> None:
         """Leave the servers running; :meth:`end` stops them."""
         _ = super().stopService()  # type: ignore[no-untyped-call]
         await self._background.stop()
-        for engine in self._engines.values():
+        for engine in self._engines:
             await engine.leave()
 
     async def end(self) -> None:
         """Stop the servers that ood runs itself, if no site needs them."""
-        for engine in self._engines.values():
+        for engine in self._engines:
             await engine.end()
 
     def _all(self) -> list[Login]:
@@ -163,23 +150,29 @@ class Databases(Service):
             if login in self._in_use:
                 continue
             try:
-                if await self._is_leftover(login):
-                    await self.engine(login.engine).drop(login)
+                if login.instance and all(login.instance != one.instance for one in self._needed()):
+                    await self._engines.remove_instance(login.engine, login.instance)
+                elif await self._is_leftover(login):
+                    await self.engine_of(login).drop(login)
             except OodError as error:  # it stays on record for the next attempt
                 self.log.warn("{database} can't be removed: {why}", database=login, why=str(error))
             else:
                 self._finish(login)
+        await self._engines.stop_unused(self._needed())
+
+    def _needed(self) -> list[Login]:
+        return [*self._all(), *self._in_use]
 
     async def _is_leftover(self, login: Login) -> bool:
         """Whether a recorded name still stands for the database that was to be created under it.
 
         :raises OodError: its server isn't running.
         """
-        if any(may_be_same(login, other) for other in (*self._all(), *self._in_use)):
+        if any(may_be_same(login, other) for other in self._needed()):
             return False
         if login in self._known.temporary:
             return True
-        engine = self.engine(login.engine)
+        engine = self.engine_of(login)
         await engine.login(SCRATCH)
         try:
             await engine.check(login)  # only its creator has its password
@@ -200,7 +193,7 @@ class Databases(Service):
         site = self._apps().get(app)
         if site is None or not site.user:
             return login
-        return msgspec.structs.replace(login, system_user=site.user)
+        return replace(login, system_user=site.user)
 
     def stored(self, app: str) -> Sequence[Login]:
         """Like :meth:`of`, but include databases that another machine has just replaced."""
@@ -217,29 +210,27 @@ class Databases(Service):
 
     def engine(self, name: str) -> IDatabaseEngine:
         """:raises NotFoundError: there is no such engine."""
-        if name not in self._makers:
-            known = ", ".join(sorted(self._makers))
-            hint = f"there: {known}"
-            if "sqlite" in name.lower():
-                hint = "SQLite needs no setup: ood keeps an app's SQLite files with its other data"
-            raise NotFoundError(f"there is no database engine {name}", hint)
-        if name not in self._engines:
-            self._engines[name] = self._makers[name]()
-        return self._engines[name]
+        return self._engines.named(name)
 
-    async def provide(self, app: str, engine: str, saved_name: str = "") -> Login:
+    def engine_of(self, login: Login) -> IDatabaseEngine:
+        return self._engines.of(login)
+
+    async def provide(
+        self, app: str, engine: str, saved_name: str = "", clone_of: str | None = None
+    ) -> Login:
         async with self._lock:
             if self.others is not None:
                 self.others.check_free(app, engine)
             login = self._known.apps.get(app, {}).get(engine)
             if login is None:
-                login = await self._create(engine, app, temporary=False, saved_name=saved_name)
+                login = with_saved_name(await self._new_login(engine, app, clone_of), saved_name)
+                await self._create(login, temporary=False)
                 self._finish(login, app)
             await self._announce(app, engine)
             return self.for_site(app, login)
 
     def remarks(self, app: str, login: Login) -> Sequence[str]:
-        taken = "" if login.external else namesake(app, login.database)
+        taken = "" if login.external or login.instance else namesake(app, login.database)
         if not taken or any(
             (other.engine, other.database) == (login.engine, taken) for other in self._all()
         ):
@@ -258,8 +249,8 @@ class Databases(Service):
     async def scratch(self, engine: str) -> Login:
         async with self._lock:
             name = f"{SCRATCH}-{secrets.token_hex(SCRATCH_RANDOM_BYTES)}"
-            login = await self._create(engine, name, temporary=True)
-            self._in_use.add(login)
+            login = await self._new_login(engine, name, None)
+            await self._create(login, temporary=True)
             return login
 
     async def discard(self, login: Login) -> None:
@@ -281,36 +272,39 @@ class Databases(Service):
         self._finish(login, app)
         await self._announce(app, login.engine)
 
-    async def _create(
-        self, name: str, wanted: str, *, temporary: bool, saved_name: str = ""
-    ) -> Login:
+    async def _new_login(self, engine: str, wanted: str, clone_of: str | None) -> Login:
+        """Return a login for a new database, on the server where it belongs."""
         await self._drop_unfinished()
-        engine = self.engine(name)
-        login: Login = await engine.login(wanted)
-        # In a server of its own, it keeps its number or name, which the site's code may contain.
-        is_numbered = login.database.isdecimal() and saved_name.isdecimal()
-        if is_numbered or (name == MONGODB and saved_name not in {"", *INTERNAL}):
-            login = msgspec.structs.replace(login, database=saved_name)
+        if not (clone_of and self._engines.is_shared(engine)):
+            return await self.engine(engine).login(wanted)
+        original = next((login for login in self.of(clone_of) if login.engine == engine), None)
+        async with undoing(self._drop_unfinished, "can't stop the database server for clones"):
+            name = await self._engines.prepare(engine, original, generation(self._apps(), clone_of))
+            login = await self._engines.instance(engine, name).login(wanted)
+        return replace(login, instance=name)
+
+    async def _create(self, login: Login, *, temporary: bool) -> None:
         known = self._known
         if temporary:
-            self._write(msgspec.structs.replace(known, temporary=(*known.temporary, login)))
+            self._write(replace(known, temporary=(*known.temporary, login)))
         else:
-            self._write(msgspec.structs.replace(known, unfinished=(*known.unfinished, login)))
+            self._write(replace(known, unfinished=(*known.unfinished, login)))
         try:
-            await engine.create(login)
+            await self.engine_of(login).create(login)
         except TakenError:
             self._finish(login)
             raise
         except OodError:
             await self._drop_unfinished()
             raise
-        return login
+        if temporary:
+            self._in_use.add(login)
 
-    def _finish(self, login: Login, app: str = "") -> None:
+    def _finish(self, login: Login, app: str = "", *replaced: Login) -> None:
         """Record that a database belongs to a site, or without one that it is gone."""
         known = self._known
         unfinished = tuple(other for other in known.unfinished if other != login)
-        temporary = tuple(other for other in known.temporary if other != login)
+        temporary = (*(other for other in known.temporary if other != login), *replaced)
         apps = known.apps
         if app:
             apps = {**apps, app: {**apps.get(app, {}), login.engine: login}}
@@ -326,11 +320,12 @@ class Databases(Service):
     def ports(self, app: str) -> set[int]:
         """Return the local ports of the databases that ood runs for an app."""
         logins = (*self.of(app), *(one.here for one in self.remote(app)))
-        return {login.port for login in logins if not login.external}
+        own = filter(None, (*logins, self._successors.get(app)))
+        return {login.port for login in own if not login.external}
 
     def kinds(self) -> list[str]:
         """Return the names of all engines."""
-        return sorted(self._makers)
+        return sorted(self._engines.makers)
 
     def names(self) -> list[str]:
         """Return all sites that have a database on this machine, including deleted sites."""
@@ -354,23 +349,41 @@ class Databases(Service):
             if name in names or not (login.external or apps.get(name, App()).clone_of)
         }
 
-    async def unmanaged(self, original: str) -> Sequence[Catalog]:
-        found, withheld = [], self.withheld_passwords(original) - {""}
-        for name in self.kinds():
-            engine = self.engine(name)
-            if not ISharedEngine.providedBy(engine):
-                continue
-            logins = [login for login in self._all() if login.engine == name]
-            users = {one.user for one in logins if not one.external or one.password in withheld}
-            created = {one.database for one in logins if not one.external}
-            try:
-                found += [
-                    Catalog(engine=name, users=one.users - users, databases=one.databases - created)
-                    for one in await ISharedEngine(engine).catalogs()
-                ]
-            except OodError as error:
-                found.append(Catalog(engine=name, fault=error.message))
-        return found
+    def movable(self, app: str) -> list[Login]:
+        """Return an app's databases whose engines have separate instances for clones."""
+        own = (login for login in self.of(app) if not login.external)
+        return [login for login in own if self._engines.is_shared(login.engine)]
+
+    def misplaced(self, app: str) -> Sequence[Login]:
+        site = self._apps().get(app)
+        logins = self.movable(app) if site and site.is_program else ()
+        return [login for login in logins if site and bool(login.instance) != bool(site.clone_of)]
+
+    @asynccontextmanager
+    async def successor(self, app: str, old: Login) -> AsyncIterator[Login | None]:
+        """Yield an empty database on the server where ``old`` belongs; None if it is there.
+
+        Afterwards, or after a crash, the one that the app doesn't have is dropped.
+        """
+        async with self._lock:
+            new = await self._new_login(old.engine, old.database, self._apps()[app].clone_of)
+            new = replace(new, password=old.password)
+            if moves := new.instance != old.instance:
+                await self._create(new, temporary=True)
+        try:
+            self._successors[app] = new
+            self.changed()
+            yield self.for_site(app, new) if moves else None
+        finally:
+            del self._successors[app]
+            await self.discard(new)
+
+    async def switch(self, app: str, new: Login) -> None:
+        """Give an app the database from :meth:`successor`, in one write."""
+        async with self._lock:
+            self._finish(new.stored(), app, self._known.apps[app][new.engine])
+        with suppress(UnavailableError):  # other machines are notified later
+            await self._announce(app, new.engine)
 
     def sharing(self, app: str, login: Login) -> list[str]:
         return [
@@ -383,8 +396,13 @@ class Databases(Service):
     async def remove(self, app: str, engine: str | None = None) -> None:
         removed = [login for login in self.stored(app) if engine in {None, login.engine}]
         for login in removed:
-            await self.engine(login.engine).drop(login)
-            self._write(msgspec.structs.replace(self._known, apps=self._without(app, login.engine)))
+            if login.instance:  # this works even if its server no longer starts
+                known = replace(self._known, apps=self._without(app, login.engine))
+                self._write(replace(known, temporary=(*known.temporary, login)))
+                await self._clean_up()
+            else:
+                await self.engine_of(login).drop(login)
+                self._write(replace(self._known, apps=self._without(app, login.engine)))
             # Without a majority, the other machines are notified later.
             with suppress(UnavailableError):
                 await self._announce(app, login.engine)
@@ -393,7 +411,7 @@ class Databases(Service):
         """Record a site's databases under its new name; they keep their own names."""
         if old in self._known.apps:
             apps = {new if app == old else app: own for app, own in self._known.apps.items()}
-            self._write(msgspec.structs.replace(self._known, apps=apps))
+            self._write(replace(self._known, apps=apps))
 
     def set_aside(self, app: str, engine: str) -> str:
         """Take a database from a site, and keep it like that of a deleted one; return that name."""
@@ -401,7 +419,7 @@ class Databases(Service):
         names = (f"former{number if number > 1 else ''}.{app}" for number in count(1))
         name = next(name for name in names if name not in taken)
         apps = {**self._without(app, engine), name: {engine: self._known.apps[app][engine]}}
-        self._write(msgspec.structs.replace(self._known, apps=apps))
+        self._write(replace(self._known, apps=apps))
         return name
 
     def _without(self, app: str, engine: str) -> Mapping[str, Mapping[str, Login]]:
@@ -415,14 +433,15 @@ class Databases(Service):
         :raises OodError: it has the previous one, unless its server failed meanwhile.
         """
         async with self._lock:
-            engine, old = self.engine(name), self._known.apps[app][name]
+            old = self._known.apps[app][name]
+            engine = self.engine_of(old)
             if not IRenewingEngine.providedBy(engine):
                 raise ConflictError(f"ood can't change passwords in {engine.title}")
             server, password = IRenewingEngine(engine), secrets.token_urlsafe(PASSWORD_BYTES)
 
             def renewed(login: Login) -> Login:
                 is_old = login.password == old.password
-                return msgspec.structs.replace(login, password=password) if is_old else login
+                return replace(login, password=password) if is_old else login
 
             failure = f"can't restore the previous {engine.title} password of {app}"
             async with undoing(lambda: server.set_password(old), failure):
@@ -432,7 +451,7 @@ class Databases(Service):
                     site: {kind: renewed(login) for kind, login in logins.items()}
                     for site, logins in self._known.apps.items()
                 }
-                self._write(msgspec.structs.replace(self._known, apps=apps))
+                self._write(replace(self._known, apps=apps))
             with suppress(UnavailableError):  # other machines are notified later
                 await self._announce(app, name)
             return password

@@ -10,6 +10,7 @@ from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 from msgspec.structs import replace
 
+from ood.data.core.mongodb import INTERNAL
 from ood.model.logins import Login
 
 LOOPBACK = "127.0.0.1"
@@ -34,6 +35,13 @@ def new_login(engine: str, port: int, database: str, user: str) -> Login:
         user=user,
         password=secrets.token_urlsafe(PASSWORD_BYTES),
     )
+
+
+def with_saved_name(login: Login, name: str) -> Login:
+    """In a server of its own, a database keeps its number or name, which code may contain."""
+    is_numbered = login.database.isdecimal() and name.isdecimal()
+    keeps = is_numbered or (login.engine == MONGODB and name not in {"", *INTERNAL})
+    return replace(login, database=name) if keeps else login
 
 
 def database_name(wanted: str, taken: Container[str], longest: int) -> str:

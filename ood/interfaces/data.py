@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 from zope.interface import Attribute, Interface
 
 from ood.model.copies import Gap, KeptCopy, Occasion, Replaced
-from ood.model.logins import Catalog, ClientProgram, Connections, Database, DumpFile, Login
+from ood.model.logins import ClientProgram, Connections, Database, DumpFile, Login, ServerProfile
 
 if TYPE_CHECKING:
     from ood.interfaces.backups import IPieces
@@ -176,14 +176,28 @@ class IDescribingEngine(Interface):
         """Return them by table and column; tables have the same names as in ``counts``."""
 
 
+class IInstance(IDatabaseEngine):
+    """An engine whose server has only the databases of clones."""
+
+    def set_up(profile: ServerProfile) -> Awaitable[None]:
+        """Create and start the server if necessary, and apply a profile."""
+
+
 class ISharedEngine(Interface):
-    """An engine whose servers may also have users and databases that ood didn't create."""
+    """An engine with one server for all apps, so that clones need a separate instance."""
 
-    def catalogs() -> Awaitable[Sequence[Catalog]]:
-        """Return one for each local server; this sets up none.
+    def profile(original: Login | None) -> Awaitable[ServerProfile]:
+        """Describe the server for a clone of this database; None stands for a new one."""
 
-        :raises OodError: a server doesn't answer.
-        """
+    def instance(directory: Path) -> IInstance:
+        """Return the instance in a directory, which may not exist yet."""
+
+
+class IActivityEngine(Interface):
+    """An engine that can tell whether an app uses its database."""
+
+    def activity(login: Login) -> Awaitable[int]:
+        """Return a counter of the server that the app's work raises, and ood's queries don't."""
 
 
 class IRenewingEngine(Interface):
@@ -215,16 +229,22 @@ class IDatabases(Interface):
         """Return the engines of a site's databases on all machines of the cluster."""
 
     def engine(name: str) -> IDatabaseEngine:
-        """Return the engine with that name."""
+        """Return the engine with that name; to work on a database, use :meth:`engine_of`."""
+
+    def engine_of(login: Login) -> IDatabaseEngine:
+        """Return the engine that administers a database's server."""
 
     def placeholders(app: str) -> Mapping[str, str]:
         """Return the values of placeholders such as ``{postgres.url}`` in a site's variables."""
 
-    def provide(app: str, engine: str, saved_name: str = "") -> Awaitable[Login]:
+    def provide(
+        app: str, engine: str, saved_name: str = "", clone_of: str | None = None
+    ) -> Awaitable[Login]:
         """Return a site's database, which is created if necessary.
 
         :param saved_name: that of the database whose dump it gets. Where databases have numbers,
             as in Redis, a new one gets the same, because the dump's keys keep it.
+        :param clone_of: the app's original, if it is a clone.
         """
 
     def remarks(app: str, login: Login) -> Sequence[str]:
@@ -234,17 +254,14 @@ class IDatabases(Interface):
         """Return the other sites that have a site's database, too, because one gave its URL."""
 
     def withheld_passwords(original: str) -> Collection[str]:
-        """Return the passwords to keep from an app's clones: its site's, and its own original's.
+        """Return the passwords to keep from clones without secrets: the site's, and its original's.
 
         Of unrelated apps only the random ones that ood has generated: a developer could test
         guesses by what is overwritten.
         """
 
-    def unmanaged(original: str) -> Awaitable[Sequence[Catalog]]:
-        """Return the local users and databases that ood didn't create.
-
-        Users whose passwords are withheld from the clones of ``original`` are left out.
-        """
+    def misplaced(app: str) -> Sequence[Login]:
+        """Return a clone's databases on production's servers, or another app's on the clones'."""
 
     def scratch(engine: str) -> Awaitable[Login]:
         """Create an empty temporary database for a check.

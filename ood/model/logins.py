@@ -16,6 +16,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     :ivar password: secret; only ever put in root-only files, pipes and the site's environment.
     :ivar external: whether the database is managed outside ood, which never creates or drops it.
     :ivar options: URL parameters, such as ``sslmode=require``.
+    :ivar instance: the name of its server, if that is a separate instance for clones.
     :ivar system_user: the site's user on this machine, which runs the client programs. It is looked
         up whenever a login is handed out, and is never stored.
     """
@@ -28,6 +29,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     password: str
     external: bool = False
     options: str = ""
+    instance: str | msgspec.UnsetType = msgspec.UNSET
     system_user: str | msgspec.UnsetType = msgspec.UNSET
 
     def stored(self) -> Login:
@@ -38,17 +40,17 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
         return f"<{self.engine} database {self.database}>"
 
 
-class Catalog(msgspec.Struct, frozen=True, kw_only=True):
-    """The names in a database server on this machine.
+class ServerProfile(msgspec.Struct, frozen=True, kw_only=True):
+    """What a server for clones copies from production's, so that apps behave the same on both.
 
-    :ivar users: those as whom any local program with the password can log in.
-    :ivar fault: why the server couldn't be asked; empty if it has answered.
+    :ivar version: the major version, if several can be installed.
+    :ivar script: statements for the administrator, which can be repeated.
     """
 
-    engine: str
-    users: frozenset[str] = frozenset()
-    databases: frozenset[str] = frozenset()
-    fault: str = ""
+    version: str = ""
+    locale: str = ""
+    settings: Mapping[str, str] = {}
+    script: str = ""
 
 
 DATABASE = "database"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -13,10 +14,11 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from ood.data.clients import Clients
-from ood.data.engines.mariadb import MariadbEngine
+from ood.data.engines.mariadb_instance import ClonesMariadb, SharedMariadb
 from ood.data.engines.mariadb_server import USER, ManagedMariadb, SystemMariadb
 from ood.data.engines.mongodb import MongodbEngine
-from ood.data.engines.postgres import ADMINISTRATOR, ManagedPostgres, PostgresEngine, SystemPostgres
+from ood.data.engines.postgres import ADMINISTRATOR, ManagedPostgres, SystemPostgres
+from ood.data.engines.postgres_instance import ClonesPostgres, SharedPostgres
 from ood.data.engines.redis import RedisEngine
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
 
@@ -36,19 +38,19 @@ class Maker:
 
 def _postgres(reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEngine:
     """Use Debian's service as root; in a container or for other users, ood runs the server."""
-    root = os.geteuid() == 0
-    if root and SYSTEMD.is_dir():
-        return PostgresEngine(Clients(reactor), SystemPostgres())
-    server = ManagedPostgres(reactor, clock, directory, ADMINISTRATOR if root else None)
-    return PostgresEngine(Clients(reactor), server)
+    user = ADMINISTRATOR if os.geteuid() == 0 else None
+    is_system = user and SYSTEMD.is_dir()
+    server = SystemPostgres() if is_system else ManagedPostgres(reactor, clock, directory, user)
+    for_clones = partial(ClonesPostgres, reactor, clock, user=user)
+    return SharedPostgres(Clients(reactor), server, for_clones)
 
 
 def _mariadb(reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEngine:
-    root = os.geteuid() == 0
-    if root and SYSTEMD.is_dir():
-        return MariadbEngine(Clients(reactor), SystemMariadb(), directory, clock)
-    server = ManagedMariadb(reactor, clock, directory, USER if root else None)
-    return MariadbEngine(Clients(reactor), server, directory, clock)
+    user = USER if os.geteuid() == 0 else None
+    is_system = user and SYSTEMD.is_dir()
+    server = SystemMariadb() if is_system else ManagedMariadb(reactor, clock, directory, user)
+    for_clones = partial(ClonesMariadb, reactor, clock, user=user)
+    return SharedMariadb(Clients(reactor), server, directory, clock, for_clones)
 
 
 postgres = Maker("postgres", _postgres)

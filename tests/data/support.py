@@ -173,7 +173,15 @@ class LineDatabases:
     def engine(self, name: str) -> LineEngine:
         return self._engine
 
-    async def provide(self, app: str, engine: str, saved_name: str = "") -> Login:
+    def engine_of(self, login: Login) -> LineEngine:
+        return self._engine
+
+    def misplaced(self, app: str) -> Sequence[Login]:
+        return ()
+
+    async def provide(
+        self, app: str, engine: str, saved_name: str = "", clone_of: str | None = None
+    ) -> Login:
         login = await self._engine.login(app)
         await self._engine.create(login)
         return login

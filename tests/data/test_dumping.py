@@ -55,7 +55,7 @@ class Upload:
 
 async def dumped(case, login, **options):
     directory = Path(case.mktemp())
-    dumper = dumping.Dumper(SimpleNamespace(engine=lambda _: case.engine), reactor)
+    dumper = dumping.Dumper(SimpleNamespace(engine_of=lambda _: case.engine), reactor)
     saved = await dumper.dump(login, directory, Interruption(), DumpOptions(**options))
     return directory, saved.omitted
 

@@ -92,13 +92,10 @@ class ManagedServerTests(TestCase):
         server, clients = managed(self, SmallMariadb), Clients(reactor)
         engine = MariadbEngine(clients, server, server.directory, clock)
         self.addCleanup(lambda: Deferred.fromCoroutine(engine.leave()))
-        self.assertEqual(await engine.catalogs(), [])
         wiki = await engine.login("a.b")
         await engine.create(wiki)
         other = await engine.login("axb")
         await engine.create(other)
-        (catalog,) = await engine.catalogs()
-        self.assertEqual((catalog.users, catalog.databases), ({"a_b", "axb"},) * 2)
         zones = (
             "SET time_zone = 'UTC'; SELECT CONVERT_TZ('2024-06-01 12:00', 'UTC', 'Europe/Vienna')"
         )

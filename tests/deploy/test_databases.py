@@ -47,7 +47,10 @@ class OneServer:
     def placeholders(self, app: str) -> dict[str, str]:
         return {"{postgres.url}": f"postgres:///{app}"} if self.logins else {}
 
-    async def provide(self, app: str, engine: str) -> Login:
+    def engine_of(self, login: Login) -> OneServer:
+        return self
+
+    async def provide(self, app: str, engine: str, clone_of: str | None = None) -> Login:
         self.logins = [Login(engine=engine, host="", port=1, database=app, user=app, password="")]
         return self.logins[0]
 

@@ -15,7 +15,6 @@ from ood.control.apps.deletion import Deletion
 from ood.control.clones.copying import Copier
 from ood.control.clones.settings import Blueprint, source_digest
 from ood.control.clones.unfinished import UnfinishedClones
-from ood.control.clones.unmanaged import check_logins
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.settings.checks import check_unused
 from ood.errors import ConflictError, OodError, OtherSourcesError
@@ -70,7 +69,6 @@ class Lifecycle:
                     self._active[name] = self._free_port()
                     reserved.append(name)
                 blueprints = await self._copier.blueprints(names, self._active, order, visitors)
-                blueprints = await check_logins(self._copier, blueprints, progress)
                 self._check_settings(blueprints)
                 for name in names.values():
                     self._unfinished.add(name)
@@ -100,7 +98,6 @@ class Lifecycle:
             order = replace(order, secrets=apps[order.name].cloned_secrets)
             ports = {name: apps[name].port for name in names.values()}
             blueprints = await self._copier.blueprints(names, ports, order, {})
-            blueprints = await check_logins(self._copier, blueprints, progress)
             stale = await self._fill(blueprints, progress)
         clone = self._store.document.app(order.name)
         is_own = source_digest(clone) != clone.cloned_source

@@ -87,7 +87,7 @@ async def unusable_databases(parts: Parts, name: str) -> list[str]:
     found = []
     for login in parts.databases.of(name) if parts.databases else ():
         assert parts.databases is not None, "it has a login"
-        engine = parts.databases.engine(login.engine)
+        engine = parts.databases.engine_of(login)
         try:
             await engine.check(login)
         except OodError as error:

@@ -108,7 +108,7 @@ def _sql_login(parts: Parts, name: str) -> Login | None:
 
 async def _columns(parts: Parts, login: Login) -> Collection[tuple[str, str]] | None:
     assert parts.databases is not None, "it has a login"
-    engine = parts.databases.engine(login.engine)
+    engine = parts.databases.engine_of(login)
     if IDescribingEngine.providedBy(engine):
         with suppress(OodError):
             return await IDescribingEngine(engine).column_types(login)

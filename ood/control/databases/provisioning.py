@@ -90,7 +90,7 @@ class DatabaseAdmin:
         found = []
         for app in self._store.document.apps:
             for login in self._databases.of(app):
-                engine = self._databases.engine(login.engine)
+                engine = self._databases.engine_of(login)
                 if ILimitingEngine.providedBy(engine):
                     with suppress(OodError):
                         used, limit = await ILimitingEngine(engine).connections(login)
@@ -127,10 +127,10 @@ class DatabaseAdmin:
         self._machines.check_here(app)
         if url is not None:
             login = self._databases.for_site(app, self._login(url))
-            await self._databases.engine(login.engine).check(login)
+            await self._databases.engine_of(login).check(login)
             await self._databases.keep(app, login)
         elif engine is not None:
-            login = await self._databases.provide(app, engine)
+            login = await self._databases.provide(app, engine, clone_of=site.clone_of)
         else:
             raise InvalidError([Fault("engine", "is missing", ", ".join(self._databases.kinds()))])
         facts = await self._facts(app, site)
@@ -226,7 +226,7 @@ class DatabaseAdmin:
         """Return the command of a database's client, or of the program that ``dumps`` it."""
         other = self._remote(app, engine)
         login = self._find(app, engine) if other is None else other.here
-        server = self._databases.engine(engine)
+        server = self._databases.engine(engine) if other else self._databases.engine_of(login)
         if other is not None and other.here != other.login:
             self._check_user_is_here(app, other.machine)
         login = self._databases.for_site(app, login)
@@ -264,14 +264,16 @@ class DatabaseAdmin:
         return DumpFile(name=name, gaps=(*program.gaps, *doubts))
 
     async def size(self, app: str, engine: str) -> int:
-        login, server = self._find(app, engine), self._databases.engine(engine)
+        login = self._find(app, engine)
+        server = self._databases.engine_of(login)
         if not IMeasuringEngine.providedBy(server):
             raise ConflictError(f"ood can't measure the size of {server.title} databases")
         return await IMeasuringEngine(server).size(login)
 
     async def load(self, app: str, engine: str, path: str, *, overwrite: bool = False) -> Replaced:
         """Replace the content of a database with a dump."""
-        login, server = self._find(app, engine), self._databases.engine(engine)
+        login = self._find(app, engine)
+        server = self._databases.engine_of(login)
         is_deleted = app not in self._store.document.apps
         if is_deleted and not overwrite:
             raise UnsafeError(
@@ -294,7 +296,7 @@ class DatabaseAdmin:
     async def _counts(self, login: Login) -> Mapping[str, int] | None:
         """Return None if the database can't be read, which mustn't keep a load from mending it."""
         try:
-            return await self._databases.engine(login.engine).counts(login)
+            return await self._databases.engine_of(login).counts(login)
         except OodError:
             return None
 

@@ -121,7 +121,7 @@ class StorageReports(BackgroundService):
             return [], ""
         uses, missing = [], []
         for login in (login for login in databases.of(name) if not login.external):
-            engine = databases.engine(login.engine)
+            engine = databases.engine_of(login)
             if not IMeasuringEngine.providedBy(engine):
                 continue
             try:

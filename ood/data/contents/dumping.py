@@ -53,7 +53,7 @@ class Dumper:
         return await interrupt.run(self._dump, login, directory, options or DumpOptions())
 
     async def _dump(self, login: Login, directory: Path, options: DumpOptions) -> SavedDatabase:
-        engine = self.databases.engine(login.engine)
+        engine = self.databases.engine_of(login)
         counted = not IStagingEngine.providedBy(engine)  # others compare the content
         before = await engine.counts(login) if counted else {}
         omitted = await self._stage_or_stream(engine, login, directory / engine.file, options)

@@ -134,7 +134,7 @@ class Loads:
     async def _check_reachable(self, login: Login) -> None:
         try:
             if login.external:
-                await self.databases.engine(login.engine).check(login)
+                await self.databases.engine_of(login).check(login)
         except MissingPackagesError:
             raise
         except OodError as error:
@@ -147,7 +147,7 @@ class Loads:
     async def _add_external(self, login: Login, dump: Path) -> bool:
         """Plan to use the external database that a saved site had; return whether it exists."""
         try:
-            has_content = bool(await self.databases.engine(login.engine).counts(login))
+            has_content = bool(await self.databases.engine_of(login).counts(login))
         except MissingPackagesError:
             raise
         except OodError as error:
@@ -187,7 +187,7 @@ class Loads:
 
     def _staging(self, login: Login) -> IStagingEngine | None:
         """Return the engine of a database if it can load beside it."""
-        engine = self.databases.engine(login.engine)
+        engine = self.databases.engine_of(login)
         if IStagingEngine.providedBy(engine) and IStagingEngine(engine).can_stage(login):
             return IStagingEngine(engine)
         return None
@@ -197,7 +197,7 @@ class Loads:
 
     def is_atomic(self, login: Login) -> bool:
         """Whether a failed load in place leaves the database as it was."""
-        engine = self.databases.engine(login.engine)
+        engine = self.databases.engine_of(login)
         return not IStagingEngine.providedBy(engine) or IStagingEngine(engine).transactional
 
     def replaced(self) -> list[Login]:
@@ -255,11 +255,13 @@ class Loads:
                 with metered("testing the dump"):
                     await engine.load(scratch, dump)
 
-    async def stage(self) -> None:
+    async def stage(self, clone_of: str | None) -> None:
         """Create the missing databases, and load the dumps beside those that allow it."""
         for load in self.loads:
             if load.login is None:
-                load.login = await self.databases.provide(self.name, load.engine, load.saved_name)
+                load.login = await self.databases.provide(
+                    self.name, load.engine, load.saved_name, clone_of
+                )
                 self.notes += self.databases.remarks(self.name, load.login)
             elif load.is_new:
                 await self.databases.keep(self.name, load.login)
@@ -273,8 +275,8 @@ class Loads:
         total = 0
         for load in self.loads:
             if load.dump is not None and (load.login is None or self.is_staged(load.login)):
-                engine = self.databases.engine(load.engine)
-                live = await database_bytes(engine, load.login) if load.login else 0
+                login = load.login
+                live = await database_bytes(self.databases.engine_of(login), login) if login else 0
                 total += max(live, sum(path.lstat().st_size for path in load.dump.glob("*")))
         return total
 
@@ -309,7 +311,7 @@ class Loads:
 
     async def overwrite(self, login: Login, dump: Path) -> bool:
         """Load a dump in place; return False if the server never takes one."""
-        engine = self.databases.engine(login.engine)
+        engine = self.databases.engine_of(login)
         try:
             with metered(f"loading {engine.title}"):
                 remarks = await engine.load(login, dump)
@@ -319,7 +321,7 @@ class Loads:
         return True
 
     async def is_empty(self, login: Login) -> bool:
-        return not await self.databases.engine(login.engine).counts(login)
+        return not await self.databases.engine_of(login).counts(login)
 
     def _note_arrival(self, engine: str, remarks: Iterable[str]) -> None:
         notes, gaps = split_remarks(self.name, remarks)

@@ -219,7 +219,7 @@ class Replacer:
         """
         for login in self.databases.of(name):
             if login.engine in work.created and login.engine in (work.overwritten or ()):
-                engine = self.databases.engine(login.engine)
+                engine = self.databases.engine_of(login)
                 if IEmptyingEngine.providedBy(engine) and await engine.counts(login):
                     await IEmptyingEngine(engine).empty(login)
 

@@ -288,7 +288,7 @@ class Restoration:
             await self._saver.certificates.restore(saved.certificates())
         if size := await target.loads.staged_bytes():
             await tools.copies.make_room(LOAD_SPACE_FACTOR * size)
-        await target.loads.stage()
+        await target.loads.stage(plan.app.clone_of)
         if plan.app.running and plan.app.is_program and not target.loads.moving:
             target.counted = await target.loads.staged_counts()
 

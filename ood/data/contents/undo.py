@@ -96,7 +96,7 @@ class UndoSnapshots:
         return [login for login in logins if login is not None and not login.external]
 
     def _engine(self, login: Login) -> IRetainingEngine:
-        return IRetainingEngine(self.saver.databases.engine(login.engine))
+        return IRetainingEngine(self.saver.databases.engine_of(login))
 
     async def _fill(self, name: str, work: Replacement, copy: SavedDirectory) -> SavedSite:
         site, logins = _settled(copy.site()), self._logins(name, work)

@@ -25,16 +25,6 @@ SHOW VARIABLES WHERE Variable_name IN ('hostname', 'server_uid', 'server_uuid');
 TAKEN = """\
 SELECT schema_name FROM information_schema.schemata UNION SELECT user FROM mysql.user;
 """
-USERS = """\
-SELECT user FROM mysql.user
-WHERE user NOT IN ('', 'mariadb.sys', 'PUBLIC')
-    AND BINARY plugin != 'unix_socket' AND BINARY authentication_string != 'invalid';
-"""
-"""Leaves out users that only one system user can use, such as Debian's root."""
-DATABASES = """\
-SELECT schema_name FROM information_schema.schemata
-WHERE schema_name NOT IN ('information_schema', 'performance_schema', 'mysql', 'sys');
-"""
 KNOWN_MODE = "SET sql_mode = 'NO_ENGINE_SUBSTITUTION';\n"
 """Makes quotes mean the same, whatever the server's ``sql_mode`` is."""
 LAST_ZONE = "SELECT name FROM mysql.time_zone_name WHERE name IN ('Zulu', 'Etc/Zulu');\n"

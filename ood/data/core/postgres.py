@@ -50,18 +50,6 @@ TAKEN = """\
 SELECT datname FROM pg_database UNION SELECT rolname FROM pg_roles;
 """
 
-USERS = """\
-SELECT rolname FROM pg_authid WHERE rolcanlogin AND (rolpassword IS NOT NULL OR EXISTS (
-    SELECT FROM pg_hba_file_rules
-    WHERE auth_method NOT IN ('peer', 'reject', 'md5', 'scram-sha-256')));
-"""
-"""Leaves out roles that only one system user can use, such as Debian's administrator."""
-DATABASES = """\
-SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate
-    AND (datname <> current_database() OR EXISTS (SELECT FROM pg_stat_user_tables));
-"""
-"""Leaves out the administrative database while it is empty."""
-
 VERSION = "SELECT pg_catalog.current_setting('server_version_num')::int / 10000;\n"
 
 LAYOUT = """\
@@ -214,10 +202,10 @@ def own_role(login: Login) -> str:
 
 def new_role(login: Login, verifier: str) -> str:
     """Return the statement that creates a missing user, without revealing its password."""
-    return _if_missing(login.user, f"LOGIN PASSWORD '{verifier}'")
+    return role_if_missing(login.user, f"LOGIN PASSWORD '{verifier}'")
 
 
-def _if_missing(role: str, options: str) -> str:
+def role_if_missing(role: str, options: str) -> str:
     create = literal(f"CREATE ROLE {identifier(role)} {options}")
     return f"SELECT {create} WHERE to_regrole({literal(identifier(role))}) IS NULL \\gexec\n"
 
@@ -230,7 +218,7 @@ def prepare_roles(login: Login, verifier: str) -> str:
         role=literal(login.user), percent=CONNECTIONS_PERCENT, own=OWN_CONNECTIONS_MAX
     )
     return (
-        f"BEGIN;\n{_if_missing(own_role(login), '')}ALTER ROLE {own} {options};\n"
+        f"BEGIN;\n{role_if_missing(own_role(login), '')}ALTER ROLE {own} {options};\n"
         f"GRANT {site} TO {own};\nALTER ROLE {own} SET role = {site};\n{limit}COMMIT;\n"
     )
 

@@ -56,9 +56,8 @@ from ood.interfaces.data import (
     IMeasuringEngine,
     IRenewingEngine,
     IRetainingEngine,
-    ISharedEngine,
 )
-from ood.model.logins import Catalog, ClientProgram, Login
+from ood.model.logins import ClientProgram, Login
 
 STAGED = "staged"
 """Directory for the records of staged loads."""
@@ -77,7 +76,6 @@ DENIED = re.compile(r"ERROR (1044|1142) ")
 
 
 @implementer(
-    ISharedEngine,
     ICountingEngine,
     IPipingEngine,
     IRenewingEngine,
@@ -168,14 +166,6 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
 
     # -- databases
 
-    async def catalogs(self) -> Sequence[Catalog]:
-        if not self._server.exists():
-            return []
-        await self._server.reach()
-        run = self._admin.run
-        users, databases = frozenset(await run(sql.USERS)), frozenset(await run(sql.DATABASES))
-        return [Catalog(engine=self.name, users=users, databases=databases)]
-
     async def login(self, name: str) -> Login:
         await self._server.reach()
         (port,) = await self._admin.run("SELECT @@port;")
@@ -230,7 +220,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         return " ".join(await Session(self._clients, login).query(sql.IDENTITY))
 
     async def size(self, login: Login) -> int:
-        (size,) = await Session(self._clients, login).query(sql.SIZE)
+        (size,) = await (await self._inspector(login)).query(sql.SIZE)
         return int(size)
 
     async def counts(self, login: Login) -> Mapping[str, int]:
@@ -243,7 +233,12 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         return dict(zip(tables, map(int, rows), strict=True))
 
     async def column_types(self, login: Login) -> Mapping[tuple[str, str], str]:
-        return objects.column_types(await Session(self._clients, login).query(objects.COLUMN_TYPES))
+        session = await self._inspector(login)
+        return objects.column_types(await session.query(objects.COLUMN_TYPES))
+
+    async def _inspector(self, login: Login) -> Session:
+        """Return a session for queries about a database's structure."""
+        return Session(self._clients, login)
 
     async def _reader(self, login: Login) -> Session:
         """Return a session that reads a database even if its site has used up its connections.

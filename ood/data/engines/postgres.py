@@ -56,9 +56,8 @@ from ood.interfaces.data import (
     IMeasuringEngine,
     IRenewingEngine,
     IRetainingEngine,
-    ISharedEngine,
 )
-from ood.model.logins import SECRET_FILE, Catalog, ClientProgram, LayoutQuery, Login
+from ood.model.logins import SECRET_FILE, ClientProgram, LayoutQuery, Login
 from ood.text.jsontext import parse_json
 
 __all__ = [
@@ -79,7 +78,6 @@ DIFFERENCES_MAX = 5
 
 
 @implementer(
-    ISharedEngine,
     ICountingEngine,
     IPipingEngine,
     IDescribingEngine,
@@ -153,14 +151,6 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         if login.external or (login.port, login.user) not in self._prepared:
             return login
         return replace(login, user=sql.own_role(login))
-
-    async def catalogs(self) -> Sequence[Catalog]:
-        found = []
-        for port in self._server.ports():
-            run = (await self._superuser(port)).run
-            users, databases = frozenset(await run(sql.USERS)), frozenset(await run(sql.DATABASES))
-            found.append(Catalog(engine=self.name, users=users, databases=databases))
-        return found
 
     async def login(self, name: str) -> Login:
         superuser = await self._superuser()

@@ -66,6 +66,12 @@ def program(name: str, version: str = "") -> str:
     return found[int(version) if version else max(found)]
 
 
+def nearest_server(version: int) -> int:
+    """Return the oldest installed version from this one on; for 0, or without one, the newest."""
+    found = _installed("postgres")
+    return min((number for number in found if number >= version > 0), default=max(found))
+
+
 def pg_dump(version: int) -> str:
     """Return the pg_dump of a server's version, or else the next newer one.
 

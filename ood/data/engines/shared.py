@@ -10,17 +10,20 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, ClassVar, Generic, TypeVar
 
+import msgspec
 from twisted.internet.interfaces import IReactorTime
 
+from ood.common.atomic import replace_file
 from ood.common.ports import first_port
 from ood.data.clients import Clients, DatabaseError
 from ood.data.serverprocess import DATA, ServerProcess, account, make_data
 from ood.errors import UnavailableError
-from ood.model.logins import ClientProgram, Login
+from ood.model.logins import ClientProgram, Login, ServerProfile
 from ood.net.listen import port_is_free
 
 PORT = "port"
 """File with the port, which exists once the data directory is complete."""
+PROFILE = "profile.json"
 PORT_ATTEMPTS = 3
 """Ports to try for a new server: another program may take one before the server listens."""
 
@@ -102,8 +105,8 @@ class ManagedServer(Server, ABC):
         make_data(self.directory, user)
         await self._clients.run(ClientProgram(arguments=creation), user=user)
         for _ in range(PORT_ATTEMPTS):
-            port = next(filter(port_is_free, range(first_port(self.usual_port), 65536)))
-            (self.directory / PORT).write_text(str(port), "ascii")
+            port = self._free_port()
+            replace_file(self.directory / PORT, b"%d" % port)
             try:
                 await self._server.ready(self._responds)
             except UnavailableError:
@@ -112,6 +115,13 @@ class ManagedServer(Server, ABC):
                     raise
             else:
                 return
+
+    def _free_port(self) -> int:
+        """Return a port that isn't that of another server, even a stopped one."""
+        others = (path for path in self.directory.parent.iterdir() if path != self.directory)
+        taken = {(path / PORT).read_bytes() for path in others if os.path.isfile(path / PORT)}
+        ports = filter(port_is_free, range(first_port(self.usual_port), 65536))
+        return next(port for port in ports if b"%d" % port not in taken)
 
     async def _responds(self) -> bool:
         try:
@@ -134,6 +144,28 @@ class ManagedServer(Server, ABC):
     @abstractmethod
     def ping_command(self) -> tuple[str, ...]:
         """Return a command that succeeds if the server responds."""
+
+
+class InstanceServer(ManagedServer):
+    """A small server for clones."""
+
+    @property
+    def profile(self) -> ServerProfile:
+        try:
+            return msgspec.json.decode((self.directory / PROFILE).read_bytes(), type=ServerProfile)  # noqa: TID251 - ood's own record
+        except (FileNotFoundError, msgspec.DecodeError):  # the next clone writes it again
+            return ServerProfile()
+
+    async def adopt(self, profile: ServerProfile) -> None:
+        """Run with a profile; other settings take a restart."""
+        if profile.settings != self.profile.settings:
+            await self.end()
+        try:
+            self.directory.mkdir(mode=0o711, parents=True, exist_ok=True)
+            replace_file(self.directory / PROFILE, msgspec.json.encode(profile))
+        finally:
+            self.start()
+        await self.reach()
 
 
 S = TypeVar("S", bound=Server)

@@ -19,7 +19,7 @@ _log = Logger()
 
 async def count_rows(databases: IDatabases, login: Login) -> Mapping[str, int]:
     """Return the number of rows by table, up to ``ROWS_COUNTED_MAX``."""
-    engine = databases.engine(login.engine)
+    engine = databases.engine_of(login)
     if counting := ICountingEngine(engine, None):
         return await counting.counts_up_to(login, ROWS_COUNTED_MAX)
     rows = await engine.counts(login)

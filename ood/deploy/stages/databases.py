@@ -79,7 +79,7 @@ class Databases:
     async def _create(self, databases: IDatabases, engine: str) -> None:
         name, title = self._situation.name, databases.engine(engine).title
         self._steps.begin(f"creating a database in {title}")
-        login = await databases.provide(name, engine)
+        login = await databases.provide(name, engine, clone_of=self._situation.app.clone_of)
         numbered = login.database.isdecimal()  # a server of its own, with numbered databases
         named = title if numbered else f"the database {login.database} in {title}"
         self.notes += (f"has {named}, which no other app can use", *databases.remarks(name, login))

@@ -35,7 +35,7 @@ def check_isolated(fault: str) -> None:
     if fault:
         raise UnisolatedError(
             f"ood can't isolate a clone on this server ({fault}), so it could send email, make "
-            "payments, or change data that ood doesn't manage",
+            "payments, or change production's databases",
             ANYWAY,
         )
 
@@ -54,7 +54,6 @@ class CloneOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar refresh: replace the data of an existing clone, which keeps its settings and env files.
         One that was made without secrets gets none.
     :ivar unisolated: restrict its files and outgoing connections no more than the original's.
-        If it has the login of an unmanaged database, this accepts only that.
     :ivar start: whether to start a new clone.
     :ivar config: changes to a new clone's settings. With ``basicAuth``, no password is generated.
     """

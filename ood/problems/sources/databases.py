@@ -96,6 +96,8 @@ class _Server:
         login = self.login
         if login.external:
             return f"{self.title} at {login.host}{f':{login.port}' if login.port else ''}"
+        if login.instance:
+            return f"{self.title} for clones on port {login.port}"
         has_several = login.engine in {"mongodb", "redis"}
         return f"{self.title} on port {login.port}" if has_several else self.title
 
@@ -179,7 +181,7 @@ class DatabaseServers(Probe):
         if known is not None and known.login == login:
             known.apps = ()
             return known
-        shared = self._directory / login.engine
+        shared = self._directory / (login.instance or login.engine)
         logs = () if login.external else (shared / str(login.port) / LOG, shared / LOG)
         own = next((log.parent for log in logs if log.exists()), None)
         server = _Server(self._databases.engine(login.engine).title, login, own)
@@ -203,7 +205,7 @@ class DatabaseServers(Probe):
             return ""
         server.client_at = self._now()
         try:
-            await self._databases.engine(login.engine).check(login)
+            await self._databases.engine_of(login).check(login)
         except OodError as error:
             return f"can't be used ({error.message.rstrip('.')})"
         return ""

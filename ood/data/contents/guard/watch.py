@@ -157,7 +157,7 @@ class DataGuard:
             return {title: error.message}
 
     async def _contents(self, login: Login, exact: bool) -> Contents:
-        engine = self.databases.engine(login.engine)
+        engine = self.databases.engine_of(login)
         rows = await (engine.counts(login) if exact else count_rows(self.databases, login))
         describing = IDescribingEngine(engine, None)
         columns = await describing.column_types(login) if describing and rows else {}
