@@ -48,9 +48,13 @@ SECURE_PEER = "\r\nX-Ood-Peer: 127.0.0.1 1 443 https"
 SECURE_PROXY = "\r\nX-Forwarded-Proto: https"
 
 
-def health_request(path: str, host: str, *, piped: bool = False, secure: bool = False) -> bytes:
+def health_request(
+    path: str, host: str, *, piped: bool = False, secure: bool = False, cookie: str = ""
+) -> bytes:
     """:param secure: whether the app should take it for a request over HTTPS."""
     fields = f"Host: {host}\r\nUser-Agent: ood\r\nAccept: */*\r\nConnection: close"
+    if cookie:
+        fields += f"\r\nCookie: {cookie}"
     if secure:
         fields += SECURE_PEER if piped else SECURE_PROXY
     elif piped:

@@ -14,12 +14,12 @@ from ood.control.housekeeping.storage import StorageReports
 from ood.control.previews.lifecycle import Previews
 from ood.control.previews.queue import PreviewQueue
 from ood.control.previews.reports import Reports
-from ood.control.verification.home_page import ask_page
 from ood.data.contents.sitedata import SiteData
 from ood.data.databases import Databases
 from ood.interfaces import IStore
 from ood.model.document import App
 from ood.notify.senders import Sender
+from ood.procmon.verification.visiting import Visitor
 
 
 class Cloning:
@@ -39,7 +39,7 @@ class Cloning:
         copier = controller.copier(base.home, sites, databases)
         lifecycle = Lifecycle(controller.deletion, copier, records.unfinished_clones, base.retries)
         self.clones = Clones(
-            controller, copier, lifecycle, partial(ask_page, base.reactor, base.clock)
+            controller, copier, lifecycle, partial(Visitor, base.reactor, base.clock)
         )
         copier.deployments.rehearse = self.clones.before_migration
         self.previews = Previews(

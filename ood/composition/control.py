@@ -20,12 +20,12 @@ from ood.control.dependencies import Parts as ControlParts
 from ood.control.incidents.secret_rotation import interrupted_renewal
 from ood.control.records.interruptions import Interruptions
 from ood.control.verification.first_start import FirstStart
-from ood.control.verification.home_page import ask_page
 from ood.data.contents.guard.watch import DataGuard
 from ood.interfaces import IStore
 from ood.net.listen import port_is_free
 from ood.notify.service import Notifier
 from ood.procmon.inforce import in_force
+from ood.procmon.verification.visiting import Visitor
 from ood.system.runner import Runner
 
 
@@ -82,8 +82,8 @@ class Control:
                     base.clock,
                     base.events,
                     records.logs,
-                    partial(ask_page, base.reactor, base.clock),
-                    records.home_pages.note,
+                    partial(Visitor, base.reactor, base.clock),
+                    records.home_pages,
                     logins=runtime.databases.placeholders,
                     latest_facts=runtime.analyzer.latest,
                 ),

@@ -12,9 +12,9 @@ from ood.composition.foundation import Foundation
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.controller import Controller
 from ood.control.renames.journal import RenameJournal
+from ood.control.verification.history import HomePages
 from ood.interfaces import IStore
 from ood.problems.service import Problems
-from ood.problems.sources.homepages import HomePages
 from ood.procmon.logs import Logs
 from ood.traffic.access import AccessLogs
 from ood.traffic.traffic import Traffic

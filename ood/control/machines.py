@@ -17,6 +17,7 @@ from ood.control.dependencies import Parts, changed
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IApp, IApps
 from ood.model.copies import Gap
+from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
 from ood.model.status import WorkerStatus
 from ood.model.values.names import unknown_app
@@ -101,7 +102,7 @@ class Cluster(Protocol):
     async def until_member(self) -> None:
         """Wait until this machine is known to be in the cluster."""
 
-    async def restart(self, name: str, candidate: App | None) -> None:
+    async def restart(self, name: str, candidate: App | None, verification: Verification) -> None:
         """Restart one machine at a time, so that either all or none are restarted."""
 
     def check_purged(self, name: str) -> None:
@@ -164,30 +165,38 @@ class Machines:
         else:
             await self.cluster.settled(name, again=again, now=now)
 
-    async def restart(self, name: str, candidate: App | None = None) -> None:
+    async def restart(
+        self,
+        name: str,
+        candidate: App | None = None,
+        verification: Verification = Verification.SKIP,
+    ) -> None:
         """Replace an app's workers.
 
         :param candidate: configuration for the new workers instead of the document's.
         :raises WorkerError: a new worker doesn't start; the old ones continue.
         """
         if self.cluster is None:
-            await self.restart_here(name, candidate)
+            await self.restart_here(name, candidate, verification)
         else:
             if candidate not in (None, self._store.document.apps.get(name)):
                 check_rights()
-            await self.cluster.restart(name, candidate)
+            await self.cluster.restart(name, candidate, verification)
             app = self._store.document.apps.get(name)
             if candidate is None and app is not None and app.cache:
                 # A sleeping app announces no restart to the machines that only forward to it.
                 await self.cluster.clear_cache(name, "")
 
-    async def switch_node(self, name: str, node: NodeChoice | None, *, restart: bool) -> None:
+    async def switch_node(
+        self, name: str, node: NodeChoice | None, *, restart: bool, verify: bool = True
+    ) -> None:
         """Store an app's choice of Node; with ``restart``, only once new workers run on it."""
         app = self._store.document.app(name)
         is_new = node != app.node_choice
         if restart:
             candidate = msgspec.structs.replace(app, node_choice=node) if is_new else None
-            await self.restart(name, candidate)
+            verification = Verification.COMPARE if verify else Verification.SKIP
+            await self.restart(name, candidate, verification)
         if is_new:
             await self._store.update(lambda document: changed(document, name, node_choice=node))
 
@@ -291,7 +300,9 @@ class Machines:
             app.run_now()
         await app.settled()
 
-    async def restart_here(self, name: str, candidate: App | None) -> None:
+    async def restart_here(
+        self, name: str, candidate: App | None, verification: Verification = Verification.SKIP
+    ) -> None:
         """Like :meth:`restart`, for the workers of this machine."""
         app = self._store.document.app(name) if candidate is None else candidate
         placed = None if candidate is None else self._releases.placed(name, candidate)
@@ -301,7 +312,7 @@ class Machines:
         has_new_owner, converted = is_deferred or old_user is not None, False
         try:
             converted = not has_new_owner and await self._data.seal(name, app)
-            await self._apps.find(name).restart(placed)
+            await self._apps.find(name).restart(placed, verification)
         except BaseException:
             if old_user is not None:
                 await self._data.take_back(name, old_user)
@@ -325,7 +336,7 @@ class Machines:
         """
         app = self._store.document.apps.get(name)
         if app and any(worker.state == "online" for worker in self._with_former_user(name, app)):
-            await self.restart(name)
+            await self.restart(name, None, Verification.COMPARE)
 
     async def send_signal_here(self, name: str, signal: str) -> None:
         """Like :meth:`send_signal`, for the workers of this machine."""

@@ -19,6 +19,7 @@ from ood.errors import WorkerError
 from ood.interfaces import IApp
 from ood.model.apps.types import PROXY, STATIC
 from ood.model.death import DeathList
+from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document, urls
 from ood.model.status import AppStatus, UpstreamStatus
 from ood.traffic.traffic import Traffic
@@ -84,7 +85,9 @@ class ProxyApp(_AppWithoutProgram):
         """Fire when a server answers, or the app is stopped; fail when none answers."""
         return self._settled(self._name)
 
-    def restart(self, candidate: App | None = None) -> Deferred[None]:
+    def restart(
+        self, candidate: App | None = None, _: Verification = Verification.SKIP
+    ) -> Deferred[None]:
         """Report whether a server answers."""
         if candidate is not None:
             reason = f"{self._name} is a reverse proxy to upstream servers, so ood can't deploy it"
@@ -156,7 +159,9 @@ class StaticApp(_AppWithoutProgram):
     def settled(self) -> Deferred[None]:
         return succeed(None)
 
-    def restart(self, candidate: App | None = None) -> Deferred[None]:  # noqa: ARG002
+    def restart(
+        self, _candidate: App | None = None, _: Verification = Verification.SKIP
+    ) -> Deferred[None]:
         """Do nothing."""
         return succeed(None)
 

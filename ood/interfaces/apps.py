@@ -14,6 +14,7 @@ from ood.interfaces.backends import BackendConnection
 from ood.model.data.persistent_files import Written
 from ood.model.death import DeathList
 from ood.model.deployment.release import Order, Release
+from ood.model.deployment.verification import Verification
 from ood.model.monitoring.traffic import SiteTraffic
 from ood.model.plan import Plan
 from ood.model.status import AppStatus, History, LogLine
@@ -48,7 +49,9 @@ class IApp(Interface):
         handler, and if there is no worker.
         """
 
-    def restart(candidate: App | None = None) -> Deferred[None]:
+    def restart(
+        candidate: App | None = None, verification: Verification = Verification.SKIP, /
+    ) -> Deferred[None]:
         """Replace every worker of a running app, each after its successor is ready.
 
         Fails with :class:`~ood.errors.WorkerError` if a new one doesn't start; the old ones then go
@@ -57,6 +60,7 @@ class IApp(Interface):
         :param candidate: configuration for the new workers instead of the document's. After a
             success it is used until the next document; the caller commits it to the store. After a
             failure it is dropped.
+        :param verification: when new workers have to serve the home page first.
         """
 
     def connect() -> BackendConnection | None:

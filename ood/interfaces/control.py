@@ -148,8 +148,11 @@ class IController(Interface):
     def stop(name: str) -> Deferred[AppStatus]:
         """Stop the app; fires when its processes have exited."""
 
-    def restart(name: str) -> Deferred[AppStatus]:
-        """Replace the app's workers without interruption; start it if it is stopped."""
+    def restart(name: str, verify: bool = True) -> Deferred[AppStatus]:
+        """Replace the app's workers without interruption; start it if it is stopped.
+
+        :param verify: false switches to new workers even if their home page fails.
+        """
 
     def deploy(name: str, order: Order, report: OnStep) -> Deferred[AppStatus]:
         """Create and activate a release; fires when its workers answer.

@@ -18,6 +18,7 @@ from ood.common.waiting import Obstacle
 from ood.errors import OodError, WorkerError
 from ood.interfaces import IApp
 from ood.model.death import DeathList
+from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document, urls
 from ood.model.status import AppStatus
 from ood.procmon.baseapp import RUNTIME_KEYS, BaseApp
@@ -67,6 +68,7 @@ class _RestartRequest:
     wanted: App
     coalesce: bool
     cause: str
+    verification: Verification
 
 
 @implementer(IApp)
@@ -280,18 +282,20 @@ class NodeApp(BaseApp):
 
     # -- restarts, one at a time
 
-    def restart(self, candidate: App | None = None) -> Deferred[None]:
+    def restart(
+        self, candidate: App | None = None, verification: Verification = Verification.SKIP
+    ) -> Deferred[None]:
         if not self.settings.running:
             hint = f"start it: ood start {quote(self.name)}"
             return fail(WorkerError(f"{self.name} is stopped", hint))
         if not self.asleep:
-            return self.roll(candidate)
+            return self.roll(candidate, verification=verification)
         if candidate is not None:
-            return self._wake_with(candidate)
+            return self._wake_with(candidate, verification)
         self.tasks.restart(self.settings)
         return succeed(None)
 
-    def _wake_with(self, candidate: App) -> Deferred[None]:
+    def _wake_with(self, candidate: App, verification: Verification) -> Deferred[None]:
         """Wake the app with ``candidate``; fall back to the previous settings if that fails."""
         self.size.change(1, "it was deployed")
         slot = self.slots[0] = Slot(0, self.launcher, self.spare)
@@ -301,10 +305,15 @@ class NodeApp(BaseApp):
                 slot.fill()
             return failure
 
-        return self.roll(candidate).addErrback(failed)
+        return self.roll(candidate, verification=verification).addErrback(failed)
 
     def roll(
-        self, candidate: App | None = None, *, coalesce: bool = True, cause: str = ""
+        self,
+        candidate: App | None = None,
+        *,
+        coalesce: bool = True,
+        cause: str = "",
+        verification: Verification = Verification.COMPARE,
     ) -> Deferred[None]:
         """Replace all running workers, using the ``candidate`` settings if given.
 
@@ -312,7 +321,9 @@ class NodeApp(BaseApp):
             candidate or the settings have changed. Pass False if files have changed since it began.
         """
         waiter: Deferred[None] = Deferred(self._cancel_request)
-        self._requests[waiter] = _RestartRequest(candidate, self.settings, coalesce, cause)
+        self._requests[waiter] = _RestartRequest(
+            candidate, self.settings, coalesce, cause, verification
+        )
         self._start_restart_queue()
         return waiter
 
@@ -356,7 +367,9 @@ class NodeApp(BaseApp):
         try:
             self._check_running()
             trusted = self._trust.covers(target)
-            self.rolling = Restart(self.launcher, self.slots, target, trusted=trusted)
+            self.rolling = Restart(
+                self.launcher, self.slots, target, trusted=trusted, verification=oldest.verification
+            )
             self._trust.remember(await self.rolling.run())
             self.spare.drop()  # it may run outdated files
             if candidate is not None:

@@ -70,17 +70,22 @@ def is_alive(process: Process) -> bool:
 
 def listening_ports(processes: Iterable[Process]) -> list[int]:
     """Return the TCP ports on which processes listen, as far as ood may see them."""
+    return sorted(_ports(processes, psutil.CONN_LISTEN))
+
+
+def connected_ports(processes: Iterable[Process]) -> set[int]:
+    """Return the ports at the other end of the processes' TCP connections."""
+    return _ports(processes, psutil.CONN_ESTABLISHED)
+
+
+def _ports(processes: Iterable[Process], status: str) -> set[int]:
     pids = {process.pid for process in processes}
     try:
         found = psutil.net_connections("tcp")
     except (psutil.Error, OSError):
-        return []
-    listening = (
-        connection
-        for connection in found
-        if connection.status == psutil.CONN_LISTEN and connection.pid in pids
-    )
-    return sorted({connection.laddr.port for connection in listening if connection.laddr})
+        return set()
+    own = (one.raddr or one.laddr for one in found if one.status == status and one.pid in pids)
+    return {address.port for address in own if address}
 
 
 def catches(pid: int, signum: signal.Signals) -> bool:

@@ -144,7 +144,7 @@ class MemoryController:
     def stop(self, name: str) -> Deferred[AppStatus]:
         return self._carry_out(lambda: self._change(name, running=False), "stop", name)
 
-    def restart(self, name: str) -> Deferred[AppStatus]:
+    def restart(self, name: str, verify: bool = True) -> Deferred[AppStatus]:
         return self._carry_out(lambda: self._change(name, running=True), "restart", name)
 
     def deploy(self, name: str, order: Order, report: OnStep) -> Deferred[AppStatus]:

@@ -10,6 +10,7 @@ from zope.interface import implementer
 from ood.errors import NotFoundError, WorkerError
 from ood.interfaces import IApp, IApps
 from ood.model.death import DeathList
+from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
 from ood.model.status import AppStatus, WorkerStatus
 
@@ -107,7 +108,9 @@ class MemoryApp:
 
     notify = send_signal  # its released name
 
-    def restart(self, candidate: App | None = None) -> Deferred[None]:
+    def restart(
+        self, candidate: App | None = None, _: Verification = Verification.SKIP
+    ) -> Deferred[None]:
         return self._monitor.restart(self._name, candidate)
 
     def connect(self) -> None:

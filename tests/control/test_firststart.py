@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -11,12 +12,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.clock import stamp, wall_time
 from ood.control.verification.first_start import (
-    READY_SECONDS_MAX,
-    RETRY_SECONDS,
     SETTLING_SECONDS,
     FirstStart,
 )
-from ood.control.verification.home_page import Page
+from ood.control.verification.history import HomePages
+from ood.control.verification.page_files import page_files
 from ood.detect.building.facts import BuildFacts
 from ood.detect.facts import Facts
 from ood.errors import WorkerError
@@ -24,6 +24,9 @@ from ood.events import EventBus
 from ood.model.death import DeathList, DeathReport
 from ood.model.document import App
 from ood.model.status import LogLine
+from ood.procmon.verification.home_page import READY_SECONDS, RETRY_SECONDS
+from ood.procmon.verification.visiting import Answer, Visit
+from tests.support.visitors import visitors
 
 NAME = "shop.example"
 
@@ -42,7 +45,8 @@ class FirstStartTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.events = EventBus()
-        self.page: Deferred[Page] = Deferred(lambda page: page.callback(Page(0)))
+        self.page: Deferred[Answer] = Deferred()
+        self.pages: dict[str, Answer] = {}
         self.words = ["TypeError: no template"]
         logs: Any = SimpleNamespace(tail=lambda *_: succeed([*map(_line, self.words)]))
         death = DeathReport(
@@ -50,14 +54,18 @@ class FirstStartTests(SynchronousTestCase):
         )
         status = SimpleNamespace(workers=[SimpleNamespace(uptime_ms=60_000)])
         self.app: Any = SimpleNamespace(
-            deaths=lambda: DeathList(deaths=(death,)), status=lambda: status
+            deaths=lambda: DeathList(deaths=(death,)), status=lambda: status, connect=None
         )
-        self.first = FirstStart(self.clock, self.events, logs, lambda *_: self.page)
+        visitor, home_pages = visitors(self.clock, self.ask), HomePages(Path(self.mktemp()))
+        self.first = FirstStart(self.clock, self.events, logs, visitor, home_pages)
+
+    def ask(self, address, *_):
+        return Answer(None) if address.secure else self.pages.get(address.path, self.page)
 
     def answer(self, status: int) -> None:
         """Answer the pending page request and prepare for the next."""
         page, self.page = self.page, Deferred()
-        page.callback(Page(status))
+        page.callback(Answer(status))
 
     def watch(self, min_uptime: float = 1.0) -> Deferred[None]:
         placed = App(min_uptime=round(min_uptime * 1000))
@@ -66,7 +74,7 @@ class FirstStartTests(SynchronousTestCase):
     def test_start_succeeds_once_the_app_responds_and_stays_up(self) -> None:
         """The start succeeds once the app has responded and stayed up for minUptime."""
         watched = self.watch()
-        self.page.callback(Page(404))
+        self.page.callback(Answer(404))
         self.assertNoResult(watched)
         self.clock.advance(1)
         self.successResultOf(watched)
@@ -75,25 +83,27 @@ class FirstStartTests(SynchronousTestCase):
     def test_angular_that_distrusts_the_proxy_is_reported(self) -> None:
         self.words = ['Received "x-forwarded-for" header but "trustProxyHeaders" was not set up']
         found = Deferred.fromCoroutine(
-            self.first.warnings(NAME, self.app, App(), Page(200), _facts)
+            self.first.warnings(NAME, self.app, App(), Visit((Answer(200),)), _facts)
         )
         self.assertIn("lack their rendered text", self.successResultOf(found)[0])
 
     def test_missing_home_page_is_reported_with_the_front_end_of_the_facts(self) -> None:
         found = Deferred.fromCoroutine(
-            self.first.warnings(NAME, self.app, App(), Page(404), _facts)
+            self.first.warnings(NAME, self.app, App(), Visit((Answer(404),)), _facts)
         )
         self.assertIn("a front end in client", self.successResultOf(found)[0])
 
     def test_missing_style_sheet_is_reported_behind_a_redirect(self) -> None:
         html = '<link rel="icon" href="/a.ico"><link href="out.css" rel="stylesheet">'
-        pages = {"/posts/all": Page(200, html)}
-        logs: Any = SimpleNamespace(tail=lambda *_: succeed([]))
-        first = FirstStart(
-            self.clock, self.events, logs, lambda _, __, path: succeed(pages.get(path, Page(404)))
+        page = Answer(200, body=html, is_html=True)
+        self.pages = {
+            "/": Answer(302, "/posts/all"),
+            "/posts/all": page,
+            "/posts/out.css": Answer(404),
+        }
+        found = Deferred.fromCoroutine(
+            self.first.warnings(NAME, self.app, App(), Visit((page,)), _facts)
         )
-        home = Page(302, location="/posts/all")
-        found = Deferred.fromCoroutine(first.warnings(NAME, self.app, App(), home, _facts))
         self.assertIn("loads /posts/out.css, which", self.successResultOf(found)[0])
 
     def test_death_fails_the_start_at_once_with_the_log(self) -> None:
@@ -110,7 +120,7 @@ class FirstStartTests(SynchronousTestCase):
 
     def test_app_that_returns_503_is_polled_until_ready(self) -> None:
         """An app that returns 503 is polled until it is ready, up to a time limit."""
-        for seconds, last in ((30, 200), (int(READY_SECONDS_MAX), 503)):
+        for seconds, last in ((30, 200), (int(READY_SECONDS), 503)):
             self.page = Deferred()
             watched = self.watch()
             for _ in range(seconds):
@@ -136,7 +146,7 @@ class FirstStartTests(SynchronousTestCase):
         self.answer(500)
         self.clock.advance(RETRY_SECONDS)
         self.answer(200)
-        self.assertEqual(self.successResultOf(watched), Page(200))
+        self.assertEqual(self.successResultOf(watched).status, 200)
 
     def test_error_on_the_front_page_is_reported_with_the_log(self) -> None:
         watched = self.watch()
@@ -167,4 +177,4 @@ class ScriptTests(SynchronousTestCase):
             ('<script src="//cdn.example/a.js"><script src="https://cdn.example/a.js">', []),
             ('<!-- <script src="old.js"> --><script data-src="lazy.js"><script src="\x1b[">', []),
         ):
-            self.assertEqual(Page(200, html).files(), wanted, html)
+            self.assertEqual(page_files(html, "/"), wanted, html)

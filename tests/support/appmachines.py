@@ -33,6 +33,7 @@ from ood.interfaces import IApp
 from ood.model.apps.types import PROGRAMS, PROXY
 from ood.model.death import DeathList
 from ood.model.deployment.release import Order
+from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
 from ood.model.status import AppStatus
 from ood.procmon.logs import Logs
@@ -88,7 +89,9 @@ class Program:
     async def send_signal(self, number: Signals) -> None:
         self.signals.append(number.name)
 
-    def restart(self, candidate: App | None = None) -> Deferred[None]:
+    def restart(
+        self, candidate: App | None = None, _: Verification = Verification.SKIP
+    ) -> Deferred[None]:
         return Deferred.fromCoroutine(self._restart(candidate or self.wanted))
 
     async def _restart(self, app: App) -> None:

@@ -9,6 +9,7 @@ from ood.control.deploying.pipeline import Pipeline
 from ood.control.deploying.progress import DeploymentProgress
 from ood.data.contents.guard.watch import Watch
 from ood.model.deployment.release import NothingNewError
+from ood.model.deployment.verification import Verification
 
 
 class Target:
@@ -33,7 +34,10 @@ class Target:
     async def copy_ahead(self, risk):
         pass
 
-    async def switch(self, release):
+    async def baseline(self):
+        return Verification.SKIP
+
+    async def verify_and_switch(self, release, verification):
         self.release = release.name
 
 

@@ -33,6 +33,11 @@ PURGE_QUERY = (
         False,
     ),
 )
+VERIFY_QUERY = (
+    Parameter(
+        "verify", FLAG, "If false, switch to new workers even if their home page fails.", True
+    ),
+)
 
 _PATH = typed(TEXT, "a path such as /news", "does not begin with /", lambda path: path[:1] in "/")
 PATH_QUERY = (Parameter("path", _PATH, "Only responses to this path, and to all below it.", ""),)
@@ -170,14 +175,16 @@ class AppHandlers(AppCommands):
     @operation(
         "POST /apps/{app}/restart",
         "ChangedStatus",
+        query=VERIFY_QUERY,
         errors=(409, 502),
         role=Role.DEVELOPER,
         scope=Scope.APP,
         place=Place.SITE,
     )
-    async def restart_app(self, _request: WebRequest, app: str) -> object:
+    async def restart_app(self, request: WebRequest, app: str) -> object:
         """Replace an app's workers without interruption."""
-        status = await self._run(lambda: self._controller.restart(app))
+        query = read_query(request, VERIFY_QUERY)
+        status = await self._run(lambda: self._controller.restart(app, **query))
         return {**msgspec.to_builtins(status), "changed": True}
 
     @operation(

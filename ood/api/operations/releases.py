@@ -60,6 +60,7 @@ _ORDER = Body(
         "security": _SWITCH,
         "fresh": _SWITCH,
         "repeat": _SWITCH,
+        "verify": _SWITCH,
         "snapshot": typed(
             nullable(TEXT),
             ", ".join(SNAPSHOT_CHOICES),
@@ -195,7 +196,7 @@ class ReleaseHandlers(AppCommands):
         errors=(409, 502),
         role=Role.DEVELOPER,
         scope=Scope.APP,
-        open_keys=("ref", "build", "ifNew", "security", "fresh", "repeat"),
+        open_keys=("ref", "build", "ifNew", "security", "fresh", "repeat", "verify"),
         place=Place.DATA,
         file="source",
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from shlex import quote
 from typing import Any
 
@@ -54,13 +55,16 @@ async def stop_command(session: CommandContext, apps: Sequence[str]) -> None:
 
 @command("restart", "ood restart example.com", "ood restart all")
 @click.argument("apps", metavar="APP...", type=APP, nargs=-1, required=True)
-async def restart_command(session: CommandContext, apps: Sequence[str]) -> None:
+@click.option(
+    "--no-verify", is_flag=True, help="Switch to the new workers even if their home page fails."
+)
+async def restart_command(session: CommandContext, apps: Sequence[str], *, no_verify: bool) -> None:
     """Restart apps without downtime.
 
     Each new worker must respond before an old one stops. A single-instance app is stopped first,
     and requests wait until it is back.
     """
-    await _each(session, apps, _restart)
+    await _each(session, apps, partial(_restart, verify=not no_verify))
 
 
 async def _each(session: CommandContext, apps: Sequence[str], action: Action) -> None:
@@ -119,9 +123,10 @@ async def _stop(session: CommandContext, app: str) -> Status:
     return status
 
 
-async def _restart(session: CommandContext, app: str) -> Status:
+async def _restart(session: CommandContext, app: str, *, verify: bool) -> Status:
+    path = app_path(app, "restart") + ("" if verify else "?verify=false")
     with session.restarting(app, f"restarting {app}"):
-        status: Status = await session.client.ask("POST", app_path(app, "restart"))
+        status: Status = await session.client.ask("POST", path)
     note_readiness(session, status)
     return status
 

@@ -228,6 +228,9 @@ unisolated_option = click.option(
 _no_snapshot = click.option(
     "--no-snapshot", is_flag=True, help="Don't take a snapshot, even before a migration."
 )
+_no_verify = click.option(
+    "--no-verify", is_flag=True, help="Switch to the new release even if its home page fails."
+)
 
 
 @command(
@@ -252,8 +255,9 @@ _no_snapshot = click.option(
     "--on-push", is_flag=True, help="Turn on deployment on git push, and print the webhook."
 )
 @_no_snapshot
+@_no_verify
 def deploy_command(invocation: Invocation, /, app: str, *, on_push: bool, **options: Any) -> None:
-    """Deploy a new release. If it fails to start, the current release stays in use.
+    """Deploy a new release. If it doesn't work, the current release stays in use.
 
     SOURCE is a directory, an archive, a git URL or npm:NAME; the default is the app's current
     source. It is copied, installed and built as the app's user. Unlike ood update, this command
@@ -273,6 +277,7 @@ def deploy_command(invocation: Invocation, /, app: str, *, on_push: bool, **opti
         return
     directory = options.pop("directory")
     options["snapshot"] = NO_SNAPSHOT_WANTED if options.pop("no_snapshot") else None
+    options["verify"] = False if options.pop("no_verify") else None
     # an outdated service would refuse unknown keys
     order = {key: value for key, value in options.items() if value is not None}
     if directory:
@@ -319,6 +324,7 @@ def show_webhook(session: CommandContext, hook: dict[str, str], events: str) -> 
 @click.option("--rehearse", is_flag=True, help="Test the update on a temporary clone instead.")
 @unisolated_option
 @_no_snapshot
+@_no_verify
 async def update_command(session: CommandContext, app: str, **options: bool) -> None:
     """Deploy the latest version of an app's source, if anything has changed.
 
@@ -334,8 +340,9 @@ async def update_command(session: CommandContext, app: str, **options: bool) -> 
         await _rehearse(session, app, unisolated=unisolated)
         return
     snapshot = {"snapshot": NO_SNAPSHOT_WANTED} if options.pop("no_snapshot") else {}
+    verify = {"verify": False} if options.pop("no_verify") else {}
     chosen = {option: True for option, is_given in options.items() if is_given}
-    await deploy(session, app, {**(chosen or {"ifNew": True}), **snapshot})
+    await deploy(session, app, {**(chosen or {"ifNew": True}), **snapshot, **verify})
 
 
 async def _rehearse(session: CommandContext, app: str, *, unisolated: bool) -> None:

@@ -407,7 +407,7 @@ def _lookup(values: Mapping[str, Any], key: str, default: object = _REQUIRED) ->
 
 
 def note_readiness(session: CommandContext, status: Mapping[str, Any]) -> None:
-    """Let the exit status say if an app lacks its database or its tables."""
+    """Let the exit status say if an app's database or home page fails."""
     if any(text.startswith(NOT_READY) for text in status["trouble"]):
         session.invocation.is_incomplete = True
 

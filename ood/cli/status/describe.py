@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 from ood.cli.console.text import count, duration, milliseconds, moment, restart_line, size
 from ood.cli.status.problems import Problem, is_listed
 from ood.model.apps.types import PROGRAMS
-from ood.model.remarks import HELD, NOT_READY, OLDER_SETTINGS, OPEN_PORTS
+from ood.model.remarks import HELD, NOT_SERVING, OLDER_SETTINGS, OPEN_PORTS
 
 Status: TypeAlias = Mapping[str, Any]
 """An app's or worker's state from the API."""
@@ -119,7 +119,7 @@ def one_line_status(app: Status) -> str:
     wanted = len(app["upstreams"]) or app["wanted"]
     online = sum(part["state"] == "online" and part["reason"] != HELD for part in parts)
     workers = count(online, noun) if online == wanted else f"{online} of {count(wanted, noun)}"
-    if app["state"] == "online" and any(text.startswith(NOT_READY) for text in app["trouble"]):
+    if app["state"] == "online" and any(text.startswith(NOT_SERVING) for text in app["trouble"]):
         return f"{name} is running, {workers}{where}"
     return f"{name} is {app['state']}, {workers}{where}"
 

@@ -42,6 +42,7 @@ from ood.common.rights import Right
 from ood.control.machines import RemoteRequest
 from ood.errors import ConflictError, InvalidError, OodError, ReleaseError, UnavailableError
 from ood.model.cluster.members import runs_on
+from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document, to_plain
 from ood.model.remarks import MISSED
 from ood.model.schema import check_app
@@ -289,7 +290,9 @@ class ClusterApps(BackgroundService):
         missed = (machine for machine in self._machines(app) if found.get(machine) is None)
         await self.postponed.add(signal, name, missed)
 
-    async def restart(self, name: str, candidate: App | None) -> None:
+    async def restart(
+        self, name: str, candidate: App | None, verification: Verification = Verification.SKIP
+    ) -> None:
         """Replace an app's workers machine by machine; after a failure restore all of them."""
         app = self._store.document.apps[name]
         machines = self._answering(app)
@@ -301,7 +304,10 @@ class ClusterApps(BackgroundService):
             for machine in machines:
                 try:
                     reply = await self._unless_gone(
-                        machine, lambda one: self._execute_on(one, name, "run", candidate)
+                        machine,
+                        lambda one: self._execute_on(
+                            one, name, "run", candidate, verification=verification.value
+                        ),
                     )
                 except OodError as error:
                     if candidate is not None:  # else they run the document's release

@@ -26,6 +26,7 @@ from ood.control.machines import Machines
 from ood.errors import NotFoundError, OodError
 from ood.model.apps.types import PROXY
 from ood.model.cluster.members import Machine, runs_on
+from ood.model.deployment.verification import Verification
 from ood.model.document import App, to_plain
 from ood.procmon.baseapp import needs_new_workers
 
@@ -266,7 +267,8 @@ class LocalApps(BackgroundService):
             case "settle":
                 await self._settle(name, app, again=body["again"], now=body["now"])
             case "run":
-                await self._run(name, app, body["machine"])
+                verification = Verification(body.get("verification", Verification.SKIP))
+                await self._run(name, app, body["machine"], verification)
             case "hear":
                 self._extend_trial(name, body["machine"])
             case "notify":
@@ -321,7 +323,13 @@ class LocalApps(BackgroundService):
         deadline = self._clock.seconds() + DOCUMENT_SECONDS_MAX
         await self._changes.until(known, deadline)
 
-    async def _run(self, name: str, candidate: App | None, machine: str) -> None:
+    async def _run(
+        self,
+        name: str,
+        candidate: App | None,
+        machine: str,
+        verification: Verification = Verification.SKIP,
+    ) -> None:
         """Replace an app's workers.
 
         :param candidate: runs until it is committed or ``machine`` disappears; None to run the
@@ -334,12 +342,14 @@ class LocalApps(BackgroundService):
         if candidate is None:
             self._ready.pop(name, None)
             self._apps.reconverge()
-            await self._machines.restart_here(name, None)
+            await self._machines.restart_here(name, None, verification)
             self.problems.pop(name, None)
             return
         if self.obstacle(name, candidate):
             return  # it is stopped here once the change is committed
-        await self._machines.restart_here(name, self._provisioner.with_node(name, candidate))
+        await self._machines.restart_here(
+            name, self._provisioner.with_node(name, candidate), verification
+        )
         if candidate.release is not None:
             self._ready[name] = candidate.release
         if machine != self._members.me:

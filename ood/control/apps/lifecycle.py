@@ -15,6 +15,8 @@ from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.snapshots import DataCopies
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.machines import Machines, RemoteRequest, keeps_node
+from ood.control.verification.background_workers import background_warnings
+from ood.control.verification.outcome import Switch, observe
 from ood.control.verification.start_failures import naming_start_command, suggest_databases
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.model.apps.types import JOB, NODE
@@ -87,6 +89,13 @@ class AppLifecycle:
                 page = await first_start.watch(name, running, placed)
                 facts = partial(self._parts.facts, name, app)
                 warnings += await first_start.warnings(name, running, placed, page, facts)
+        if online:
+            causes, others = await observe(self._parts, name, Switch.VERIFIED)
+            warnings += (*(f"{NOT_READY}: {cause}" for cause in causes), *others)
+        else:
+            warnings += await background_warnings(
+                self._parts.clock, name, self._parts.apps.find(name)
+            )
 
     @deferred
     async def stop(self, name: str) -> AppStatus:
@@ -101,20 +110,22 @@ class AppLifecycle:
         await self._machines.settled(name)
 
     @deferred
-    async def restart(self, name: str) -> AppStatus:
+    async def restart(self, name: str, verify: bool = True) -> AppStatus:
         apps = (name, *self._store.document.parts(name))
         if not any(self._store.document.app(app).running for app in apps):
             return await self.start(name)
         warnings: list[str] = []
-        restart = partial(self._restart, warnings=warnings)
+        restart = partial(self._restart, warnings=warnings, verify=verify)
         try:
-            status = await self._with_components(name, "restart", restart)
+            verb = "restart" if verify else "restart?verify=false"
+            status = await self._with_components(name, verb, restart)
         except WorkerError as error:
             error.hint = "; ".join(filter(None, (error.hint, *warnings)))
             raise
-        return await self._verdicts.after_replacement(status, *warnings)
+        switch = Switch.VERIFIED if verify else Switch.FORCED
+        return await self._verdicts.after_replacement(status, switch, *warnings)
 
-    async def _restart(self, name: str, warnings: list[str]) -> None:
+    async def _restart(self, name: str, warnings: list[str], *, verify: bool) -> None:
         app = self._store.document.app(name)
         if not app.running or (app.is_program and not app.has_workers):
             await self._start(name, warnings)
@@ -124,7 +135,7 @@ class AppLifecycle:
             node = (
                 app.node_choice if keeps_node(app) else await self._machines.choose_node(name, app)
             )
-            await self._machines.switch_node(name, node, restart=True)
+            await self._machines.switch_node(name, node, restart=True, verify=verify)
 
     async def _with_components(
         self,

@@ -28,6 +28,7 @@ from ood.detect.runtime.facts import RuntimeFacts
 from ood.model.apps.types import STATIC
 from ood.model.copies import FAILED, UPDATE, Occasion, rollback_command
 from ood.model.deployment.release import NO_SNAPSHOT_WANTED, Order, Release
+from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
 from ood.model.settings.snapshots import NEVER
 
@@ -120,7 +121,10 @@ class NewApp:
     def starting(self, _: Release) -> AbstractAsyncContextManager[None]:
         return nullcontext()  # a new app is stopped, and its first start is watched
 
-    async def switch(self, release: Release) -> None:
+    async def baseline(self) -> Verification:
+        return Verification.SKIP  # its first start checks its home page
+
+    async def verify_and_switch(self, release: Release, _: Verification) -> None:
         """Add the app to the document."""
         name, app, order, progress = self.name, self.app, self.order, self._progress
         final, overruled = on_release(name, app, release, order)

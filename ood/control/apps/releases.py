@@ -20,6 +20,7 @@ from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.housekeeping.security_updates import SecurityUpdates
 from ood.control.machines import Machines
 from ood.control.pushes import push_hook
+from ood.control.verification.outcome import Switch
 from ood.deploy.planning.recorded import recorded_plan
 from ood.metering import reporting_tasks
 from ood.model.copies import Replaced
@@ -67,7 +68,10 @@ class ReleaseCommands:
             deploy = self.security.update if order.security else self._deployments.deploy
             with reporting_tasks(self._parts.clock, report) as on_step:
                 await deploy(name, order, on_step)
-            return await self._verdicts.after_replacement(self._statuses.after_command(name))
+            switch = Switch.VERIFIED if order.verify else Switch.FORCED
+            return await self._verdicts.after_replacement(
+                self._statuses.after_command(name), switch
+            )
 
         return self._recorded(name, order, report, work)
 
@@ -104,7 +108,9 @@ class ReleaseCommands:
             replaced = Replaced(notes=tuple(notes)) if notes else None
         else:
             replaced = await self._deployments.take_back(name, copy, overwrite=overwrite)
-        status = await self._verdicts.after_replacement(self._statuses.after_command(name))
+        status = await self._verdicts.after_replacement(
+            self._statuses.after_command(name), Switch.ROLLED_BACK
+        )
         return structs.replace(status, replaced=replaced)
 
     def push_hook(self, name: str) -> PushHook:

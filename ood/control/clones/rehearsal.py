@@ -5,14 +5,12 @@ from __future__ import annotations
 import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
-from http import HTTPStatus
 
 from msgspec.structs import replace
 
 from ood.control.clones.copying import Copier
 from ood.control.clones.lifecycle import Lifecycle
 from ood.control.deploying.progress import DeploymentProgress
-from ood.control.verification.first_start import SERVER_ERROR, UNAVAILABLE, AskPage
 from ood.data.core.losses import ANY_ROW
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.interfaces import IController
@@ -20,6 +18,8 @@ from ood.model.apps.types import NODE
 from ood.model.deployment.clones import CloneOrder, Rehearsal, RehearsalError, new_password
 from ood.model.deployment.release import OnStep, Order, Step
 from ood.model.settings.snapshots import NEVER
+from ood.procmon.verification.home_page import visit_home_page
+from ood.procmon.verification.visiting import UNAVAILABLE, NewVisitor, Visitor
 
 WARNING = "warning: "
 
@@ -29,7 +29,7 @@ class Rehearser:
     controller: IController
     lifecycle: Lifecycle
     copier: Copier
-    ask_page: AskPage
+    visitor: NewVisitor
 
     async def run(
         self,
@@ -118,25 +118,32 @@ class Rehearser:
         :raises WorkerError: it doesn't start, or one of them fails.
         """
         parts, site = self.copier.parts, next(iter(names.values()))
-        apps, statuses = parts.store.document.apps, {}
+        apps, statuses = parts.store.document.apps, dict[str, int]()
         if not apps[site].is_site:
             return {}
         await self.controller.start(site)
         for original, clone in names.items():
-            app, running = apps[clone], parts.apps.find(clone)
-            for path in dict.fromkeys(("/", app.health_path or "/")) if app.type == NODE else ():
-                status = (await self.ask_page(running, app.main_host(clone), path)).status
-                if not _is_acceptable(status, path, app.health_path):
-                    raise WorkerError(f"GET {path} of {original} returned {status or 'nothing'}")
-                statuses[original + path] = status
+            if apps[clone].type == NODE:
+                visitor = self.visitor(clone, apps[clone], parts.apps.find(clone).connect)
+                statuses |= await _statuses(original, visitor)
         await self.controller.stop(site)
         return statuses
 
 
-def _is_acceptable(status: int, path: str, health_path: str | None) -> bool:
-    if path == health_path:
-        return HTTPStatus.OK <= status < HTTPStatus.BAD_REQUEST
-    return 0 < status < SERVER_ERROR or (status == UNAVAILABLE and health_path is not None)
+async def _statuses(original: str, visitor: Visitor) -> dict[str, int]:
+    """Request the home page and the health path, which the clone's start has already checked.
+
+    :raises WorkerError: the home page fails.
+    """
+    app, visits = visitor.app, {}
+    seconds = app.health_timeout / 1000
+    if app.verify:
+        home = visits["/"] = await visit_home_page(visitor, seconds)
+        if not (home.works or (home.status == UNAVAILABLE and app.health_path)):
+            raise WorkerError(f"the home page of {original} fails: {home.describe()}")
+    if app.health_path:
+        visits[app.health_path] = await visitor.visit(app.health_path, seconds)
+    return {original + path: visit.answers[0].status or 0 for path, visit in visits.items()}
 
 
 def _of(names: Mapping[str, str], message: str) -> str:

@@ -16,7 +16,6 @@ from ood.control.clones.copying import Copier
 from ood.control.clones.lifecycle import USER, Lifecycle
 from ood.control.clones.rehearsal import Rehearser
 from ood.control.deploying.progress import DeploymentProgress
-from ood.control.verification.first_start import AskPage
 from ood.errors import ConflictError, UnavailableError, WorkerError
 from ood.interfaces import IController
 from ood.interfaces.clones import IClones
@@ -25,6 +24,7 @@ from ood.model.deployment.clones import Cloned, CloneOrder, Rehearsal, Unisolate
 from ood.model.deployment.release import OnStep, Order
 from ood.model.schema import check_settable
 from ood.model.settings.snapshots import UNISOLATED
+from ood.procmon.verification.visiting import NewVisitor
 
 T = TypeVar("T")
 
@@ -32,13 +32,13 @@ T = TypeVar("T")
 @implementer(IClones)
 class Clones(TaskService):
     def __init__(
-        self, controller: IController, copier: Copier, lifecycle: Lifecycle, ask_page: AskPage
+        self, controller: IController, copier: Copier, lifecycle: Lifecycle, visitor: NewVisitor
     ) -> None:
         super().__init__()
         self._controller, self._lifecycle = controller, lifecycle
         self._store, self._clock = copier.parts.store, copier.parts.clock
         self._deployments = copier.deployments
-        self._rehearser = Rehearser(controller, lifecycle, copier, ask_page)
+        self._rehearser = Rehearser(controller, lifecycle, copier, visitor)
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]

@@ -1,4 +1,4 @@
-"""Determines whether apps can use their databases, for commands and for monitoring."""
+"""Determines whether apps serve visitors and can use their databases."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from ood.control.databases.checks import (
 from ood.control.databases.log_errors import logged_faults, missed_in_log
 from ood.control.dependencies import Parts
 from ood.control.machines import Machines
+from ood.control.verification.outcome import Switch, Verdict, observe
 from ood.model.remarks import NOT_READY, about_component
 from ood.model.status import AppStatus
 
@@ -28,13 +29,6 @@ class _Version(NamedTuple):
     release: str | None
     env: Mapping[str, str]
     since: str
-
-
-class _Verdict(NamedTuple):
-    """:ivar causes: why an app is not ready."""
-
-    causes: list[str]
-    warnings: list[str]
 
 
 class Verdicts:
@@ -70,25 +64,29 @@ class Verdicts:
             others += await unusable_databases(self._parts, name)
             if not (causes or others or warnings):
                 others += await empty_databases(self._parts, name)
-            found += _remarks(status.name, name, _Verdict(causes, others))
+            found += _remarks(status.name, name, Verdict(causes, others))
         return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
 
-    async def after_replacement(self, status: AppStatus, *warnings: str) -> AppStatus:
+    async def after_replacement(
+        self, status: AppStatus, switch: Switch, *warnings: str
+    ) -> AppStatus:
         """The same after a restart or a switch, during which old workers may have logged errors."""
         self.note_version(status.name)
         found: list[str] = []
         for name in self._local_apps(status.name):
             if status.running:
-                found += _remarks(status.name, name, _Verdict(await self.judge(name), []))
+                seen = await observe(self._parts, name, switch)
+                causes = await self.judge(name) or seen.causes
+                found += _remarks(status.name, name, Verdict(causes, seen.warnings))
             else:
                 found += _remarks(
-                    status.name, name, _Verdict(await failed_tables(self._parts, name), [])
+                    status.name, name, Verdict(await failed_tables(self._parts, name), [])
                 )
         return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
 
-    async def of_site(self, site: str) -> _Verdict:
+    async def of_site(self, site: str) -> Verdict:
         """Return why an app or its components are not ready; if they are, any warnings."""
-        found = _Verdict([], [])
+        found = Verdict([], [])
         for name in self._local_apps(site):
             causes = await self.judge(name)
             warnings = [] if causes else await self._doubts(name, with_any=True)
@@ -129,6 +127,6 @@ def _attributed(site: str, name: str, texts: list[str]) -> list[str]:
     return texts if name == site else [about_component(name, text) for text in texts]
 
 
-def _remarks(site: str, name: str, verdict: _Verdict) -> list[str]:
+def _remarks(site: str, name: str, verdict: Verdict) -> list[str]:
     causes = [f"{NOT_READY}: {cause}" for cause in _attributed(site, name, verdict.causes)]
     return causes + _attributed(site, name, verdict.warnings)

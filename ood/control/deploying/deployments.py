@@ -116,7 +116,7 @@ class Deployments:
             part_order = FixOrder(security=order.security, fixes=order.fixes, if_new=True)
         elif isinstance(order, PushOrder):
             part_order = order
-        part_order = msgspec.structs.replace(part_order, fresh=order.fresh)
+        part_order = msgspec.structs.replace(part_order, fresh=order.fresh, verify=order.verify)
         if not (isinstance(order, FixOrder) or order.source or order.ref):
             part_order = msgspec.structs.replace(part_order, ref=self._app(name).ref)
         parts = [] if order.repeat else of_same_source(self._store.document, name)

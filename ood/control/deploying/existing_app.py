@@ -24,6 +24,7 @@ from ood.control.settings.provenance import (
     notes,
     on_release,
 )
+from ood.control.verification.outcome import baseline, has_failed
 from ood.control.verification.start_failures import naming_start_command, suggest_databases
 from ood.data.contents.guard.watch import Watch
 from ood.data.core.losses import A_TENTH, ANY_ROW, HALF
@@ -37,9 +38,11 @@ from ood.model.deployment.release import (
     REPLACING,
     STARTING,
     SWITCHING,
+    VERIFYING,
     Order,
     Release,
 )
+from ood.model.deployment.verification import Verification
 from ood.model.document import App
 
 
@@ -145,7 +148,10 @@ class ExistingApp:
         if risk is not Risk.MIGRATION:  # which runs only once
             await self.starts.remember(name, watch, self.progress.note)
 
-    async def switch(self, release: Release) -> None:
+    async def baseline(self) -> Verification:
+        return await baseline(self.parts, self.name)
+
+    async def verify_and_switch(self, release: Release, verification: Verification) -> None:
         name, switching, note = self.name, self.switching, self.progress.note
         _, overruled = on_release(name, self._now(), release, self.order)
         for text in notes(name, release, overruled):
@@ -157,24 +163,34 @@ class ExistingApp:
             starting = STARTING if app.overlaps else REPLACING
             step = starting if app.running and app.has_workers else SWITCHING
             self.progress.step(step)
-            with self._restart_progress(partial(self.progress.step, step)):
-                await self._start(release)
+            with self._restart_progress(step):
+                await self._start(release, verification)
 
-    async def _start(self, release: Release) -> None:
+    async def _start(self, release: Release, verification: Verification) -> None:
         try:
             with naming_start_command(self.name, release.plan):
-                await self.switching.switch_with_data(self.name, release, self.order)
+                await self.switching.switch_with_data(self.name, release, self.order, verification)
         except WorkerError as error:
             suggest_databases(error, self.name, release.missing_databases)
+            if verification is Verification.REQUIRE and await has_failed(self.parts, self.name):
+                self.progress.note("warning: the home page of the current release fails now, too")
             raise
 
     @contextmanager
-    def _restart_progress(self, report: Callable[[str], None]) -> Iterator[None]:
+    def _restart_progress(self, step: str) -> Iterator[None]:
         """Report the progress of the app's restart during a block."""
 
         def on_event(event: Event) -> None:
-            if event.kind == "restart" and event.app == self.name and event.data["doing"]:
-                report(event.data["doing"])
+            nonlocal step
+            if event.kind != "restart" or event.app != self.name:
+                return
+            activity = event.data["doing"]
+            if step == VERIFYING and event.data["done"]:
+                self.progress.step(step := SWITCHING)
+            if activity == VERIFYING and step in {STARTING, REPLACING}:
+                self.progress.step(step := VERIFYING)
+            elif activity:
+                self.progress.step(step, activity)
 
         unsubscribe = self.parts.events.subscribe(on_event)
         try:

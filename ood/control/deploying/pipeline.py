@@ -17,6 +17,7 @@ from ood.control.deploying.risks import BUILD, MIGRATION, Risk
 from ood.data.contents.guard.watch import Watch
 from ood.interfaces import IDraft, IReleases
 from ood.model.deployment.release import Order, Release
+from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.model.plan import Plan
 
@@ -55,8 +56,11 @@ class Target(Protocol):
     def starting(self, release: Release, /) -> AbstractAsyncContextManager[None]:
         """Like :meth:`migrating`, for the first workers of a release."""
 
-    async def switch(self, release: Release) -> None:
-        """Make a release the app's; old workers stay until the new ones have proved healthy."""
+    async def baseline(self) -> Verification:
+        """Try the current release's home page; return what to demand of the new one."""
+
+    async def verify_and_switch(self, release: Release, verification: Verification, /) -> None:
+        """Make a release the app's; its workers get visitors only once they are verified."""
 
 
 class Pipeline:
@@ -65,6 +69,7 @@ class Pipeline:
     def __init__(self, releases: IReleases, target: Target, progress: DeploymentProgress) -> None:
         self._releases, self._target, self._progress = releases, target, progress
         self._report = PlanReport(progress, releases.plan(target.name, target.app))
+        self._verification = Verification.SKIP
 
     async def run(self) -> None:
         """:raises NothingNewError: the app already has this version."""
@@ -82,6 +87,8 @@ class Pipeline:
         await draft.fetch()
         target.fetched(draft.digest)
         self._report.intended(await draft.plan())
+        if target.order.verify:  # now, because a migration may break the current release
+            self._verification = await target.baseline()
         await target.copy_ahead(_risk(draft.is_pending))
         await draft.provision()
 
@@ -111,7 +118,7 @@ class Pipeline:
         target = self._target
         async with target.cleaning_up(release), target.starting(release):
             self._report.carried_out(release.plan)
-            await target.switch(release)
+            await target.verify_and_switch(release, self._verification)
 
 
 def _risk(is_pending: bool) -> Risk:

@@ -36,6 +36,7 @@ from ood.model.deployment.release import (
     Order,
     Release,
 )
+from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
 from ood.model.plan import NONE
 from ood.model.schema import changed_app
@@ -96,10 +97,10 @@ class Switching:
         async with self.handing_over(name, remarks.append):
             if record is not None:
                 await self.share_data(name, record, None, remarks.append)
-                await self.switch_with_data(name, record, None)
+                await self.switch_with_data(name, record, None, Verification.SKIP)
             else:
                 shared = ", ".join(self._app(name).shared)
-                await self._switch(name, None)
+                await self._switch(name, None, None, Verification.SKIP)
                 if shared:
                     remarks.append(
                         f"{name} now uses the files in its own directory; the persistent files of "
@@ -155,13 +156,15 @@ class Switching:
                 "directory"
             )
 
-    async def switch_with_data(self, name: str, release: Release, order: Order | None) -> None:
+    async def switch_with_data(
+        self, name: str, release: Release, order: Order | None, verification: Verification
+    ) -> None:
         """Activate ``release``; end the old workers first if it gets a copy of their data."""
         app, _ = on_release(name, self._app(name), release, order)
         await self._stop_writers(name, app.shared)
         before = self._stopped.get(name)
         if before is None:
-            await self._switch(name, release, order)
+            await self._switch(name, release, order, verification)
             return
         paused = self._app(name)
 
@@ -175,11 +178,12 @@ class Switching:
 
         try:
             await self._data.share(name, app, before)
-            await self._switch(name, release, order)
+            await self._switch(name, release, order, verification)
             if before.has_workers:
                 await self._store.update(lambda document: changed(document, name, running=True))
                 await self._machines.settled(name)
-                await self._machines.restart(name)  # only a restart watches its workers for a while
+                # Only a restart watches and verifies its workers.
+                await self._machines.restart(name, None, verification)
         except BaseException:
             await self._store.update(back)
             await self._machines.settled(name)
@@ -200,7 +204,9 @@ class Switching:
         built = msgspec.structs.replace(candidate, node_choice=release.node if release else None)
         return await self._machines.provide_node(name, built)
 
-    async def _switch(self, name: str, release: Release | None, order: Order | None = None) -> None:
+    async def _switch(
+        self, name: str, release: Release | None, order: Order | None, verification: Verification
+    ) -> None:
         """Activate ``release``, and record it in the document on success."""
         app, new = self._app(name), order is not None
         order = order or self._order_made_by(name, app, release)
@@ -219,7 +225,7 @@ class Switching:
             if app.running:
                 candidate = msgspec.structs.replace(change(self._store.document), node_choice=node)
                 if candidate.is_program or candidate.start_command != NONE:  # files need no start
-                    await self._machines.restart(name, candidate)
+                    await self._machines.restart(name, candidate, verification)
             try:
                 await self._store.update(recorded)
             except OodError as error:

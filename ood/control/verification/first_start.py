@@ -5,40 +5,43 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
+from http import HTTPStatus
 from shlex import quote
-from typing import Protocol
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
-from twisted.internet.task import deferLater
 
+from ood.common.background import Background
 from ood.common.clock import stamp, wall_time
 from ood.common.speed import wait_seconds
-from ood.control.verification.home_page import Page
+from ood.control.verification.history import HomePages
+from ood.control.verification.page_files import page_files
 from ood.detect.facts import Facts
 from ood.errors import WorkerError
 from ood.events import Event, EventBus
 from ood.interfaces import IApp, ILogs
+from ood.model.deployment.verification import VerificationError
 from ood.model.document import App
+from ood.model.remarks import HOME_PAGE_LOOPS
 from ood.procmon.core.causes import Cause, explain_page
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_TABLE
 from ood.procmon.crashes.site import site_facts
+from ood.procmon.verification.home_page import (
+    PAGE_SECONDS,
+    check_home_page,
+    warm_up_seconds,
+    with_response,
+)
+from ood.procmon.verification.visiting import UNAVAILABLE, Answer, NewVisitor, Visit, Visitor
 
 WATCHED_SECONDS_MIN = 1.0
 """Minimum time to watch an app: most notice missing resources as soon as they listen."""
 WATCHED_SECONDS_MAX = 10.0
 """Maximum time to watch an app, however long minUptime is."""
-SERVER_ERROR = 500
-"""Lowest HTTP status code for a server error."""
 NOT_FOUND = 404
-UNAVAILABLE = 503
-"""Status from an app that listens but is still initializing, for example a new database."""
-READY_SECONDS_MAX = 120.0
-"""Maximum wait for such an app, because the user is waiting."""
 SETTLING_SECONDS = 3.0
-"""The same for other errors: many apps listen first, and create their tables a moment later."""
-RETRY_SECONDS = 1.0
-"""Interval between requests to such apps."""
+"""Time in which errors are normal: many apps listen first, and then create their tables."""
+NO_VISIT = Visit((Answer(None),))
 LINES_READ = 100
 """Lines in which to look for the cause: some errors are longer than a screen."""
 EARLIER_LINES_READ = 1000
@@ -52,15 +55,13 @@ NOT_RENDERED = (
 )
 
 
-class AskPage(Protocol):
-    def __call__(
-        self, app: IApp, host: str, path: str, /, *, secure: bool = False
-    ) -> Awaitable[Page]: ...
+def settling_seconds(visit: Visit) -> float:
+    return wait_seconds(SETTLING_SECONDS) if visit.is_error else 0
 
 
 def _redirect_loop(name: str) -> str:
     return (
-        "its home page redirects to itself, even over HTTPS, so browsers can't open it. ood "
+        f"{HOME_PAGE_LOOPS}, even over HTTPS, so browsers can't open it. ood "
         "terminates HTTPS, so turn off the app's own redirect, or have it trust "
         f"X-Forwarded-Proto. Then: ood restart {quote(name)}"
     )
@@ -85,7 +86,6 @@ def _missing_frontend(name: str, directory: str) -> list[str]:
 class FirstStart:
     """:param events: reports deaths.
     :param logs: the apps' logs.
-    :param note_status: called with an app's name and the status of its home page.
     :param logins: returns the values for placeholders of an app's databases.
     :param latest_facts: returns the result of an app's last source analysis, if there is one.
     """
@@ -95,8 +95,8 @@ class FirstStart:
         clock: IReactorTime,
         events: EventBus,
         logs: ILogs,
-        ask_page: AskPage,
-        note_status: Callable[[str, int], None] = lambda *_: None,
+        visitor: NewVisitor,
+        home_pages: HomePages,
         *,
         logins: Callable[[str], Mapping[str, str]] = lambda _: {},
         latest_facts: Callable[[str, App], Facts | None] = lambda *_: None,
@@ -104,12 +104,12 @@ class FirstStart:
         self._clock = clock
         self._events = events
         self._logs = logs
-        self._ask_page = ask_page
-        self._note_status = note_status
+        self.visitor = visitor
+        self.home_pages = home_pages
         self._logins = logins
         self._latest_facts = latest_facts
 
-    async def watch(self, name: str, app: IApp, placed: App) -> Page:
+    async def watch(self, name: str, app: IApp, placed: App) -> Visit:
         """Return the app's home page once the app has stayed up for a while and is ready.
 
         :param placed: its settings, with its real directory.
@@ -134,40 +134,51 @@ class FirstStart:
 
         timer = self._clock.callLater(wait_seconds(seconds), completed, "time")
         unsubscribe = self._events.subscribe(on_event)
-        pages = [Page(0)]
-        page = Deferred.fromCoroutine(self._home_page(name, app, placed)).addCallback(pages.append)
-        _ = page.addCallback(lambda _: completed("page"))
+        visit, asking = NO_VISIT, Background()
+
+        async def ask() -> None:
+            nonlocal visit
+            try:
+                visit = await self._home_page(name, app, placed)
+            finally:
+                completed("page")
+
+        asking.run(f"requesting the home page of {name}", ask())
         try:
             survived = await decided
         finally:
             unsubscribe()
-            page.cancel()
+            _ = asking.stop()
             if timer.active():
                 timer.cancel()
         if not survived:
             self._raise_death(name, app)
-        self._note_status(name, pages[-1].status)
-        is_intended = pages[-1].status == UNAVAILABLE and _has_health_check(placed)
-        if pages[-1].status >= SERVER_ERROR and not is_intended:
-            await self._raise_page(name, placed, pages[-1].status)
-        return pages[-1]
+        self.note(name, visit)
+        if visit.is_error and not (visit.status == UNAVAILABLE and _has_health_check(placed)):
+            await self._raise_page(name, placed, visit)
+        return visit
+
+    def note(self, name: str, visit: Visit) -> None:
+        if visit.works:
+            self.home_pages.note(name, visit.status)
 
     async def warnings(
-        self, name: str, app: IApp, placed: App, page: Page, facts: Callable[[], Awaitable[Facts]]
+        self, name: str, app: IApp, placed: App, page: Visit, facts: Callable[[], Awaitable[Facts]]
     ) -> list[str]:
         """Return the signs that visitors won't see the site, although it answers."""
         log = await self.workers_log(name, app)
         found = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
+        if page.loops:
+            return [*found, _redirect_loop(name)]
         if placed.proxied_because():  # rules may serve the page and its scripts
             return found
-        host = placed.main_host(name)
-        if page.loops and (await self._ask_page(app, host, "/", secure=True)).loops:
-            return [*found, _redirect_loop(name)]
         if page.status == UNAVAILABLE:
             found.append("its health check passes, but its home page is unavailable (503)")
         if page.status == NOT_FOUND:
             found += _missing_frontend(name, (await facts()).build.unshown_frontend)
-        return found + await self._missing_files(host, app, page)
+        if page.status == HTTPStatus.OK and page.answers[-1].is_html:
+            found += await self._missing_files(self.visitor(name, placed, app.connect))
+        return found
 
     async def workers_log(self, name: str, app: IApp, since: str = "") -> list[str]:
         """Return what an app has written since a time, or since its youngest worker started."""
@@ -185,13 +196,13 @@ class FirstStart:
         facts = site_facts(placed, log, source, logins=self._logins(name))
         return explain_page(name, log, facts, placed.cwd)
 
-    async def _missing_files(self, host: str, app: IApp, home: Page) -> list[str]:
+    async def _missing_files(self, visitor: Visitor) -> list[str]:
         """Return a warning if the first page loads scripts or style sheets that the app lacks."""
-        page = await self._ask_page(app, host, home.location) if home.location else home
+        page = await visitor.visit("/", PAGE_SECONDS, with_html=True)
         missing = [
             path
-            for path in page.files(home.location or "/")
-            if (await self._ask_page(app, host, path)).status == NOT_FOUND
+            for path in page_files(page.answers[-1].body, page.path)
+            if (await visitor.visit(path, PAGE_SECONDS)).status == NOT_FOUND
         ]
         if not missing:
             return []
@@ -201,15 +212,14 @@ class FirstStart:
             "ood help projects"
         ]
 
-    async def _home_page(self, name: str, app: IApp, placed: App) -> Page:
-        began, settling = self._clock.seconds(), wait_seconds(SETTLING_SECONDS)
-        while True:
-            page = await self._ask_page(app, placed.main_host(name), "/")
-            is_starting = page.status == UNAVAILABLE and not _has_health_check(placed)
-            patience = READY_SECONDS_MAX if is_starting else settling
-            if page.status < SERVER_ERROR or self._clock.seconds() >= began + patience:
-                return page
-            await deferLater(self._clock, wait_seconds(RETRY_SECONDS))
+    async def _home_page(self, name: str, app: IApp, placed: App) -> Visit:
+        def patience(visit: Visit) -> float:
+            is_starting = visit.status == UNAVAILABLE and not _has_health_check(placed)
+            return warm_up_seconds(placed, UNAVAILABLE) if is_starting else settling_seconds(visit)
+
+        if not placed.verify:
+            return NO_VISIT
+        return await check_home_page(self.visitor(name, placed, app.connect), patience)
 
     def _raise_death(self, name: str, app: IApp) -> None:
         last = next(iter(app.deaths().deaths), None)
@@ -218,16 +228,16 @@ class FirstStart:
         message = f"{name}: its worker {reason} soon after it started"
         raise WorkerError(message, f"see: ood why {quote(name)}", log)
 
-    async def _raise_page(self, name: str, placed: App, status: int) -> None:
+    async def _raise_page(self, name: str, placed: App, visit: Visit) -> None:
         lines = await self._logs.tail(name, LINES_READ)
-        message = f"{name} is running, but its home page fails: GET / returned {status}"
+        message = f"{name} is running, but its home page fails: {visit.describe()}"
         log = tuple(line.text for line in lines if line.stream != "ood")
         hint, cause = f"see its log: ood log {quote(name)}", self.logged_cause(name, placed, log)
         if cause is not None:
             message, hint = f"{message}, because {cause.text}", cause.advice
-        elif status == UNAVAILABLE:
+        elif visit.status == UNAVAILABLE:
             hint += (
                 f"; if the 503 is intended, choose a page that works: ood config -a {quote(name)} "
                 "-s healthPath /PATH"
             )
-        raise WorkerError(message, hint, log[-LINES_SHOWN:])
+        raise VerificationError(message, hint, with_response(log[-LINES_SHOWN:], visit))

@@ -8,6 +8,7 @@ from shlex import quote
 
 from ood.detect.databases.diagnosis import add_command, suspicion
 from ood.errors import InvalidError, OodError, ReleaseError, WorkerError
+from ood.model.deployment.verification import VerificationError
 from ood.model.plan import START, Plan
 
 
@@ -33,7 +34,9 @@ def naming_start_command(name: str, plan: Plan, *, is_new: bool = False) -> Iter
 def _is_failed_start(error: OodError) -> bool:
     if isinstance(error, InvalidError):
         return any(fault.key == "script" for fault in error.faults)
-    return isinstance(error, WorkerError) and not isinstance(error, ReleaseError)
+    return isinstance(error, WorkerError) and not isinstance(
+        error, ReleaseError | VerificationError
+    )
 
 
 def suggest_databases(error: WorkerError, name: str, engines: Sequence[str]) -> None:

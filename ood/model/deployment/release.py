@@ -29,11 +29,14 @@ KEEPING = "taking a snapshot"
 STARTING = "starting new workers"
 REPLACING = "stopping old workers, then starting new ones"
 HELD_BACK = "nothing new was pushed since the rollback"
+VERIFYING = "verifying the home page"
 SWITCHING = "switching"
 REMOVING = "removing old releases"
 _FORMER_STEPS = ("starting it beside the old one", "stopping the old one, then starting it")
 """How services of earlier releases report ``STARTING`` and ``REPLACING``."""
-UNCANCELLABLE_STEPS = frozenset({KEEPING, STARTING, REPLACING, SWITCHING, REMOVING, *_FORMER_STEPS})
+UNCANCELLABLE_STEPS = frozenset(
+    {KEEPING, STARTING, REPLACING, VERIFYING, SWITCHING, REMOVING, *_FORMER_STEPS}
+)
 """Steps during which a deployment continues even if the client disconnects."""
 
 RUNNING = "running"
@@ -70,6 +73,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar snapshot: ``none`` takes no snapshot. If one fails, ``required`` stops before a migration
         with the error ``snapshot_failed``, and ``optional`` goes on; by default, the app's setting
         ``snapshotRequired`` decides.
+    :ivar verify: false switches to the new release even if its home page fails.
     """
 
     source: str | None = None
@@ -82,6 +86,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     fresh: bool = False
     repeat: bool = False
     snapshot: str | None = None
+    verify: bool = True
 
 
 class FixOrder(Order, frozen=True, kw_only=True):

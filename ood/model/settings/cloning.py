@@ -4,7 +4,7 @@ COPIED = frozenset(
     {
         *("type", "script", "interpreter", "node", "nodeChoice", "directory", "shared"),
         *("handoff", "waitReady", "listenTimeout", "killTimeout", "stopSignal", "overlap"),
-        *("idleTimeout", "wakeOnChecks", "healthPath", "healthTimeout", "hangTimeout"),
+        *("idleTimeout", "wakeOnChecks", "healthPath", "healthTimeout", "hangTimeout", "verify"),
         *("autorestart", "minUptime", "maxRestarts", "expBackoffRestartDelay", "restartDelay"),
         *("maxMemoryRestart", "memoryLimit", "cpuLimit", "processLimit", "cronRestart"),
         *("schedule", "timezone", "watch", "ignoreWatch", "accessLog", "acknowledged", "allowRun"),

@@ -336,6 +336,18 @@ class ProgramSettings(
             group=Group.HEALTH,
         ),
     ] = 10_000
+    verify: Annotated[
+        bool,
+        Key(
+            kinds.BOOLEAN,
+            "Whether ood requests the home page from new workers, and keeps the old ones if only "
+            "they serve it. With healthPath, that path decides instead.",
+            types=(NODE,),
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = True
     hang_timeout: Annotated[
         int,
         Key(

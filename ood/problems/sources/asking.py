@@ -12,8 +12,8 @@ from ood.interfaces import Backend, BackendConnection
 from ood.model.document import App
 from ood.net.connect import connect_local
 from ood.problems.sources.looking import ANSWER_SECONDS
-from ood.problems.sources.visiting import Address, visit
 from ood.procmon.app import NodeApp
+from ood.procmon.verification.visiting import LIMITED, Connect, Visitor
 from ood.procmon.workers.worker import Worker
 from ood.traffic.traffic import Traffic
 
@@ -23,8 +23,6 @@ SILENT_SECONDS = 15.0
 """A worker that has missed three heartbeats is blocked; requests to it would only pile up."""
 TIMEOUT_SECONDS = ANSWER_SECONDS - 1
 """Timeout of a request, which ends before the look does."""
-LIMITED = 429
-"""The status once ood's requests have used up a site's rate limit, whether it works or not."""
 
 
 class Asker:
@@ -80,17 +78,9 @@ class Asker:
 
         return await self._visit(name, app, connect, path)
 
-    async def _visit(
-        self, name: str, app: App, connect: Callable[[], BackendConnection | None], path: str
-    ) -> list[int | None]:
-        def is_own(address: Address) -> bool:
-            is_routed = any(address.path.startswith(prefix) for prefix in app.routes)
-            return address.host in app.hosts(name) and not is_routed
-
-        address = Address(app.main_host(name), path)
-        return await visit(
-            self._reactor, self._clock, connect, address, follows=is_own, seconds=TIMEOUT_SECONDS
-        )
+    async def _visit(self, name: str, app: App, connect: Connect, path: str) -> list[int | None]:
+        visitor = Visitor(self._reactor, self._clock, name, app, connect)
+        return [answer.status for answer in (await visitor.visit(path, TIMEOUT_SECONDS)).answers]
 
 
 def verdict(statuses: Sequence[int | None]) -> int | None:

@@ -10,6 +10,7 @@ from shlex import quote
 
 from twisted.internet.interfaces import IReactorTime
 
+from ood.control.verification.history import HomePages
 from ood.interfaces import IStore
 from ood.model.apps.types import STATIC
 from ood.model.document import App
@@ -17,14 +18,14 @@ from ood.model.monitoring.problems import Relation, Trouble
 from ood.problems.apps import DEATHS_MIN
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
-from ood.problems.sources.asking import LIMITED, Asker, verdict
+from ood.problems.sources.asking import Asker, verdict
 from ood.problems.sources.core.failures import SERVED_MIN, SHARE_MIN, Failures, Responses
 from ood.problems.sources.core.pages import Findings, Pages
 from ood.problems.sources.core.words import listed
 from ood.problems.sources.fatalities import Fatal, Fatalities
-from ood.problems.sources.homepages import HomePages
 from ood.problems.sources.looking import Errands, held
 from ood.procmon.core.crashreport import masked
+from ood.procmon.verification.visiting import LIMITED
 from ood.traffic.failures import is_scanned, is_unasked
 from ood.traffic.traffic import CLIENT_LEFT, HANDED, PAGE, PIPE, TCP, AppTraffic, Traffic
 

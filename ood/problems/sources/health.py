@@ -12,8 +12,9 @@ from ood.interfaces import IStore
 from ood.model.monitoring.problems import Relation, Trouble
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
-from ood.problems.sources.asking import LIMITED, Asker
+from ood.problems.sources.asking import Asker
 from ood.problems.sources.looking import Errands, held
+from ood.procmon.verification.visiting import LIMITED
 from ood.procmon.workers.worker import Worker
 
 KIND = "health"

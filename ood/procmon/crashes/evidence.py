@@ -113,6 +113,9 @@ class CrashEvidence:
         if report != NOTHING:
             self._report, self._report_at = report, self._clock.seconds()
 
+    def last_lines(self) -> tuple[str, ...]:
+        return self._tail.last()
+
     async def capture_stack(self, joined: Sequence[JoinedEndpoint], stacks: Stacks) -> None:
         """Determine the stack of the process that has been silent for longest."""
         if not joined:

@@ -18,6 +18,7 @@ from ood.common.waiting import Obstacle
 from ood.errors import OodError
 from ood.interfaces import IApp
 from ood.model.death import DeathList
+from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.model.status import AppStatus, JobRun, JobStatus
 from ood.procmon.baseapp import BaseApp
@@ -150,7 +151,9 @@ class JobApp(BaseApp, WorkerOwner):
     async def send_signal(self, signal: Signals) -> None:
         self._launcher.send_signal(signal)
 
-    def restart(self, candidate: App | None = None) -> Deferred[None]:
+    def restart(
+        self, candidate: App | None = None, _: Verification = Verification.SKIP
+    ) -> Deferred[None]:
         """Use ``candidate`` for future runs; the current one continues."""
         if candidate is not None:
             self._reconfigure(candidate, self.hosts)

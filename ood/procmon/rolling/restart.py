@@ -16,12 +16,15 @@ from twisted.python.failure import Failure
 
 from ood.common.speed import wait_seconds
 from ood.errors import OodError, WorkerError
+from ood.model.deployment.release import VERIFYING
+from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core.restart import LOOP_SECONDS
 from ood.procmon.rolling import overlap
 from ood.procmon.rolling.replacement import Replacement
 from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS, was_edited
+from ood.procmon.verification.candidates import Verifier
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot
 from ood.procmon.workers.worker import Worker
@@ -55,7 +58,13 @@ class Restart:
     """
 
     def __init__(
-        self, launcher: Launcher, slots: Mapping[int, Slot], target: App, *, trusted: bool
+        self,
+        launcher: Launcher,
+        slots: Mapping[int, Slot],
+        target: App,
+        *,
+        trusted: bool,
+        verification: Verification = Verification.SKIP,
     ) -> None:
         self._app = launcher.app
         self._clock = launcher.app.context.clock
@@ -63,6 +72,7 @@ class Restart:
         self._slots = slots
         self._target = target
         self._trusted = trusted
+        self._verifier = Verifier(self._app, target, verification)
         self._last_old_serial = launcher.serial
         # If old workers kept dying as well, the new settings aren't to blame for a later death.
         dying = any(slot.history.early_deaths or slot.history.short_runs for slot in slots.values())
@@ -80,7 +90,8 @@ class Restart:
         """
         self._phase = "begun"
         try:
-            await self._replace_all()
+            with self._verifier.active():
+                await self._replace_all()
         except OodError:
             await self._roll_back()
             raise
@@ -309,7 +320,9 @@ class Restart:
         """
         app, before = self._app, slot.proven or target
         ending = self._settings_of(slot) if slot.worker is None else slot.worker.settings
-        with app.pool.queue_timeout(self._stop_seconds() + start_seconds(target)):
+        await self._until(lambda: self._verifier.has_baseline)
+        seconds = self._stop_seconds() + start_seconds(target) + self._verifier.seconds_max
+        with app.pool.queue_timeout(seconds):
             self._report_progress(f"stopping the old worker {slot.instance}")
             await self._empty(slot, drain=True)
             try:
@@ -334,7 +347,7 @@ class Restart:
                 raise error
 
     async def _start(self, new: Replacement, probation: float, *, quiet: bool = False) -> Worker:
-        """Start a new worker; return it when it has responded for ``probation`` seconds.
+        """Start a new worker; return it once it has lasted ``probation`` seconds, and is verified.
 
         :raises OodError: it failed, and is stopped.
         """
@@ -354,6 +367,10 @@ class Restart:
                 if not quiet:
                     self._report_progress(f"watching worker {new.instance} for {probation:g} s")
                 await self._until(failed, probation)
+            if self._verifier.is_active and new.worker is not None and new.is_online:
+                if not quiet:
+                    self._report_progress(VERIFYING)
+                await self._verifier.verify(new.worker)
             self._raise_if_aborted()
             return new.take()
         except BaseException:

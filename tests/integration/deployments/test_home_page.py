@@ -12,6 +12,7 @@ require('http').createServer((request, response) => {
   const { MODE } = process.env;
   if (MODE === 'closed') return response.writeHead(request.url === '/' ? 503 : 200).end();
   if (MODE === 'trust' && request.headers['x-forwarded-proto'] === 'https') return response.end();
+  if (request.headers.cookie === 'seen=1') return response.end();
   if (MODE === 'cookie') response.setHeader('Set-Cookie', 'seen=1');
   response.writeHead(302, { location: `https://${request.headers.host}/` }).end();
 }).listen(process.env.PORT);

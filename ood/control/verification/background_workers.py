@@ -1,0 +1,50 @@
+"""Watches the background workers that a command has started."""
+
+from __future__ import annotations
+
+from shlex import quote
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from ood.common.speed import wait_seconds
+from ood.interfaces import IApp
+from ood.model.apps.types import WORKER
+from ood.model.status import TaskStatus
+from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
+
+WATCHED_SECONDS_MAX = 15.0
+"""Longest wait, because the user waits too. The previous process may be finishing a long job."""
+POLL_SECONDS = 0.1
+EXITS_MIN = 2
+"""Exits that show a fault: the first may be due to a lock that its predecessor has left."""
+
+
+async def background_warnings(clock: IReactorTime, name: str, app: IApp) -> list[str]:
+    """Wait until an app's background workers stay up; describe those that don't."""
+    deadline = clock.seconds() + WATCHED_SECONDS_MAX
+    while True:
+        started = (task for task in app.status().tasks if task.kind == WORKER and task.running)
+        down = [task for task in started if not _stays_up(task)]
+        if all(map(_keeps_exiting, down)) or clock.seconds() >= deadline:
+            return [_describe(name, app, task) for task in down]
+        await deferLater(clock, POLL_SECONDS)
+
+
+def _stays_up(task: TaskStatus) -> bool:
+    least_ms = 1000 * wait_seconds(FIRST_PROBATION_SECONDS)
+    return any(one.state == "online" and (one.uptime_ms or 0) >= least_ms for one in task.workers)
+
+
+def _keeps_exiting(task: TaskStatus) -> bool:
+    return task.state == "errored" or any(
+        one.pid is None and one.restarts >= EXITS_MIN for one in task.workers
+    )
+
+
+def _describe(name: str, app: IApp, task: TaskStatus) -> str:
+    subject, label = f"its background worker {task.name}", f"{WORKER}.{task.name}"
+    death = next((death for death in app.deaths().deaths if death.task == label), None)
+    if death is None or not any(worker.restarts for worker in task.workers):
+        return f"{subject} hasn't started yet; to check: ood worker {quote(name)}"
+    return f"warning: {subject} can't start: {death.summary}; see: ood why {quote(name)}"

@@ -1,0 +1,1 @@
+"""Checks that workers serve their app's home page."""

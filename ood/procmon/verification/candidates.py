@@ -1,0 +1,108 @@
+"""Keeps visitors from new workers that fail on a home page which the old ones serve."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from contextlib import contextmanager
+from shlex import quote
+
+from ood.common.background import Background
+from ood.model.deployment.verification import Verification, VerificationError
+from ood.model.document import App
+from ood.procmon.baseapp import BaseApp
+from ood.procmon.core.causes import explain_page
+from ood.procmon.verification.home_page import (
+    check_home_page,
+    is_verified,
+    serves_home_page,
+    warm_up_seconds,
+    with_response,
+)
+from ood.procmon.verification.visiting import UNAVAILABLE, Connect, Visit, Visitor
+from ood.procmon.workers.worker import Worker
+from ood.system.processes import connected_ports
+
+
+class Verifier:
+    """Verifies the new workers of one restart."""
+
+    def __init__(self, app: BaseApp, target: App, verification: Verification) -> None:
+        self._app, self._target = app, target
+        wanted = verification if is_verified(target) else Verification.SKIP
+        # None until an old worker has answered.
+        self._is_required = {Verification.SKIP: False, Verification.REQUIRE: True}.get(wanted)
+        self._comparing = Background()
+
+    @property
+    def is_active(self) -> bool:
+        return self._is_required is not False
+
+    @property
+    def has_baseline(self) -> bool:
+        """Whether the old workers are no longer needed for comparison."""
+        return self._is_required is not None
+
+    @property
+    def seconds_max(self) -> float:
+        """The longest time that :meth:`verify` takes, with its last request."""
+        return 2 * warm_up_seconds(self._target, UNAVAILABLE) if self.is_active else 0
+
+    @contextmanager
+    def active(self) -> Iterator[None]:
+        """Verify only the workers that a block starts, and not those that undo it."""
+        if not self.has_baseline:  # in the background, so that a hung worker delays nothing
+            self._comparing.run(f"requesting the home page of {self._app.name}", self._compare())
+        try:
+            yield
+        finally:
+            self._decide(is_required=False)
+
+    async def verify(self, worker: Worker) -> None:
+        """Wait until a new worker serves the home page, needn't do so, or has ended.
+
+        :raises VerificationError: the page keeps failing.
+        """
+
+        def patience(visit: Visit) -> float:
+            if worker.state != "online" or not self.is_active:
+                return 0
+            if visit.status is None and worker.owner and self._waits_for_itself(worker):
+                worker.serve(worker.owner, worker.instance)
+            return warm_up_seconds(self._target, visit.status) if self.has_baseline else math.inf
+
+        began = self._app.context.clock.seconds()
+        visit = await check_home_page(self._visitor(worker.endpoints.connect), patience)
+        if visit.works:
+            self._decide(is_required=True)  # the next workers warm up without visitors, too
+        elif self._is_required and worker.state == "online":
+            raise self._error(worker, visit, self._app.context.clock.seconds() - began)
+
+    async def _compare(self) -> None:
+        self._is_required = await serves_home_page(self._visitor(self._app.connect))
+
+    def _decide(self, *, is_required: bool) -> None:
+        _ = self._comparing.stop()
+        self._is_required = is_required
+
+    def _visitor(self, connect: Connect) -> Visitor:
+        context = self._app.context
+        return Visitor(context.reactor, context.clock, self._app.name, self._target, connect)
+
+    def _waits_for_itself(self, worker: Worker) -> bool:
+        """Whether a worker has sent a request to its own app, which no other worker can answer."""
+        own = {self._target.port, *self._app.context.public_ports}
+        return not self._app.pool.accepting and bool(own & connected_ports(worker.tree.alive()))
+
+    def _error(self, worker: Worker, visit: Visit, seconds: float) -> VerificationError:
+        name, log = self._app.name, worker.evidence.last_lines()
+        message = f"{name}: the new worker fails on the home page: {visit.describe()}"
+        message += f" for {seconds:.0f} s"
+        if (cause := explain_page(name, log)) is not None:
+            message += f", because {cause.text}"
+        self._app.log(message)
+        hint = (
+            f"if it needs longer to warm up: ood config -a {quote(name)} -s listenTimeout 5m; to "
+            "switch anyway, add --no-verify"
+        )
+        return VerificationError(message, hint, with_response(log, visit))
