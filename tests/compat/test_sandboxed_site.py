@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import json
-
-from ood.common.clock import stamp, wall_time
 from tests.compat.test_site_data import HOST_NAME, ORDERS, POSTGRES, SiteDataCase
 from tests.support.ood import wait_until
 
@@ -39,11 +36,6 @@ class FourthReleaseTests(SiteDataCase):
         actions = self.machine.api(f"/actions?app={SITE}")["actions"]
         kinds = [action["kind"] for action in actions if action["by"]["via"] == "command"]
         self.assertEqual(kinds, ["deploy_app", "start_app", "init_app_from"])
-
-    def forget_missed_backups(self) -> None:
-        """Keep the service from starting with a backup, which would depend on today's date."""
-        path = self.machine.home / "backups/schedule.json"
-        path.write_text(json.dumps(json.loads(path.read_text()) | {"since": stamp(wall_time())}))
 
     def test_home_opens_and_keeps_its_data_and_variables_across_an_update(self) -> None:
         machine = self.machine

@@ -54,7 +54,8 @@ GROUPS = {
     ),
     "deployments": Group("integration.clones integration.deployments"),
     "backups": Group(
-        "integration.backups compat.test_backup compat.test_site_data compat.test_sandboxed_site"
+        """integration.backups compat.test_backup compat.test_site_data compat.test_sandboxed_site
+        compat.test_cloned_site"""
     ),
     "promises": Group(
         "integration.promises integration.guarded integration.commands.test_random_commands", jobs=3

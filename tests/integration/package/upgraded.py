@@ -26,8 +26,8 @@ APPS = {
 }
 """One app of each type; ``site`` gets port 3001."""
 KEEP_ALIVE, SHORT = 0, 4
-PACKAGED = ("34c36461", "fe049873")
-"""Releases that were Debian packages: the first and the latest."""
+PACKAGED = ("34c36461", "fe049873", "595ee532")
+"""Releases that were Debian packages: the first and the latest two."""
 
 
 def write_sites() -> None:
