@@ -24,4 +24,4 @@ class RedirectTests(SynchronousTestCase):
             "mailto:ann@shop.example": None,
             "http://[": None,
         }.items():
-            self.assertEqual(here.resolve(location), expected)
+            self.assertEqual(here.follow(location), expected)

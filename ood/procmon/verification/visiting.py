@@ -38,7 +38,7 @@ class Address(NamedTuple):
     secure: bool = False
     port: int = 0
 
-    def resolve(self, location: str) -> Address | None:
+    def follow(self, location: str) -> Address | None:
         """Return the address that a redirect from here names; None if it isn't a web page's."""
         base = f"{'https' if self.secure else 'http'}://{self.host}:{self.port}{self.path}"
         try:
@@ -137,7 +137,7 @@ class Visitor:
             asked.add((address, *cookies.values()))
             answers.append(answer := await self._ask(address, cookies, deadline, with_html))
             cookies |= {cookie.partition("=")[0]: cookie for cookie in answer.cookies}
-            target = address.resolve(answer.location) if answer.location else None
+            target = address.follow(answer.location) if answer.location else None
             if target is None or not self._is_own(target):
                 return Visit(tuple(answers), address.path)
             if (target, *cookies.values()) in asked or len(answers) > REDIRECTS_MAX:
