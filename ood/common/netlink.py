@@ -95,16 +95,19 @@ def _message(body: bytes, kind: int, flags: int, sequence: int) -> Message:
 
 def attributes(data: bytes) -> dict[int, bytes]:
     """Decode attributes by type; the last of duplicates wins."""
-    found: dict[int, bytes] = {}
+    return dict(attribute_list(data))
+
+
+def attribute_list(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and value of each attribute."""
     at, end = 0, len(data)
     unpack = _ATTRIBUTE.unpack_from
     while at + 4 <= end:
         length, kind = unpack(data, at)
         if length < 4 or at + length > end:
             raise NetlinkError(f"an attribute of {length} bytes where {end - at} are left")
-        found[kind & _TYPE_MASK] = data[at + 4 : at + length]
+        yield kind & _TYPE_MASK, data[at + 4 : at + length]
         at += length + 3 & ~3
-    return found
 
 
 def family_request(name: str, sequence: int) -> bytes:

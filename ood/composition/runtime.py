@@ -26,6 +26,7 @@ from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
 from ood.model.document import App
+from ood.model.logins import Login
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.commands import Commands
 from ood.procmon.context import MonitorContext
@@ -78,6 +79,8 @@ class Runtime:
         )
         self.confiner = Confiner(base.home.apps, home)
         self.confiner.ports.databases_of = self.databases.ports
+        self.confiner.ports.logins_of = self._logins
+        self.confiner.ports.configured = lambda: store.document.apps
         self.databases.changed = self.confiner.ports.repair
         self.analyzer = Analyzer(Runner(base.reactor, base.clock), base.home.apps)
         self.memory = MemoryGuard(base.clock)
@@ -126,6 +129,10 @@ class Runtime:
         app = self._apps().find(name)
         assert isinstance(app, BaseApp), "it has a program"
         return app
+
+    def _logins(self, app: str) -> list[Login]:
+        remote = (login for one in self.databases.remote(app) for login in (one.login, one.here))
+        return [*self.databases.stored(app), *remote]
 
     def _retry(self, app: str) -> None:
         """Start an app whose Node was missing, if it still exists."""

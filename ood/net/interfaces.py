@@ -36,18 +36,24 @@ MESSAGE_BYTES_MAX = 1 << 16
 
 
 @implementer(IReadDescriptor)
-class AddressWatch:
-    """Calls ``changed`` after an address changes, and sometimes spuriously.
+class NetlinkWatch:
+    """Calls ``changed`` after the kernel has notified one of the multicast ``groups``.
 
     :raises OSError: the kernel doesn't support it here.
     """
 
-    def __init__(self, reactor: Any, changed: Callable[[], None]) -> None:
+    def __init__(
+        self, reactor: Any, changed: Callable[[], None], protocol: int, groups: int
+    ) -> None:
         self._reactor = reactor
         self._changed = changed
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
-        self._sock = socket.socket(socket.AF_NETLINK, kind, socket.NETLINK_ROUTE)
-        self._sock.bind((0, GROUPS))
+        self._sock = socket.socket(socket.AF_NETLINK, kind, protocol)
+        try:
+            self._sock.bind((0, groups))
+        except OSError:
+            self._sock.close()
+            raise
         reactor.addReader(self)
 
     def stop(self) -> None:
@@ -58,7 +64,7 @@ class AddressWatch:
         return self._sock.fileno()
 
     def logPrefix(self) -> str:
-        return "addresses"
+        return "netlink"
 
     def doRead(self) -> None:
         """Read the kernel's messages, whose content doesn't matter."""
@@ -71,3 +77,10 @@ class AddressWatch:
 
     def connectionLost(self, reason: Failure) -> None:
         """Do nothing: the reactor stops."""
+
+
+class AddressWatch(NetlinkWatch):
+    """Calls ``changed`` after an address changes, and sometimes spuriously."""
+
+    def __init__(self, reactor: Any, changed: Callable[[], None]) -> None:
+        super().__init__(reactor, changed, socket.NETLINK_ROUTE, GROUPS)

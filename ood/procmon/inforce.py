@@ -22,7 +22,7 @@ from ood.model.security.sandbox import (
 )
 from ood.procmon.workers.worker import Worker
 from ood.system import processes
-from ood.system.confinement import privatetmp
+from ood.system.confinement import overlayroot, privatetmp
 from ood.system.confinement.confiner import Confiner
 
 FIXED_AT_START = ("allowRead", "allowWrite", "allowRun")
@@ -43,12 +43,14 @@ def in_force(
     confiner: Confiner, apps: Iterable[Program], runs_here: Callable[[App], bool]
 ) -> ConfinementStatus:
     """Leave out the confined apps of other machines, whose users and files aren't here."""
-    apps = (app for app in apps if runs_here(app.settings) or not app.settings.confine)
+    apps = [app for app in apps if runs_here(app.settings) or not app.settings.confine]
+    has_clones = any(app.settings.clone_of and app.settings.confine for app in apps)
     confiner.ports.repair()
     return ConfinementStatus(
         landlock=landlock.version(),
         ports_fault=confiner.ports.fault if os.geteuid() == 0 else NOT_ROOT,
         temporary_fault=privatetmp.fault(),
+        clones_fault=confiner.isolation_fault() if has_clones else "",
         shares_processors=cgroups.shares_processors(),
         hides_processes=_hides_processes(),
         apps=tuple(_of_app(confiner, app) for app in apps),
@@ -89,7 +91,9 @@ def _exceptions(in_use: Sequence[App]) -> Iterator[str]:
 
 
 def _is_confined(worker: Worker) -> bool:
-    """Whether it was started confined; of that, the kernel shows only no_new_privs."""
+    """Whether it was started confined; of that, the kernel shows only no_new_privs and mounts."""
+    if worker.settings.clone_of and not overlayroot.fault() and overlayroot.is_missing(worker.pid):
+        return False
     return worker.settings.confine and processes.status_field(worker.pid, "NoNewPrivs") != "0"
 
 

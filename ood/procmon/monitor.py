@@ -36,7 +36,7 @@ from ood.procmon.sleeper import Sleeper
 from ood.procmon.temporary import TemporaryFiles
 from ood.procmon.upgrade import SavedWorker
 from ood.procmon.watchdog import Watchdog
-from ood.system.confinement.ports import REPAIR_SECONDS
+from ood.system.confinement.watch import RulesetWatch
 
 Program = NodeApp | JobApp
 STOP_SLACK_SECONDS = 10.0
@@ -65,12 +65,12 @@ class ProcessMonitor(Service):
         clock = context.clock
         self._changes = Condition(clock)
         self._leftovers = Leftovers(context, lambda: self.converge(self._document))
-        self._watchers: tuple[Watchdog | Periodic, ...] = (
+        self._watchers: tuple[Watchdog | Periodic | RulesetWatch, ...] = (
             Watchdog(context, self.long_running),
             Rebalancer(clock, self.long_running),
             Sleeper(clock, self.long_running),
             Scaler(clock, self.long_running, context.machine),
-            Periodic(clock, REPAIR_SECONDS, context.confiner.ports.repair),
+            RulesetWatch(context.reactor, clock, context.confiner.ports.repair),
             context.memory,
             TemporaryFiles(context, lambda: self._document.apps),
         )

@@ -25,8 +25,7 @@ from ood.errors import WorkerError
 from ood.system import processes
 from ood.system.accounts import SystemUser
 from ood.system.command import ResolvedCommand
-from ood.system.confinement import privatetmp
-from ood.system.confinement.entering import enter
+from ood.system.confinement import entering
 from ood.system.environment import IPC_FD
 from ood.system.processtree import KILLED_SECONDS, POLL_SECONDS
 
@@ -190,7 +189,7 @@ class _RestrictedProcess(Process):
                 os.setuid(0)  # it has had the user's rights on files so far
                 os.setgid(0)
                 if command.confinement is not None:
-                    privatetmp.mount(command.confinement)
+                    entering.mount(command.confinement, command.account)
             if command.group is not None:
                 command.group.take(os.getpid())
             if gid is not None:
@@ -199,7 +198,7 @@ class _RestrictedProcess(Process):
                     os.setgroups(sorted(command.account.groups))
                     os.setuid(uid)
             if command.confinement is not None:
-                enter(command.confinement, own_links=not command.account.other)
+                entering.enter(command.confinement, own_links=not command.account.other)
             os.execve(executable, *rest)  # noqa: S606 - setsid, by its full path
         except OSError as error:
             os.write(2, f"ood can't start the program: {error}\n".encode())

@@ -108,6 +108,13 @@ class ConfinedTestCase(SynchronousTestCase):
         self.service.ood("start", site.name)
         return site
 
+    def cloned(self, site: Site, *options: str) -> Site:
+        clone = Site(self.service, f"{site.name}-staging")
+        self.addCleanup(self.service.run, "delete", clone.name, "--purge")
+        self.service.ood("clone", site.name, clone.name, *options)
+        self.service.ood("config", "-a", clone.name, "--unset", "basicAuth")
+        return clone
+
     def open_directory(self, name: str) -> Path:
         """Return a new directory that every user can write to, like /tmp."""
         directory = self.service.directory / name

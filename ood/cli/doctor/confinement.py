@@ -11,6 +11,7 @@ from ood.common.landlock import REFER_SINCE, TRUNCATE_SINCE
 from ood.model.document import App
 from ood.model.security.sandbox import (
     NO_MOUNTS,
+    NO_OVERLAYS,
     NO_PROPAGATION,
     NOT_ROOT,
     OFF,
@@ -20,16 +21,18 @@ from ood.model.security.sandbox import (
 )
 
 CHECK = "confinement"
+NFTABLES_FIX = "run ood as root, on a kernel with the nf_tables module"
 NO_FORWARDING = {
     "Postfix": "postconf -e forward_path= && postfix reload",
     "Exim": "remove the router userforward in /etc/exim4, then: systemctl restart exim4",
 }
-PRIVATE_TMP_FIXES = {
+FIXES = {
     NOT_ROOT: "run it as a system service: sudo ood install",
     NO_MOUNTS: (
         f"ood install && systemctl restart {UNIT_NAME}, which restarts all apps; "
         "a container must allow CAP_SYS_ADMIN and mounts"
     ),
+    NO_OVERLAYS: "modprobe overlay, then restart ood; an unprivileged container can't do this",
     NO_PROPAGATION: "mount --make-rshared /, then restart ood",
 }
 
@@ -75,9 +78,12 @@ def _files(status: ConfinementStatus) -> Finding:
 def _machine(status: ConfinementStatus, *, has_unit: bool) -> Iterator[Finding]:
     if status.ports_fault:
         text = f"sandboxed apps can bypass other apps' access rules ({status.ports_fault})"
-        yield Finding(WARN, CHECK, text, "run ood as root, on a kernel with the nf_tables module")
+        yield Finding(WARN, CHECK, text, NFTABLES_FIX)
     else:
         yield Finding(OK, CHECK, "sandboxed apps can't connect to other apps' ports")
+    if fault := status.clones_fault:
+        text = f"clones may be able to reach production's databases ({fault})"
+        yield Finding(WARN, CHECK, text, FIXES.get(fault, NFTABLES_FIX))
     if status.shares_processors:
         yield Finding(OK, CHECK, "apps get equal CPU shares under load")
     else:
@@ -96,7 +102,7 @@ def _machine(status: ConfinementStatus, *, has_unit: bool) -> Iterator[Finding]:
 
 def _temporary(status: ConfinementStatus, *, has_unit: bool) -> Iterator[Finding]:
     if fault := status.temporary_fault:
-        text, fix = f"sandboxed apps have no private /tmp: {fault}", PRIVATE_TMP_FIXES.get(fault)
+        text, fix = f"sandboxed apps have no private /tmp: {fault}", FIXES.get(fault)
         if fix and has_unit:
             yield Finding(WARN, CHECK, text, fix)
         else:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping
 
+from ood.model.security.outgoing import is_port
+
 _FOR_INSTALLING = re.compile(
     # The system's, and those that ood sets for every build.
     r"PATH|HOME|USER|LOGNAME|TMPDIR|TZ|TZDIR|LANG|LC_[A-Z_]+|XDG_CACHE_HOME|CI|OOD_(APP|RUN)"
@@ -21,13 +23,26 @@ _FOR_INSTALLING = re.compile(
 )
 _DATABASE_URL = re.compile(r"(postgres(?:ql)?|mysql|mariadb|mongodb|rediss?)(?:\+srv)?://")
 _REFERENCE = re.compile(r"\$\{(\w+)")
+_URL_PORT = re.compile(r"\b(?:https?|socks\w{0,2}|ssh|git)://[^\s/]*:([0-9]+)(?![^\s/\"'])")
 SETTINGS_FILES = (".npmrc", ".yarnrc", ".yarnrc.yml", "bunfig.toml")
 """Package managers' settings in a project, which may take a token from a variable."""
+REGISTRY_PORTS_MAX = 16
+"""Each takes a firewall rule, and a project could name thousands."""
 
 
 def referenced(settings: Iterable[str]) -> set[str]:
     """Return the variables that the texts of package managers' settings use."""
     return {name for text in settings for name in _REFERENCE.findall(text)}
+
+
+def registry_ports(env: Mapping[str, str], settings: Collection[str]) -> frozenset[int]:
+    """Return the ports in the URLs of registries, proxies and mirrors.
+
+    :param settings: the texts of package managers' settings, and the URL of the app's source.
+    """
+    variables = install_variables(env, referenced(settings), ())
+    ports = (port for text in (*settings, *variables.values()) for port in _URL_PORT.findall(text))
+    return frozenset(sorted({int(port) for port in ports if is_port(port)})[:REGISTRY_PORTS_MAX])
 
 
 def install_variables(

@@ -7,7 +7,7 @@ import os
 import re
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -20,7 +20,12 @@ from ood.deploy.core.commanderrors import (
     CommandErrors,
     names_log_file,
 )
-from ood.deploy.core.installvariables import SETTINGS_FILES, install_variables, referenced
+from ood.deploy.core.installvariables import (
+    SETTINGS_FILES,
+    install_variables,
+    referenced,
+    registry_ports,
+)
 from ood.deploy.core.reuse import is_refused_write
 from ood.deploy.releases.reuse import Reuse
 from ood.detect.directory import Directory
@@ -119,6 +124,7 @@ class Steps:
         self.reuse = reuse
         self.has_migrated = False
         self._step = ""
+        self._manager_settings: list[str] = []
         self._fetching = False
 
     @contextmanager
@@ -142,7 +148,8 @@ class Steps:
         """Give package managers the variables that their settings in the sources refer to."""
         files = Directory(Path(self.context.target), confined=True)
         paths = (os.path.join(place, name) for place in {"", directory} for name in SETTINGS_FILES)
-        names = self.context.install_names | referenced(files.text(path) or "" for path in paths)
+        self._manager_settings = [files.text(path) or "" for path in paths]
+        names = self.context.install_names | referenced(self._manager_settings)
         self.context = replace(self.context, install_names=names)
 
     def begin(self, step: str) -> None:
@@ -228,7 +235,7 @@ class Steps:
             group=builds_group(),
         )
         kills = OomKills()
-        with self._guarded(errors) as on_start:
+        with self._registries(installing), self._guarded(errors) as on_start:
             outcome = await self.runner.run(
                 command,
                 {**base, **(env or {})},
@@ -264,9 +271,19 @@ class Steps:
         account, stages = self.context.account, self.context.confinement
         if stages is None or not stages.examiner.app.allow_outgoing:
             return account
+        if installing and stages.examiner.app.clone_of:
+            return outgoing.marked(account, outgoing.INSTALLS)
         if installing or self._fetching:
             return outgoing.marked(account, outgoing.DOWNLOADS)
         return account if self.has_migrated else outgoing.marked(account, outgoing.BUILDS)
+
+    def _registries(self, installing: bool) -> AbstractContextManager[None]:
+        """Let a clone's package manager reach its registries and proxies within the block."""
+        stages = self.context.confinement
+        if stages is None or not (installing and stages.examiner.app.clone_of):
+            return nullcontext()
+        settings = (*self._manager_settings, stages.examiner.app.source or "")
+        return stages.opened(registry_ports(self.context.env, settings))
 
     @contextmanager
     def _guarded(self, errors: CommandErrors) -> Iterator[Callable[[int], None]]:

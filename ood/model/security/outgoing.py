@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from ipaddress import ip_network
 from typing import Any, NamedTuple
 
@@ -40,7 +41,11 @@ def destination(text: str) -> Destination:
         raise ValueError(f"{text} {reason}") from None
 
 
-def destinations(values: tuple[str, ...]) -> frozenset[Destination]:
+def is_port(text: str) -> bool:
+    return re.fullmatch("[0-9]{1,5}", text) is not None and 0 < int(text) <= PORT_MAX
+
+
+def destinations(values: Iterable[str]) -> frozenset[Destination]:
     return frozenset(destination(value) for value in values if value != NONE)
 
 

@@ -11,6 +11,7 @@ SHARED_TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm")  # noqa: S108 - nothing is c
 NOT_ROOT = "ood doesn't run as root"
 NO_LANDLOCK = "the kernel has no Landlock"
 NO_MOUNTS = "the service is not allowed to create mount namespaces"
+NO_OVERLAYS = "the service can't mount overlay file systems"
 NO_PROPAGATION = "/ is a private mount, so apps wouldn't see disks that are mounted later"
 
 
@@ -36,6 +37,7 @@ class ConfinementStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     """:ivar landlock: the version of Landlock in use; 0 if the service can't use it.
     :ivar ports_fault: why neighbours' ports aren't closed; empty if they are.
     :ivar temporary_fault: why apps get no private /tmp; empty if they do, None if unknown.
+    :ivar clones_fault: why the clones here aren't isolated; empty if they are, or there are none.
     :ivar shares_processors: whether the kernel divides busy processors among sites.
     :ivar hides_processes: whether sites see only their own processes and arguments.
     :ivar apps: the apps that run programs on this machine.
@@ -44,6 +46,7 @@ class ConfinementStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     landlock: int = 0
     ports_fault: str = ""
     temporary_fault: str | None = None
+    clones_fault: str = ""
     shares_processors: bool = False
     hides_processes: bool = False
     apps: tuple[AppConfinement, ...] = ()

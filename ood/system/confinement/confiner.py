@@ -9,8 +9,8 @@ import shlex
 import shutil
 import stat
 import sys
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -35,7 +35,7 @@ from ood.model.values.node_versions import SYSTEM as KEPT_NODE
 from ood.model.values.placeholders import DATA
 from ood.system import sealing
 from ood.system.accounts import SystemUser, find
-from ood.system.confinement import privatetmp
+from ood.system.confinement import overlayroot, privatetmp
 from ood.system.confinement.messages import INIT
 from ood.system.confinement.policy import Confinement, is_within, overlaps
 from ood.system.confinement.ports import NeighbourPorts, Occupant, debugger_port, friends_of
@@ -83,6 +83,7 @@ class BuildConfinement:
     :ivar env: variables that keep commands from the settings in the site's home, with which a
         site that was broken into could put its code into the next release.
     :ivar examiner: explains the errors of the project's own commands.
+    :ivar opened: lets a clone's package managers connect to further ports within a block.
     """
 
     fetching: Confinement
@@ -90,6 +91,7 @@ class BuildConfinement:
     building: Confinement
     env: Mapping[str, str]
     examiner: Examiner
+    opened: Callable[[frozenset[int]], AbstractContextManager[None]]
 
 
 def allowed_paths(apps: str, name: str, app: App, paths: Iterable[str]) -> tuple[str, ...]:
@@ -143,7 +145,13 @@ class Confiner:
 
     def occupant(self, name: str, app: App, port: int | None = None) -> Occupant:
         user, friends, debugger = self._user_of(app), friends_of(app), debugger_port(app)
-        return Occupant(name, user, app.confine, port, friends, debugger, app.allow_outgoing)
+        return Occupant(
+            name, user, app.confine, port, friends, debugger, app.allow_outgoing, app.clone_of
+        )
+
+    def isolation_fault(self) -> str:
+        """Return why this machine can't keep clones from production; empty if it can."""
+        return self.ports.outgoing.clone_fault() or overlayroot.fault()
 
     def is_own(self, account: SystemUser) -> bool:
         """Whether ood made this user for a site, so that a limit on it affects nothing else."""
@@ -193,10 +201,12 @@ class Confiner:
         sendmail = self._modules("sendmail.cjs") if self._sendmail_needs_privileges() else ()
         # No version of Landlock lets a file move to where it could be executed.
         copies = bool(base.preloads or sealed is None or app.allow_run)
+        copies |= bool(base.own_sockets and app.allow_write)  # these are separate mounts
         with acting_as(account.identity):
             sockets = tuple(filter(privatetmp.may_be_socket, app.allow_read))
         granted = (*base.system, *{*base.read} - {*sockets}, *base.write, *base.run, code)
-        private = self._private(name, account, granted)
+        can_mount = base.own_sockets or not privatetmp.fault()
+        private = self._private(name, account, granted) if can_mount else {}
         if private:
             env["OOD_RENAMES"] = json.dumps({"mounts": private, "copies": copies})
         renames = self._modules(RENAMES) if copies or private else ()
@@ -206,7 +216,7 @@ class Confiner:
             run=(*base.run, managers, *([code] if sealed is None else [])),
             programs=tuple(sealed or ()),
             private=private,
-            sockets=sockets,
+            sockets=() if base.own_sockets else sockets,
             umask=UMASK,
             env=_unless_set(env, app),
             preloads=(*renames, *sendmail),
@@ -214,8 +224,6 @@ class Confiner:
 
     def _private(self, name: str, account: SystemUser, granted: Collection[str]) -> dict[str, str]:
         """Return an app's private directories, except those that would cover a granted path."""
-        if privatetmp.fault():
-            return {}
         needed, remote = set(granted), remote_mounts()
         with acting_as(account.identity):
             for path in granted:
@@ -282,12 +290,14 @@ class Confiner:
         }
         neighbour_at = partial(self.ports.neighbour_at, name)
         then = "deploy" if name in self._document.apps else INIT
+        occupant = self.occupant(name, app)
         return BuildConfinement(
-            fetching=replace(base, read=("/",)),
+            fetching=replace(base, read=("/",), own_sockets=()),
             installing=replace(installing, read=(*installing.read, keys)),
             building=replace(building, read=(*building.read, keys)),
             env=_unless_set(env, app),
             examiner=Examiner(name, app, account, building, data, target, neighbour_at, then),
+            opened=lambda ports: self.ports.occupied(replace(occupant, registries=ports)),
         )
 
     # -- both
@@ -298,6 +308,7 @@ class Confiner:
         nodes = self._home / NODES_DIRECTORY
         directories = [*inherited.get("PATH", "").split(":"), node, str(nodes / KEPT_NODE / "bin")]
         renames = self._modules(RENAMES) if 0 < landlock.version() < landlock.REFER_SINCE else ()
+        is_isolated = app.clone_of and not overlayroot.fault()
         return Confinement(
             system=(*SYSTEM, sys.prefix, sys.base_prefix, *_installations(directories)),
             hidden=(str(self._home), self.apps, *self._neighbours(name)),
@@ -307,6 +318,8 @@ class Confiner:
             ),
             write=KERNEL_FILES,
             run=(str(nodes),),
+            # As one mount, so that renames and hard links work among its directories.
+            own_sockets=(os.path.join(self.apps, name),) if is_isolated else (),
             tasks=task_limit(app) if self.is_own(account) else app.process_limit,
             preloads=renames,
         )

@@ -1,4 +1,4 @@
-"""Confines the calling process, between its change of user and the start of a site's program."""
+"""Confines the calling process, between its fork and the start of a site's program."""
 
 from __future__ import annotations
 
@@ -10,12 +10,23 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 
 from ood.common import landlock
-from ood.system.confinement import privatetmp
+from ood.system.accounts import SystemUser
+from ood.system.confinement import mounting, overlayroot, privatetmp
+from ood.system.confinement.paths import opened, pinned, resolved
 from ood.system.confinement.policy import Confinement, is_within
 
-LINKS_MAX = 40
-"""Symbolic links to follow in one path, as in the kernel."""
-_PATH_ONLY = os.O_PATH | os.O_CLOEXEC
+
+def mount(confinement: Confinement, account: SystemUser) -> None:
+    """Set up the mounts of ``confinement``, while the process is still root's.
+
+    :raises OSError: the kernel refused.
+    """
+    if confinement.private or confinement.own_sockets:
+        mounting.unshare()
+    if confinement.own_sockets:
+        overlayroot.enter(confinement, account)
+    privatetmp.mount(confinement)
+    mounting.withhold_capability()
 
 
 def enter(confinement: Confinement, *, own_links: bool) -> None:
@@ -51,7 +62,7 @@ def _grants(confinement: Confinement, distrusted: int) -> Iterator[tuple[str, in
     """Yield paths without symbolic links, with their rights."""
 
     def real(paths: Collection[str]) -> set[str]:
-        return {_resolved(path, distrusted) for path in paths}
+        return {resolved(path, distrusted) for path in paths}
 
     write = real(confinement.write)
     excepted = write | real(confinement.hidden)
@@ -75,54 +86,22 @@ def _without(root: str, excepted: Collection[str]) -> Iterator[str]:
                 yield from _without(path, below)
 
 
-def _resolved(path: str, distrusted: int) -> str:
-    """Resolve the symbolic links in a path, except for those of the user ``distrusted``, and
-    those that a user has left in somebody else's directory, such as /tmp.
-    """
-    done, names, links = "/", path.split("/")[::-1], 0
-    while names:
-        step = os.path.normpath(os.path.join(done, names.pop()))
-        with suppress(OSError):
-            status = os.lstat(step)
-            is_link = stat.S_ISLNK(status.st_mode) and links < LINKS_MAX
-            if is_link and status.st_uid in {0, os.stat(done).st_uid} - {distrusted}:
-                target = os.readlink(step)
-                names += target.split("/")[::-1]
-                step, links = "/" if target.startswith("/") else done, links + 1
-        done = step
-    return done
-
-
 def _allow(rules: landlock.Ruleset, path: str, rights: int) -> None:
     """Grant rights on ``path``, unless it is missing or leads through a symbolic link."""
-    descriptor = _opened(path)
-    if descriptor is None:
-        return
-    try:
-        if os.readlink(f"/proc/self/fd/{descriptor}") == path:
-            rules.allow(descriptor, rights)
-    except OSError as error:
-        if error.errno != errno.EBADFD:  # a namespace's file: Landlock doesn't restrict these
-            raise
-    finally:
-        os.close(descriptor)
+    with pinned(path) as descriptor:
+        try:
+            if descriptor is not None:
+                rules.allow(descriptor, rights)
+        except OSError as error:
+            if error.errno != errno.EBADFD:  # a namespace's file: Landlock doesn't restrict these
+                raise
 
 
 def _allow_program(rules: landlock.Ruleset, path: str) -> None:
-    descriptor = _opened(path)
-    if descriptor is None:
-        return
-    try:
+    with opened(path) as descriptor:
+        if descriptor is None:
+            return
         status = os.fstat(descriptor)
         is_writable = status.st_uid != 0 or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
         if stat.S_ISREG(status.st_mode) and not is_writable:
             rules.allow(descriptor, landlock.RUN)
-    finally:
-        os.close(descriptor)
-
-
-def _opened(path: str) -> int | None:
-    try:
-        return os.open(path, _PATH_ONLY | os.O_NOFOLLOW)
-    except OSError:
-        return None

@@ -20,14 +20,14 @@ ONLY_IF = "only if the app is meant to do that"
 """A refusal may as well be an intruder's attempt."""
 
 SIGNS = re.compile(
-    r"EACCES|EPERM|ECONNREFUSED|connect ENOENT|EAGAIN|Permission denied|uv_thread_create"
+    r"EACCES|EPERM|EROFS|ECONNREFUSED|connect ENOENT|EAGAIN|Permission denied|uv_thread_create"
 )
 """A quick test for output that is worth reading line by line."""
 LINE_LENGTH_MAX = 2000
 """Characters of a line to read; errors are named near its beginning."""
 
 _READING = frozenset({"scandir", "opendir", "read"})
-_CALL = re.compile(r"E(?:ACCES|PERM): [a-z ]{1,30}, (\w+) '([^']+)'(?: -> '([^']+)')?")
+_CALL = re.compile(r"E(?:ACCES|PERM|ROFS): [a-z -]{1,30}, (\w+) '([^']+)'(?: -> '([^']+)')?")
 _PATTERNS = (
     (RUN, re.compile(r"\bspawn(?:Sync)? (\S*/\S+) EACCES")),
     (RUN, re.compile(r"(?::|execute|command) ['‘]?([^\s'‘’]*/[^\s'‘’]+)['’]?: Permission denied")),  # noqa: RUF001

@@ -23,6 +23,7 @@ class Confinement:
     :ivar create: directories that are created first, because a right needs an existing path.
     :ivar private: the app's own directories, by the shared ones that they replace, such as /tmp.
     :ivar sockets: the host's sockets to link into ``private``; they may appear later.
+    :ivar own_sockets: if set, Unix sockets are refused outside these directories and ``write``.
     :ivar tasks: limit on the processes and threads of its user; None for no limit.
     :ivar umask: None keeps the service's.
     :ivar env: variables that lead programs to the places that they may use.
@@ -38,6 +39,7 @@ class Confinement:
     create: tuple[str, ...] = ()
     private: Mapping[str, str] = field(default_factory=dict)
     sockets: tuple[str, ...] = ()
+    own_sockets: tuple[str, ...] = ()
     tasks: int | None = None
     umask: int | None = None
     env: Mapping[str, str] = field(default_factory=dict)

@@ -7,7 +7,7 @@ import os
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from shlex import quote
 
@@ -16,12 +16,11 @@ from twisted.logger import Logger
 from ood.errors import WorkerError
 from ood.model.conflicts import local_upstream_ports
 from ood.model.document import BY_HAND, INSPECT, App, Document
-from ood.model.security.outgoing import PORT_MAX, destinations
-from ood.system.confinement.nftables import Exemption, PortRules, PortTable
-from ood.system.confinement.outgoing import OutgoingLimits, exemptions
+from ood.model.logins import Login
+from ood.model.security.outgoing import PORT_MAX
+from ood.system.confinement.outgoing import Limit, OutgoingLimits
+from ood.system.confinement.tables import PortRules, PortTable
 
-REPAIR_SECONDS = 2.0
-"""Interval between checks that the rules are still there; each takes microseconds."""
 DEBUGGER_PORT = 9229
 """Where Node's inspector listens unless an option names a port."""
 NO_SANDBOX = "the app needs the sandbox (confine true) and its own user (user new)"
@@ -37,6 +36,8 @@ class Occupant:
     :ivar friends: the apps that it may connect to, if the document doesn't have its app yet.
     :ivar debugger: the port of its inspector, which runs any code, so no site may connect to it.
     :ivar outgoing: its ``allowOutgoing``, which holds while the document doesn't have its app.
+    :ivar clone_of: its original, likewise.
+    :ivar registries: the ports of the registries and proxies that a clone is installing from.
     """
 
     app: str
@@ -46,6 +47,8 @@ class Occupant:
     friends: tuple[str, ...] = ()
     debugger: int | None = None
     outgoing: tuple[str, ...] = ()
+    clone_of: str | None = None
+    registries: frozenset[int] = frozenset()
 
 
 def friends_of(app: App) -> tuple[str, ...]:
@@ -79,6 +82,8 @@ class NeighbourPorts:
     :param user_of: returns the user id of an app, as in :class:`Occupant`.
     :ivar fault: why the rules aren't in force; empty if they are.
     :ivar databases_of: returns the local ports of the databases that ood runs for an app.
+    :ivar logins_of: returns all databases of an app, with each of their addresses.
+    :ivar configured: returns all apps, even while the service stops and its document is empty.
     """
 
     log = Logger()
@@ -86,14 +91,15 @@ class NeighbourPorts:
     def __init__(self, home: str, user_of: Callable[[App], int | None]) -> None:
         table = f"ood_{hashlib.sha256(os.fsencode(home)).hexdigest()[:8]}"
         self._table = PortTable(table)
-        self.outgoing = OutgoingLimits(f"{table}_outgoing", self._exemptions)
+        self.outgoing = OutgoingLimits(table, self._limits, self._production)
         self.databases_of: Callable[[str], Iterable[int]] = lambda _: ()
+        self.logins_of: Callable[[str], Iterable[Login]] = lambda _: ()
+        self.configured: Callable[[], Mapping[str, App]] = lambda: self._document.apps
         self._user_of = user_of
         self._document = Document()
         self._occupants: dict[object, Occupant] = {}
         self._additional: dict[str, Collection[int]] = {}
         self._users: dict[str | None, int | None] = {}
-        self._applied: PortRules | None = None
         self._started = False
         self.fault = ""
 
@@ -108,12 +114,9 @@ class NeighbourPorts:
 
     def stop(self) -> None:
         """Remove the rules; call this when no site runs any more."""
-        if self._started:
-            with suppress(OSError):
-                self._table.replace(PortRules())
-        self._table.close()
+        self._table.remove()
         self.outgoing.stop()
-        self._started, self._applied = False, None
+        self._started = False
 
     def converge(self, document: Document) -> None:
         self._document = document
@@ -165,58 +168,46 @@ class NeighbourPorts:
         return {occupant.port for occupant in others if occupant.port is not None}
 
     def repair(self) -> None:
-        """Restore the rules if they were removed, or couldn't be written."""
-        if self._started:
-            self.outgoing.apply()
-        with suppress(OSError):
-            if self._applied is not None and (not self._applied.users or self._table.has_rule()):
-                return
-        self._applied = None
-        self._apply()
+        """Restore the rules if another program has changed them, or they couldn't be written."""
+        self._apply(self._table.applied)
 
     def neighbour_at(self, app: str, port: int) -> str | None:
         """Return the app that has ``port``, if that port is closed to ``app``."""
         running = (occupant.user for occupant in self._occupants.values() if occupant.app == app)
-        rules, user = self._applied, next(running, self._known_user(self._document.apps.get(app)))
+        user = next(running, self._known_user(self._document.apps.get(app)))
+        rules = self._table.applied
         if rules is None or user not in rules.users or (user, port) in rules.allowed:
             return None
         return next((name for name, ports in self._ports().items() if port in ports), None)
 
     def _is_covered(self, occupant: Occupant) -> bool:
         """Whether ``occupant`` changes no rule: it is as the document says, like all of its app."""
-        app = self._document.apps.get(occupant.app)
-        if app is None or self._applied is None or occupant.port or occupant.debugger:
+        app, applied = self._document.apps.get(occupant.app), self._table.applied
+        has_ports = occupant.port or occupant.debugger or occupant.registries
+        if app is None or applied is None or has_ports:
             return False
         user = self._known_user(app)
         same_user = (other for other in self._occupants.values() if other.user == user)
         return (
             occupant.user == user
             and all(other.confined == app.confine for other in (occupant, *same_user))
-            and app.confine == (user in self._applied.users)
+            and app.confine == (user in applied.users)
         )
 
-    def _apply(self) -> None:
+    def _apply(self, unchanged: PortRules | None = None) -> None:
         if not self._started:
             return
         self.outgoing.apply()
-        before, after = self._applied, self._rules()
-        if after == before:
-            return
-        self._applied = None
-        if before is not None and before.users and after.users:
-            with suppress(OSError):  # somebody else has changed the table
-                self._table.update(before, after)
-                self._applied = after
-                return
+        rules = self._rules() if unchanged is None else unchanged
         try:
-            self._table.replace(after)
+            self._table.apply(rules)
         except OSError as error:
             fault = f"nftables: {error.strerror}"
-            if after.users and fault != self.fault:
-                self.log.warn("sandboxed apps can reach other apps' ports: {}", fault=fault)
+            if rules and fault != self.fault:
+                self.log.warn("sandboxed apps can reach other apps' ports: {fault}", fault=fault)
             self.fault = fault
         else:
-            self._applied, self.fault = after, ""
+            self.fault = ""
 
     def _rules(self) -> PortRules:
         confined = self._confined()
@@ -246,26 +237,41 @@ class NeighbourPorts:
             allowed |= {(user, port) for friend in friends for port in ports.get(friend, ())}
         return allowed
 
-    def _exemptions(self) -> dict[int, set[Exemption]]:
-        """Return where the users of apps with ``allowOutgoing`` may connect."""
+    def _limits(self) -> dict[int, Limit]:
+        """Return where the users of clones, and of apps with ``allowOutgoing``, may connect."""
         apps = self._document.apps
-        limits = {
-            (name, self._known_user(app)): app.allow_outgoing
+        limited = {
+            (name, self._known_user(app)): (app.allow_outgoing, app.clone_of)
             for name, app in apps.items()
-            if app.allow_outgoing
+            if app.allow_outgoing or app.clone_of
         }
         for running in self._occupants.values():
-            known = apps.get(running.app)
-            if values := running.outgoing if known is None else known.allow_outgoing:
-                limits[running.app, running.user] = values
-        found: dict[int, set[Exemption]] = {}
-        ports = self._ports() if limits else {}
-        for (name, user), values in limits.items():
+            app = apps.get(running.app)
+            planned = running.outgoing, running.clone_of
+            if any(settings := planned if app is None else (app.allow_outgoing, app.clone_of)):
+                limited[running.app, running.user] = settings
+        if not limited:
+            return {}
+        found, ports = dict[int, Limit](), self._ports()
+        # Rules apply to users, so a clone that was given production's user would lock that out.
+        production = {self._known_user(app) for app in apps.values() if not app.clone_of}
+        for (name, user), (values, original) in limited.items():
             if user is not None:
+                is_clone = bool(original) and user not in production
+                limit = found.setdefault(user, Limit(is_clone=is_clone))
                 own = (port for _, port in self._allowed([(name, user)], ports))
-                local = (*own, *self.databases_of(name))
-                found.setdefault(user, set()).update(exemptions(destinations(values), local))
+                limit.values.update(values)
+                limit.local.update(own, self.databases_of(name))
+                if source := self.configured().get(original or ""):
+                    limit.inherited.update(source.allow_outgoing)
+        for running in self._occupants.values():
+            if running.user in found:
+                found[running.user].registries |= running.registries
         return found
+
+    def _production(self) -> list[Login]:
+        names = (name for name, app in self.configured().items() if not app.clone_of)
+        return [login for name in names for login in self.logins_of(name)]
 
     def _confined(self) -> set[tuple[str, int]]:
         """Return the apps to restrict, with their users."""

@@ -6,7 +6,6 @@ of these directories keeps the host's: the path's mount point would lie among th
 
 from __future__ import annotations
 
-import ctypes
 import glob
 import os
 import re
@@ -17,7 +16,6 @@ from itertools import islice, product
 from pathlib import Path
 
 from ood.common import landlock
-from ood.common.landlock import checked
 from ood.model.security.sandbox import (
     NO_LANDLOCK,
     NO_MOUNTS,
@@ -25,6 +23,7 @@ from ood.model.security.sandbox import (
     NOT_ROOT,
     SHARED_TEMPORARY,
 )
+from ood.system.confinement import mounting
 from ood.system.confinement.policy import Confinement, is_within, overlaps
 
 SOCKETS = ("*.sock", "*.socket", "*/*.sock", ".s.PGSQL.*", ".X11-unix/X*")
@@ -32,13 +31,7 @@ SOCKETS = ("*.sock", "*.socket", "*/*.sock", ".s.PGSQL.*", ".X11-unix/X*")
 SOCKETS_MAX = 64
 """Sockets to link for each pattern: every user can create them."""
 
-_CLONE_NEWNS = 0x20000
-_NOSUID, _NODEV, _NOEXEC, _REMOUNT = 2, 4, 8, 32
-_BIND, _RECURSIVE, _SLAVE = 1 << 12, 1 << 14, 1 << 19
-_PR_CAPBSET_DROP, _CAP_SYS_ADMIN = 24, 21
 _PROPAGATING_ROOT = re.compile(rb"^(?:\S+ ){4}/ \S+ (?:shared|master):", re.MULTILINE)
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 @cache
@@ -48,36 +41,23 @@ def fault() -> str:
         return NOT_ROOT
     if not landlock.version():  # apps can use the host's directories then, and may rely on that
         return NO_LANDLOCK
-    if not _can_mount():
+    if not mounting.works(lambda: mounting.bind_restricted("/dev", "/dev", mounting.NOEXEC)):
         return NO_MOUNTS
     propagates = _PROPAGATING_ROOT.search(Path("/proc/self/mountinfo").read_bytes())
     return "" if propagates else NO_PROPAGATION
 
 
-def _can_mount() -> bool:
-    """Try it in a child: seccomp or AppArmor may refuse what the capability allows."""
-    if child := os.fork():
-        return os.waitpid(child, 0)[1] == 0
-    try:
-        _unshare()
-        _bind("/dev", "/dev", _NOEXEC)
-        os._exit(0)
-    finally:
-        os._exit(1)
-
-
 def mount(confinement: Confinement) -> None:
-    """Mount the private directories, and withhold that capability from programs; needs root.
+    """Mount the private directories in this process's own namespace.
 
     :raises OSError: the kernel refused.
     """
-    if confinement.private:
-        _unshare()
     for shared, own in confinement.private.items():
-        os.makedirs(_host_view(own), exist_ok=True)
-        _mount(shared, _host_view(own), _BIND | _RECURSIVE)
-        _bind(own, shared, 0 if overlaps(own, confinement.run) else _NOEXEC)
-    _libc.prctl(_PR_CAPBSET_DROP, _CAP_SYS_ADMIN, 0, 0, 0)  # a container may lack CAP_SETPCAP
+        if not confinement.own_sockets:
+            os.makedirs(_host_view(own), exist_ok=True)
+            mounting.bind(shared, _host_view(own))
+        flags = 0 if overlaps(own, confinement.run) else mounting.NOEXEC
+        mounting.bind_restricted(own, shared, flags)
 
 
 def may_be_socket(path: str) -> bool:
@@ -113,20 +93,3 @@ def link(socket: Path, path: Path) -> None:
 def _host_view(own: str) -> str:
     """Return the mount point of the directory that ``own`` covers. Landlock refuses its files."""
     return f"{own}.host"
-
-
-def _unshare() -> None:
-    """Enter a namespace that receives the host's later mounts, and passes none back."""
-    checked(_libc.unshare(_CLONE_NEWNS), "unshare")
-    _mount("none", "/", _SLAVE | _RECURSIVE)
-
-
-def _bind(source: str, target: str, flags: int) -> None:
-    inherited = os.statvfs(source).f_flag & (os.ST_RDONLY | os.ST_NOEXEC)
-    _mount(source, target, _BIND | _RECURSIVE)
-    _mount("none", target, _REMOUNT | _BIND | _NOSUID | _NODEV | inherited | flags)
-
-
-def _mount(source: str, target: str, flags: int) -> None:
-    paths = os.fsencode(source), os.fsencode(target)
-    checked(_libc.mount(*paths, None, ctypes.c_ulong(flags), None), f"mount {target}")

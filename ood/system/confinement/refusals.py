@@ -57,6 +57,8 @@ class Examiner:
 
     def _of_socket(self, path: str) -> Refusal | None:
         """Explain that a private directory covers a socket of the host."""
+        if self.rights.own_sockets:  # it may be production's, so don't suggest opening it
+            return None
         status = _status(path) if is_within(path, self.rights.private) else None
         if status is None or not stat.S_ISSOCK(status.st_mode):
             return None

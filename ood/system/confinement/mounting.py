@@ -1,0 +1,64 @@
+"""Linux's system calls for mount namespaces. They need root, and raise :class:`OSError`."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from collections.abc import Callable
+
+from ood.common.landlock import checked
+
+READ_ONLY, NOSUID, NODEV, NOEXEC = 1, 2, 4, 8
+"""Flags of a mount, as in ``statvfs``."""
+
+_CLONE_NEWNS, _DETACH = 0x20000, 2
+_REMOUNT, _BIND, _RECURSIVE, _SLAVE = 32, 1 << 12, 1 << 14, 1 << 19
+_PR_CAPBSET_DROP, _CAP_SYS_ADMIN = 24, 21
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def works(attempt: Callable[[], object]) -> bool:
+    """Try it in a child's namespace: seccomp or AppArmor may refuse what the capability allows."""
+    if child := os.fork():
+        return os.waitpid(child, 0)[1] == 0
+    try:
+        unshare()
+        attempt()
+        os._exit(0)
+    finally:
+        os._exit(1)
+
+
+def unshare() -> None:
+    """Enter a namespace that receives the host's later mounts, and passes none back."""
+    checked(_libc.unshare(_CLONE_NEWNS), "unshare")
+    mount("none", "/", _SLAVE | _RECURSIVE)
+
+
+def bind(source: str, target: str) -> None:
+    mount(source, target, _BIND | _RECURSIVE)
+
+
+def bind_restricted(source: str, target: str, flags: int) -> None:
+    inherited = os.statvfs(source).f_flag & (READ_ONLY | NOEXEC)
+    bind(source, target)
+    mount("none", target, _REMOUNT | _BIND | NOSUID | NODEV | inherited | flags)
+
+
+def mount(source: str, target: str, flags: int, kind: str = "", options: str = "") -> None:
+    names = map(os.fsencode, (source, target, kind))
+    checked(_libc.mount(*names, ctypes.c_ulong(flags), options.encode() or None), f"mount {target}")
+
+
+def change_root(directory: str) -> None:
+    """Drop all mounts outside ``directory``. After a chroot, Chromium's sandbox wouldn't start."""
+    os.chdir(directory)
+    checked(_libc.pivot_root(b".", b"."), "pivot_root")
+    checked(_libc.umount2(b".", _DETACH), "umount")
+    os.chdir("/")
+
+
+def withhold_capability() -> None:
+    """Keep the programs that this process starts from mounting."""
+    _libc.prctl(_PR_CAPBSET_DROP, _CAP_SYS_ADMIN, 0, 0, 0)  # a container may lack CAP_SETPCAP
