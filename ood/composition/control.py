@@ -90,7 +90,7 @@ class Control:
                 builds=state.builds,
                 databases=runtime.databases,
                 certificate=network.certificates.app_certificate,
-                isolation_fault=runtime.confiner.ports.outgoing.fault,
+                isolation_fault=runtime.confiner.isolation_fault,
                 push_secret=network.secrets.push,
                 renew=upgrade,
                 confinement=lambda: in_force(
