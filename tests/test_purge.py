@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -15,6 +16,7 @@ from ood.model.document import Document, Settings, to_plain
 
 SCRIPTS = Path(__file__).resolve().parents[1] / "scripts/debian"
 DEBCONF = Path("/usr/share/debconf")
+END_OF_INPUT = b"\x04"
 QUESTION = "Delete all of ood's apps and their data?"
 
 
@@ -47,8 +49,14 @@ class PurgeTests(SynchronousTestCase):
         (self.root / "var/cache/debconf").mkdir(parents=True)
 
     def execute(self, *command: str | Path, typed: str = "") -> str:
+        """Run a command, with a terminal for any input: Debian 13's debconf won't read a pipe."""
+        keyboard, terminal = os.openpty()
+        self.addCleanup(os.close, keyboard)
+        self.addCleanup(os.close, terminal)
+        os.write(keyboard, typed.encode() + END_OF_INPUT)
+        stdin = terminal if typed else subprocess.DEVNULL
         return subprocess.check_output(
-            command, input=typed, env=self.env, text=True, stderr=subprocess.STDOUT
+            command, stdin=stdin, env=self.env, text=True, stderr=subprocess.STDOUT
         )
 
     def purge(self, typed: str = "", frontend: str = "teletype") -> str:
@@ -81,6 +89,10 @@ class PurgeTests(SynchronousTestCase):
     def test_data_stays_by_default(self) -> None:
         self.install_debconf()
         self.assertIn(QUESTION, self.assert_purge_keeps_data("\n"))
+
+    def test_data_stays_without_a_terminal(self) -> None:
+        self.install_debconf()
+        self.assert_purge_keeps_data("")
 
     def test_data_stays_without_debconf(self) -> None:
         self.assert_purge_keeps_data("yes\n")
