@@ -12,7 +12,7 @@ from typing import Any
 from ood.api.access.grants import Grants
 from ood.api.access.view import View
 from ood.api.follow import cut_off
-from ood.api.operation import Operation, Scope
+from ood.api.operation import Operation, Role, Scope
 from ood.api.problems import ForbiddenError, WebRequest
 from ood.api.requests import peek_body, read_query
 from ood.api.sessions import Grantee
@@ -45,6 +45,8 @@ class Gate:
         :param app: the one in the path.
         :raises OodError: the caller may not do this.
         """
+        if isinstance(operation, Operation) and operation.role is Role.ANYBODY:
+            return  # the public domain asks for a login even here
         if not isinstance(operation, Operation) or operation.scope is Scope.SERVER:
             raise beyond_apps(who)
         if operation.scope is Scope.CALLER and operation.query:

@@ -147,6 +147,33 @@ class BrowserTests(PublicCase):
         path = shutil.make_archive(str(source), "gztar", source)
         return base64.b64encode(Path(path).read_bytes()).decode()
 
+    def invited(self, *options: str) -> Page:
+        browser = Browser()
+        self.addCleanup(browser.close)
+        page = browser.page(ignore_https_errors=True)
+        self.accept(page, self.service.json("user", "invite", "ann", *options)["url"])
+        return page
+
+    def test_developer_changes_a_setting(self) -> None:
+        if os.geteuid() != 0:
+            self.skipTest("only root can give an app its own user")
+        self.service.ood("init", "blog", str(write_app(self.service.directory / "blog", "first")))
+        self.addCleanup(self.service.run, "delete", "blog", "--purge")
+        page = self.invited("--app", "blog")
+        page.goto(f"{self.url}/ui/#/apps/blog/settings")
+        page.get_by_label("buildCommand", exact=True).fill("make")
+        page.get_by_role("button", name="Save", exact=True).click()
+        page.locator(".toast.ok", has_text="Saved").wait_for()
+        self.assertEqual(self.service.json("config", "-a", "blog", "-g")["buildCommand"], "make")
+
+    def test_openapi_document_opens_only_after_a_login(self) -> None:
+        self.assertEqual(self.curl(f"{self.url}/openapi.json")[0], 401)
+        page = self.invited()
+        page.get_by_role("link", name="About").click()
+        with page.expect_popup() as opened:
+            page.get_by_role("link", name="OpenAPI document").click()
+        opened.value.get_by_text('"openapi":').wait_for()
+
     def test_invited_user_logs_in_deploys_and_invites(self) -> None:
         browser = Browser()
         self.addCleanup(browser.close)

@@ -7,6 +7,19 @@ import { button, factRows, grid, heading, showError, toast } from "./ui.js";
 const COLUMNS = [["Node.js", "name", (item) => (item.version === "system" ? "system" : item.version)],
   ["Apps", "whole", (item) => item.apps.join(", ") || "none"]];
 
+let documentUrl;
+
+/** Open the OpenAPI document in a new tab. On the public domain it needs the session key, which a link doesn't send. */
+async function openDocument(event) {
+  event.preventDefault();
+  try {
+    documentUrl ??= URL.createObjectURL(new Blob([JSON.stringify(await request("GET", "/openapi.json"), null, 2)], { type: "application/json" }));
+    window.open(documentUrl);
+  } catch (problem) {
+    showError(problem);
+  }
+}
+
 export async function aboutView(root) {
   const [versions, { versions: nodes }] = await Promise.all([request("GET", "/version"), request("GET", "/node")]);
   const table = grid("Versions of Node.js", "", COLUMNS, (item) => item.version);
@@ -26,6 +39,6 @@ export async function aboutView(root) {
     h("dl.card.facts", factRows({ ood: versions.ood, Python: versions.python, Twisted: versions.twisted })),
     h("section", h("div.heading", h("h2", "Node.js"), h("div.actions", update)), table.node),
     h("p", "Everything here, and more, is available on the command line: ", h("code", "ood help"), ". For scripts, see the API's ",
-      h("a", { href: "/openapi.json", target: "_blank", rel: "noopener" }, "OpenAPI document"), "."));
+      h("a", { href: "/openapi.json", onclick: openDocument }, "OpenAPI document"), "."));
   return { title: "About" };
 }

@@ -107,7 +107,8 @@ async function dismiss(app) {
 }
 
 /** A build's record doesn't know whether the app works, so its best state is "built". */
-const BADGES = { "": ["launching", "running"], running: ["launching", "running"], succeeded: ["built", "built"], cancelled: ["stopped", "cancelled"] };
+const BADGES = { "": ["launching", "running"], running: ["launching", "running"], succeeded: ["built", "built"], cancelled: ["stopped", "cancelled"],
+  asking: ["waiting", "waiting for your answer"] };
 
 /** Return what a job's app lacks of its database, if anything. */
 export const unreadiness = (job) => job.app?.trouble.find((message) => message.startsWith("it is not ready"));
@@ -167,7 +168,7 @@ export function jobBody() {
       const allLines = [job.lost ? `… ${job.lost} earlier lines` : null, ...job.lines, ...rest];
       text(output, stripAnsi(allLines.filter((entry_) => entry_ !== null).join("\n")));
       if (atBottom) output.scrollTop = output.scrollHeight;
-      show(failure, job.failure);
+      show(failure, job.failure && job.ended !== "asking");
       text(failure, explanation(job.failure ?? {}));
     },
   };

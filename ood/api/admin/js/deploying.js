@@ -8,15 +8,17 @@ import { redraw } from "./live.js";
 import { dialog, field, newId, textInput, toast } from "./ui.js";
 
 /** Show a question from the build; resolve with the answer, or null if there is none. */
-export function askQuestion({ message, choices }) {
+export function askQuestion({ message, option, choices }) {
   return new Promise((resolve) => {
     const group = newId("answer");
-    const options = (choices ?? []).map(({ value, text: detail }, at) => h("label.inline",
-      h("input", { type: "radio", name: group, value, checked: at === 0 }), h("span", value, detail && h("small", ` ${detail}`))));
+    const isYesOrNo = option === "database";
+    const label = ({ value, text: detail }) => (isYesOrNo ? detail[0].toUpperCase() + detail.slice(1) : [value, detail && h("small", ` ${detail}`)]);
+    const options = (choices ?? []).map((choice, at) => h("label.inline",
+      h("input", { type: "radio", name: group, value: choice.value, checked: at === 0 }), h("span", label(choice))));
     const other = field("other", options.length ? "Something else" : "Answer", textInput());
     const body = h("div.stack", h("p", message), options);
     dialog({
-      title: "One question", ok: "Continue", body, fields: [other],
+      title: "One question", ok: "Continue", body, fields: isYesOrNo ? [] : [other],
       submit: async () => resolve(other.control.value.trim() || body.querySelector(":checked")?.value || null),
     }).addEventListener("close", () => resolve(null));
   });
@@ -35,6 +37,8 @@ export async function deploy(name, path, params) {
       toast(`${name}: ${label === job.ended ? `deployment ${label}` : label}`, isBad ? "bad" : "ok", isBad ? (job.failure ?? job.notStarted)?.message ?? unreadiness(job) ?? "" : "");
       return job;
     }
+    job.ended = "asking";
+    redraw();
     const answer = await askQuestion(job.failure);
     if (answer === null) {
       job.ended = "cancelled";
