@@ -17,6 +17,7 @@ from collections.abc import (
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
+from shlex import quote
 from typing import Protocol, TypeVar
 
 import msgspec
@@ -36,9 +37,13 @@ from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.failed_build_cache import UnfinishedBuilds
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
 from ood.deploy.releases.inherited_state import Successor
+from ood.deploy.releases.installing import use_node
+from ood.deploy.releases.manager_links import repair_manager_links
+from ood.deploy.releases.managers import fetch_manager
 from ood.deploy.releases.reuse import Reuse
 from ood.deploy.releases.steps import BuildContext, Progress, Steps
 from ood.deploy.releases.tools import Tools
+from ood.detect.core.plan import PackageManager
 from ood.errors import OodError, ReleaseError
 from ood.interfaces import IDraft, IReleases
 from ood.interfaces.data import IDatabases
@@ -59,6 +64,7 @@ from ood.system.confinement.confiner import Confiner
 from ood.system.memoryguard import MemoryGuard
 from ood.system.runner import Runner
 from ood.system.sealing import can_seal
+from ood.system.usertree import Tree
 
 T = TypeVar("T")
 
@@ -227,6 +233,34 @@ class ReleaseStore(TaskService):
         """Remove an app whose creation failed, keeping what the next attempt can reuse."""
         return self.tracked(lambda: self._abandon(name))
 
+    def repair(self, name: str, app: App) -> Deferred[None]:
+        return self.tracked(lambda: self._repair(name, app))
+
+    async def _repair(self, name: str, app: App) -> None:
+        if app.release is None or not app.is_program:
+            return
+        account = find(app.user, app.group)
+        cache = Path(cache_directory(str(self._apps), name, account.uid))
+
+        async def fetch(manager: PackageManager) -> str:
+            context = await self._build_context(name, app, account, cache)
+            context = context.with_variables({"npm_config_fetch_retries": "0"})  # visitors wait
+            reuse = Reuse(cache, account, self._in_thread, seals=False, fresh=True)
+            steps = Steps(self._runner, context, lambda *_: None, reuse, self._memory)
+            runtime = self._tools.runtime.for_app(app)
+            use_node(steps, runtime)
+            with self._confiner.ports.occupied(self._confiner.occupant(name, app)):
+                return await fetch_manager(manager, steps, runtime)
+
+        try:
+            with Tree(self._files.directory(name, app.release), account) as release:
+                await repair_manager_links(release, app.directory, cache, fetch)
+        except (OodError, OSError) as error:
+            raise ReleaseError(
+                f"the release may lack its package manager: {error}; if the app needs it, run: "
+                f"ood update {quote(name)} --fresh"
+            ) from None
+
     # -- building a release
 
     @asynccontextmanager
@@ -238,7 +272,8 @@ class ReleaseStore(TaskService):
         source = successor.source(account)
         names = {*self._local(name), *(record.name for record in records)}
         release = releases.release_id(wall_time(), names)
-        context = await self._build_context(name, app, account, release)
+        target = self._files.make(name, release, account)
+        context = await self._build_context(name, app, account, target)
         seals = app.confine and can_seal(account)
         reuse = Reuse(
             Path(context.target), account, self._in_thread, seals=seals, fresh=order.fresh
@@ -264,10 +299,9 @@ class ReleaseStore(TaskService):
             _ = self.tracked(lambda: self._unfinished.discard(name))
 
     async def _build_context(
-        self, name: str, app: App, account: SystemUser, release: str
+        self, name: str, app: App, account: SystemUser, target: Path
     ) -> BuildContext:
-        """Create the directory of a new release."""
-        target = self._files.make(name, release, account)
+        """:param target: the directory that commands run in, and may change."""
         cache = Path(cache_directory(str(self._apps), name, account.uid))
         await self._unfinished.give_back(name, cache, account)
         try:

@@ -200,6 +200,9 @@ class IReleases(Interface):
     def purge(name: str) -> Deferred[None]:
         """Remove all of an app's files."""
 
+    def repair(name: str, app: App) -> Deferred[None]:
+        """Provide the package manager that a restored release of an earlier ood only links to."""
+
     def abandon(name: str) -> Deferred[None]:
         """Clean up after a failed creation of an app, keeping files that a retry can reuse."""
 

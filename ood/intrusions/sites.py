@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.data.core.usernames import PREFIX
-from ood.model.data.persistent_files import STAGING
+from ood.model.data.persistent_files import DOWNLOADS, STAGING
 from ood.model.document import App
 from ood.system.accounts import SystemUser
 from ood.system.confinement.policy import on_host
@@ -84,4 +84,4 @@ def is_skipped(path: str) -> bool:
     if "node_modules" not in names[:-1]:
         return False
     below = names[names.index("node_modules") + 1]
-    return not below.startswith(".") or below in (".pnpm", ".store", ".bun", ".prisma")
+    return not below.startswith(".") or below in (".pnpm", ".store", ".bun", ".prisma", DOWNLOADS)

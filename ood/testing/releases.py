@@ -157,6 +157,9 @@ class MemoryReleases:
 
     abandon = purge
 
+    def repair(self, name: str, app: App) -> Deferred[None]:
+        return succeed(None)
+
 
 @implementer(IDraft)
 class _MemoryDraft:

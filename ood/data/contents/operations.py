@@ -122,7 +122,16 @@ class DataService(TaskService):
         pending = Journals(directory / JOURNALS, ".undo")
         self._undos = UndoSnapshots(self._saver, copies, pending, interrupt)
         self._replacer = Replacer(
-            store, apps, data, databases, journals, self._undos, in_thread, interrupt, commands
+            store,
+            apps,
+            data,
+            releases,
+            databases,
+            journals,
+            self._undos,
+            in_thread,
+            interrupt,
+            commands,
         )
         self._recovery = Recovery(self._replacer, clock, alert)
         self._tools = Tools(

@@ -36,7 +36,7 @@ from ood.data.contents.loads import Loads
 from ood.data.contents.saved import SavedDirectory
 from ood.data.contents.undo import UndoSnapshots
 from ood.errors import InvalidError, OodError, WorkerError
-from ood.interfaces import IAppData, IApps, ICommands, IStore
+from ood.interfaces import IAppData, IApps, ICommands, IReleases, IStore
 from ood.interfaces.data import IDatabases
 from ood.model.apps.types import PROXY
 from ood.model.document import App, Document, to_plain
@@ -103,6 +103,7 @@ class Replacer:
     store: IStore
     apps: IApps
     data: IAppData
+    releases: IReleases
     databases: IDatabases
     journals: Journals
     undos: UndoSnapshots
@@ -163,6 +164,8 @@ class Replacer:
         notes = []
         try:  # the site may have been confined when it was saved and not now, or the reverse
             await self.data.seal(name, settings_of(name, work.after))
+            if work.directories:
+                await self.releases.repair(name, settings_of(name, work.after))
         except OodError as error:
             notes.append(error.message)
         notes += await self._resume_site(name, work, work.after)

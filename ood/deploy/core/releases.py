@@ -317,6 +317,9 @@ def build_environment(worker: Mapping[str, str], cache: str) -> dict[str, str]:
         "HUSKY": "0",  # git's hooks for developers, which fail without a repository
         "CYPRESS_INSTALL_BINARY": "0",  # half a gigabyte that only tests need
     }
+    if worker.get("YARN_NODE_LINKER") == "pnp":  # the app loads packages from Yarn's cache
+        del silent["YARN_CACHE_FOLDER"]
+        silent["YARN_ENABLE_GLOBAL_CACHE"] = "false"
     if options:  # such as a larger heap
         silent["NODE_OPTIONS"] = options
     return {**silent, **{key: value for key, value in worker.items() if key not in dropped}}

@@ -62,7 +62,7 @@ async def command_of(
     installed = shutil.which(manager.name, path=steps.context.env.get("PATH", SYSTEM_PATH))
     if installed is not None and await _fits(installed, manager, steps):
         return (installed,)
-    return (await _fetched(manager, steps, runtime),)
+    return (await fetch_manager(manager, steps, runtime),)
 
 
 def allow_all_sources(steps: Steps, runtime: NodeRuntime, base: str) -> None:
@@ -134,14 +134,14 @@ async def compile_with_python_3(steps: Steps, runtime: NodeRuntime) -> None:
 
     The one in npm 6 runs ``python``, and fails with Python 3.11 and later.
     """
-    program = await _fetched(NODE_GYP, steps, runtime)
+    program = await fetch_manager(NODE_GYP, steps, runtime)
     python = steps.found("python3", env=SYSTEM_ENVIRONMENT)
     link = ("ln", "-sf", "--", python, os.path.join(os.path.dirname(program), "python"))
     await steps.run(link, VERSION_SECONDS_MAX)
     steps.context = steps.context.with_variables({"npm_config_node_gyp": program})
 
 
-async def _fetched(manager: PackageManager, steps: Steps, runtime: NodeRuntime) -> str:
+async def fetch_manager(manager: PackageManager, steps: Steps, runtime: NodeRuntime) -> str:
     """Return the program of a package manager, which npm downloads unless it is cached."""
     spec = f"{manager.name}@{manager.version or 'latest'}"
     prefix = Path(steps.context.cache, "managers", spec)

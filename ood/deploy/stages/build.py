@@ -27,6 +27,7 @@ from ood.deploy.planning.situation import Situation
 from ood.deploy.releases import api_url_rewrite, pruning
 from ood.deploy.releases.installing import Installation
 from ood.deploy.releases.managers import npm_major, on_machine
+from ood.deploy.releases.selfcontained import make_self_contained
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tools import Tools
 from ood.deploy.stages.migration import Migration
@@ -129,6 +130,7 @@ class Build:
         )
         self._serving = Serving(situation, facts, self.facts.runtime, before_start)
         await self._arrange(facts)
+        await make_self_contained(steps, self._job.recipe.base, self._tools.in_thread)
         self.found = found = self._serving.settings
         if connection.env and facts.server:
             self.found = {**found, "env": {**connection.env, **found.get("env", {})}}

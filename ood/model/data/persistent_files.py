@@ -7,6 +7,8 @@ from dataclasses import dataclass
 Version = tuple[int, int]
 """Modification time in ns, and size. A link has a negative checksum of its target as its size."""
 PACKAGES = "node_modules"
+DOWNLOADS = ".ood-downloads"
+"""Directory among a release's packages with the downloads that it links to, such as pnpm."""
 UNWATCHED = frozenset({PACKAGES, ".git"})
 """Large directories that each release reinstalls; manifests don't list their files."""
 STAGING = ".ood-restore"
