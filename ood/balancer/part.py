@@ -64,6 +64,7 @@ class BalancerPart(MultiService):
     :param events: receives servers' changes of health.
     :param handshakes: returns the TLS handshake for checks over HTTPS, by server name.
     :param run: runs checks' scripts.
+    :ivar fault: why the requested engine can't run, if there are services.
     """
 
     log = Logger()
@@ -93,15 +94,18 @@ class BalancerPart(MultiService):
         self._serves: Serves = lambda _: True
         self._wanted: object = None
         self._committing = False
+        self.fault = ""
 
     def converge(self, document: Document) -> None:
-        """Apply the services of ``document``; returns at once.
-
-        :raises OodError: there are services, and the requested engine can't run.
-        """
+        """Apply the services of ``document``; returns at once."""
+        self.fault = ""
         if self._balancer is None and not document.services:
             return
-        balancer = self._load()
+        try:
+            balancer = self._load()
+        except OodError as error:
+            self.fault = str(error)
+            return
         ports = tuple(
             self._port_of(server.app)
             for service in document.services

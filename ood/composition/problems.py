@@ -37,6 +37,10 @@ def _add_known(parts: Parts) -> None:
     def has_database(name: str) -> bool:
         return name in store.document.apps and bool(parts.runtime.databases.of(name))
 
+    def unusable() -> dict[str, str]:
+        tls, balancer = parts.base.listening.api_tls_fault, parts.network.balancer.fault
+        return {"apiTls": tls, "balancerEngine": balancer}
+
     apps = AppTroubles(store, parts.controller, elsewhere, problems, parts.state.masking.masked)
     parts.events.subscribe(apps.follow)
     problems.add("the apps", apps)
@@ -45,6 +49,8 @@ def _add_known(parts: Parts) -> None:
     problems.add(
         "the sites' data", lambda: known.data(store.document.apps, parts.state.sites.trouble)
     )
+    problems.add("the apps' settings", lambda: known.time_zones(store.document.apps, is_mine))
+    problems.add("the service's settings", lambda: known.unusable_settings(unusable()))
     problems.add("the backups", lambda: known.backups(parts.backups.status(), has_database))
     problems.add("the balancer", lambda: known.balancer(parts.network.balancer.down()))
     certificates = known.Certificates(

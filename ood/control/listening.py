@@ -30,24 +30,29 @@ class ListeningSockets:
     """:ivar http: one socket per address family, or none if the port is 0; likewise ``https``.
     :ivar api: the API's loopback socket.
     :ivar api_tls: the API's socket for other machines, with its TLS options; None if disabled.
+    :ivar api_tls_fault: why that socket is missing although it is configured.
     """
 
     http: list[socket.socket]
     https: list[socket.socket]
     api: socket.socket
     api_tls: tuple[socket.socket, ClientsWithCertificates] | None
+    api_tls_fault: str
 
 
 def bind_ports(settings: Settings, systemd: SystemdNotifier) -> ListeningSockets:
     """Bind every port of ``settings``.
 
     :param systemd: keeps the public sockets during a restart.
-    :raises StartupError: a port or file can't be used; all sockets are closed.
+    :raises StartupError: a port can't be used; all sockets are closed.
     """
     http, https = settings.ports(root=os.geteuid() == 0)
     public = partial(bind_public, systemd=systemd, loopback=settings.listen == "loopback")
     with ExitStack() as bound:
-        api_tls = _bind_api_tls(settings)
+        try:
+            api_tls, fault = _bind_api_tls(settings), ""
+        except StartupError as error:  # no app depends on it
+            api_tls, fault = None, str(error)
         if api_tls:
             bound.callback(api_tls[0].close)
         api = _bind_api(settings.api_port)
@@ -56,7 +61,9 @@ def bind_ports(settings: Settings, systemd: SystemdNotifier) -> ListeningSockets
         bound.callback(unbind_public, sockets, systemd)
         secure = public(https, what="HTTPS (httpsPort)") if https else []
         bound.pop_all()
-    listening = ListeningSockets(http=sockets, https=secure, api=api, api_tls=api_tls)
+    listening = ListeningSockets(
+        http=sockets, https=secure, api=api, api_tls=api_tls, api_tls_fault=fault
+    )
     systemd.release_unused()
     return listening
 

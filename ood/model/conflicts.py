@@ -8,6 +8,7 @@ from ipaddress import ip_address, ip_network
 from shlex import quote
 
 from ood.errors import Fault, InvalidError
+from ood.model.apps.timezones import check_new_zones
 from ood.model.document import App, Document, Settings
 from ood.model.http.upstreams import UpstreamAddress
 from ood.model.services import Service
@@ -26,7 +27,12 @@ def check_conflicts(document: Document) -> None:
 
 
 def check_change(
-    before: Document, after: Document, *, root: bool, machine: Set[str] = frozenset()
+    before: Document,
+    after: Document,
+    *,
+    root: bool,
+    machine: Set[str] = frozenset(),
+    stored: bool = False,
 ) -> None:
     """Check that a change causes no new conflict.
 
@@ -34,8 +40,12 @@ def check_change(
 
     :param root: as :func:`check_listeners`.
     :param machine: IP addresses of this machine, for finding loops.
+    :param stored: whether the change comes from a backup or another server, and so may have values
+        that this machine doesn't support.
     :raises InvalidError: with all new errors.
     """
+    for app in () if stored else after.apps.values():
+        check_new_zones(before, app)
     faults = conflicts(after, root=root, machine=machine)
     if faults:
         known = set(conflicts(before, root=root, machine=machine))

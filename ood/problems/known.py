@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from shlex import quote
 
@@ -11,7 +11,10 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import wall_time
 from ood.interfaces import IStore
+from ood.model.apps.tasks import add_command
+from ood.model.apps.timezones import unknown_zones
 from ood.model.data.backups import LATE, TROUBLES, BackupStatus
+from ood.model.document import App
 from ood.model.monitoring.problems import Problem, Relation, Trouble, sentence
 from ood.model.status import CertificateStatus
 
@@ -53,6 +56,32 @@ def data(apps: Iterable[str], faults: Callable[[str], Sequence[str]]) -> Iterato
                 command=f"ood status {quote(name)}",
                 relation=Relation.CAUSE,
             )
+
+
+def time_zones(apps: Mapping[str, App], is_mine: Callable[[str], bool]) -> Iterator[Trouble]:
+    """Report stored zones that this machine doesn't know, as after a system upgrade."""
+    for name, app in apps.items():
+        for key, zone in unknown_zones(app).items() if is_mine(name) else ():
+            job = key.partition(".")[2]
+            command = f"ood config -a {quote(name)} -s timezone ZONE"
+            if job:  # its command may have a secret
+                command = add_command(name, job, "COMMAND", app.cron_jobs[job].schedule, "ZONE")
+            yield Trouble(
+                kind="setting",
+                subject=f"{key} of {name}",
+                apps=(name,),
+                cause=f"{name}: this server doesn't know the time zone {zone} in the setting "
+                f"{key}. Until you choose another zone, ood uses UTC.",
+                command=command,
+            )
+
+
+def unusable_settings(faults: Mapping[str, str]) -> Iterator[Trouble]:
+    """:param faults: by key, why the service has started without a setting's feature, if so."""
+    for key, fault in faults.items():
+        if fault:
+            cause = f"{sentence(f'The setting {key} is unusable: {fault}')} Then restart ood."
+            yield Trouble(kind="setting", subject=key, cause=cause, command="systemctl restart ood")
 
 
 def for_all_apps(texts: Sequence[str]) -> Iterator[Trouble]:

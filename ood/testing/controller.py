@@ -15,6 +15,7 @@ from zope.interface import implementer
 
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IController, Notified
+from ood.model.apps.timezones import check_new_zones
 from ood.model.conflicts import check_conflicts
 from ood.model.copies import KeptCopy, Replaced, rollback_command
 from ood.model.death import DeathList
@@ -372,6 +373,8 @@ class MemoryController:
 
     def _keep(self, document: Document) -> None:
         check_conflicts(document)
+        for app in document.apps.values():
+            check_new_zones(self.document, app)
         self.document = document
 
     def _change(self, name: str, **values: Any) -> AppStatus:

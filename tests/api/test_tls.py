@@ -21,11 +21,9 @@ from ood.api.site import Api, ApiSite
 from ood.api.tls import ClientsWithCertificates
 from ood.errors import StartupError
 from ood.model.http.api_tls import API_TLS, ApiTls
-from ood.service import Options, makeService
 from ood.testing.controller import MemoryController
 from tests.api.support import TOKEN
 from tests.certs.pki import Authority
-from tests.support.ports import free_ports
 
 
 class Files:
@@ -200,20 +198,3 @@ class SettingTests(SynchronousTestCase):
             error = self.assertRaises(StartupError, ClientsWithCertificates, tls)
             self.assertIn(text, error.message)
             self.assertIn("config.json", error.hint)
-
-    def test_unusable_file_or_address_prevents_the_start(self) -> None:
-        """An unusable file or address stops the service from starting, with a message."""
-        home = self.directory / "home"
-        home.mkdir(mode=0o700)
-        document = {"schema": 1, "settings": {"apiTls": {**self.values, "cert": "/nowhere"}}}
-        (home / "config.json").write_text(json.dumps(document))
-        options = Options()
-        port, tls_port = free_ports(2)
-        ports = [f"--{name}-port=0" for name in ("http", "https")]
-        options.parseOptions([f"--home={home}", f"--api-port={port}", *ports])
-        error = self.assertRaises(SystemExit, makeService, options)
-        self.assertIn("apiTls: cert /nowhere", str(error))
-        values = {**self.values, "address": f"192.0.2.1:{tls_port}"}
-        (home / "config.json").write_text(json.dumps({**document, "settings": {"apiTls": values}}))
-        error = self.assertRaises(SystemExit, makeService, options)
-        self.assertIn("apiTls", str(error))

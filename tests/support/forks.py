@@ -48,7 +48,10 @@ IMPORTED = (
     "twisted.web.client",
 )
 """Modules that the programs import at run time. Never the reactor, which can't survive a fork."""
-AT_START = ("LANG", "LC_ALL", "LC_CTYPE", "TZ", "PYTHONPATH", "PYTHONHASHSEED", "PYTHONUTF8")
+AT_START = (
+    *("LANG", "LC_ALL", "LC_CTYPE", "TZ"),
+    *("PYTHONPATH", "PYTHONHASHSEED", "PYTHONTZPATH", "PYTHONUTF8"),
+)
 """Environment variables that Python reads at startup."""
 JOB_BYTES_MAX = 1 << 20
 LOOK_SECONDS = 1

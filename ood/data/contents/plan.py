@@ -151,7 +151,9 @@ class Planner:
         shared = tuple(dict.fromkeys((*present.shared, *app.shared)))
         restored = msgspec.structs.replace(merged, shared=shared, node_choice=app.node_choice)
         document = self.store.document
-        check_change(document, document.with_app(name, restored), root=os.geteuid() == 0)
+        check_change(
+            document, document.with_app(name, restored), root=os.geteuid() == 0, stored=True
+        )
         return parse_document({"apps": {name: to_plain(restored)}}).app(name)
 
     @staticmethod
@@ -167,7 +169,7 @@ class Planner:
         """
         app, document = saved.app(saved.site().name), self.store.document
         here = msgspec.structs.replace(app, port=_port(name, app, document), machines=())
-        check_change(document, document.with_app(name, here), root=os.geteuid() == 0)
+        check_change(document, document.with_app(name, here), root=os.geteuid() == 0, stored=True)
         await self._with_node(app, saved, is_new=True)
 
     async def _with_node(self, app: App, saved: SavedDirectory, *, is_new: bool) -> App:

@@ -7,7 +7,6 @@ import signal
 from contextlib import suppress
 from datetime import datetime, timezone
 from typing import Any
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cronsim import CronSim, CronSimError
 
@@ -88,15 +87,6 @@ def _schedule(value: Any) -> str:
     return text
 
 
-def _timezone(value: Any) -> str:
-    text = as_text(value)
-    try:
-        ZoneInfo(text)
-    except (ValueError, OSError, ZoneInfoNotFoundError):
-        raise ValueError(f"{show(text)} is not a known time zone") from None
-    return text
-
-
 def _watch(value: Any) -> bool | tuple[str, ...]:
     with suppress(ValueError):
         switched: bool = BOOLEAN.parse(value)
@@ -148,7 +138,7 @@ INSTANCES = ValueType(
     },
 )
 SCHEDULE = ValueType(_schedule, "a cron expression such as 0 4 * * *", STRING)
-TIMEZONE = ValueType(_timezone, "a time zone such as Europe/Vienna or UTC", STRING)
+TIMEZONE = ValueType(as_text, "a time zone such as Europe/Vienna or UTC", STRING)
 WATCH = ValueType(
     _watch,
     "true, false, or paths relative to cwd, such as src,server.js",

@@ -12,7 +12,7 @@ import json
 import re
 from collections.abc import Callable, Mapping
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 import msgspec
 
@@ -169,12 +169,17 @@ def _fingerprint(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:FINGERPRINT_DIGITS]
 
 
+def _split(url: str) -> SplitResult:
+    """Split a URL without its login, in which only some versions of Python accept brackets."""
+    return urlsplit(re.sub(r"^(\w+://)[^/?#]*@", r"\1", url))
+
+
 def mask(url: str) -> str:
     """Hide everything in ``url`` except the scheme and, for the web, the host."""
     scheme = url.partition(":")[0].lower()
     if scheme not in {"http", "https"}:  # Apprise has tokens in place of the host
         return f"{scheme}:/{MASK}#{_fingerprint(url)}"
-    parts = urlsplit(url)
+    parts = _split(url)
     host = f"[{parts.hostname}]" if ":" in (parts.hostname or "") else parts.hostname
     port = f":{parts.port}" if parts.port else ""
     return f"{scheme}://{host}{port}{MASK}#{_fingerprint(url)}"
@@ -230,7 +235,7 @@ def _web_url(key: str) -> Callable[[Any], str]:
     def parse(value: Any) -> str:
         url = valuetypes.TEXT.parse(value)
         try:
-            parts = urlsplit(url)
+            parts = _split(url)
             right = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
         except ValueError:
             right = False

@@ -125,9 +125,9 @@ class Timetable:
 
 
 def find_zone(name: str | None) -> tzinfo:
-    """Return a time zone.
+    """Return a time zone; UTC if the machine doesn't know it.
 
-    :param name: a valid name; None means the machine's time zone.
+    :param name: None means the machine's time zone.
     """
     try:
         name = name or os.environ.get("TZ")
@@ -135,5 +135,5 @@ def find_zone(name: str | None) -> tzinfo:
             return ZoneInfo(name)
         with open(LOCAL_FILE, "rb") as file:
             return ZoneInfo.from_file(file)
-    except (OSError, ValueError, LookupError):
+    except (OSError, ValueError, TypeError, LookupError):
         return timezone.utc

@@ -181,8 +181,7 @@ class LifeTests(Case):
         for key in ("services[0].host", "services[0].port"):
             self.assertIn(key, str(error))
 
-    def test_unavailable_ipvs_gives_503_and_prevents_the_start(self):
-        """If ``ipvs`` is unavailable, the API returns 503, and ood won't start with services."""
+    def test_unavailable_ipvs_gives_503_and_is_a_problem(self):
         if Path("/proc/net/ip_vs").exists() or has_ipvs():
             raise SkipTest("this kernel has IPVS")
         self.ood.stop()
@@ -194,7 +193,8 @@ class LifeTests(Case):
         self.assertEqual((status, "set balancerEngine" in answer["error"]), (503, True), answer)
         self.ood.stop()
         file.write_text(json.dumps({"settings": settings, "services": [self.service()]}))
-        self.assertIn("no IPVS", str(self.assertRaises(AssertionError, self.ood.start)))
+        self.ood.start()
+        wait_until(lambda: "no IPVS" in self.ood.run("problems").stdout, "it is reported")
 
     def test_open_file_limit_is_raised_to_the_hard_limit(self):
         limits = Path(f"/proc/{self.ood.pid}/limits").read_text()

@@ -97,7 +97,7 @@ def with_local_apps(
             port = free_port(new)
         machines = app.machines if name in absent else (machine.name,)
         new = new.with_app(name, msgspec.structs.replace(app, machines=machines, port=port))
-    check_change(before, new, root=root)
+    check_change(before, new, root=root, stored=True)
     return new
 
 
