@@ -8,6 +8,7 @@ from functools import partial
 from ood.composition.foundation import Foundation
 from ood.composition.records import Records
 from ood.control.clones.lifecycle import Lifecycle
+from ood.control.clones.relocation import Relocation
 from ood.control.clones.service import Clones
 from ood.control.controller import Controller
 from ood.control.housekeeping.storage import StorageReports
@@ -37,7 +38,11 @@ class Cloning:
         public_url: Callable[[str, App], str],
     ) -> None:
         copier = controller.copier(base.home, sites, databases)
-        lifecycle = Lifecycle(controller.deletion, copier, records.unfinished_clones, base.retries)
+        unfinished = records.unfinished_clones
+        self.relocation = Relocation(copier, databases, sites, unfinished)
+        lifecycle = Lifecycle(
+            controller.deletion, copier, unfinished, self.relocation, base.retries
+        )
         self.clones = Clones(
             controller, copier, lifecycle, partial(Visitor, base.reactor, base.clock)
         )

@@ -252,6 +252,7 @@ def _services(parts: Parts) -> Iterable[IService]:
         parts.backups,
         parts.moves,
         parts.cloning.clones,
+        parts.cloning.relocation,
         parts.renames,
         parts.storage,
         parts.cloning.preview_queue,

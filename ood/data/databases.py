@@ -101,7 +101,7 @@ class Databases(Service):
         self._in_use: set[Login] = set()
         self._successors: dict[str, Login] = {}
         self._path = path
-        self._engines = Engines(servers, find_engines)
+        self._engines = Engines(servers, find_engines, lambda: self.changed())  # noqa: PLW0108 - set later
         self._lock = DeferredLock()
         self._background = Background()
         self._known = _Record()
@@ -321,7 +321,7 @@ class Databases(Service):
         """Return the local ports of the databases that ood runs for an app."""
         logins = (*self.of(app), *(one.here for one in self.remote(app)))
         own = filter(None, (*logins, self._successors.get(app)))
-        return {login.port for login in own if not login.external}
+        return {port for login in own if not login.external for port in self._engines.ports(login)}
 
     def kinds(self) -> list[str]:
         """Return the names of all engines."""
@@ -351,13 +351,13 @@ class Databases(Service):
 
     def movable(self, app: str) -> list[Login]:
         """Return an app's databases whose engines have separate instances for clones."""
-        own = (login for login in self.of(app) if not login.external)
-        return [login for login in own if self._engines.is_shared(login.engine)]
+        site = self._apps().get(app)
+        own = self.of(app) if site and site.is_program else ()
+        return [one for one in own if not one.external and self._engines.is_shared(one.engine)]
 
     def misplaced(self, app: str) -> Sequence[Login]:
-        site = self._apps().get(app)
-        logins = self.movable(app) if site and site.is_program else ()
-        return [login for login in logins if site and bool(login.instance) != bool(site.clone_of)]
+        logins = self.movable(app)
+        return [one for one in logins if bool(one.instance) != bool(self._apps()[app].clone_of)]
 
     @asynccontextmanager
     async def successor(self, app: str, old: Login) -> AsyncIterator[Login | None]:
@@ -365,8 +365,12 @@ class Databases(Service):
 
         Afterwards, or after a crash, the one that the app doesn't have is dropped.
         """
+        original = self._apps()[app].clone_of
+        if old.instance and original and old.engine not in self.engines(original):
+            yield None  # there is no version to follow
+            return
         async with self._lock:
-            new = await self._new_login(old.engine, old.database, self._apps()[app].clone_of)
+            new = await self._new_login(old.engine, old.database, original)
             new = replace(new, password=old.password)
             if moves := new.instance != old.instance:
                 await self._create(new, temporary=True)

@@ -11,7 +11,7 @@ from twisted.internet.threads import deferToThread
 
 from ood.common.background import completed
 from ood.errors import NotFoundError
-from ood.interfaces.data import IDatabaseEngine, IInstance, ISharedEngine
+from ood.interfaces.data import IDatabaseEngine, IInstance, ISharedEngine, ITrialEngine
 from ood.model.document import App
 from ood.model.logins import Login
 
@@ -36,10 +36,13 @@ class Engines:
     """:param servers: directory of the servers that ood runs itself.
     :param find: returns the engines' factories by name. It imports some MB of code, so it is only
         called if an app has a database, or may get one.
+    :param changed: called when the result of :meth:`ports` changes.
     """
 
-    def __init__(self, servers: Path, find: Callable[[], Makers]) -> None:
-        self.servers, self._find = servers, find
+    def __init__(
+        self, servers: Path, find: Callable[[], Makers], changed: Callable[[], None]
+    ) -> None:
+        self.servers, self._find, self._changed = servers, find, changed
         self._engines: dict[str, IDatabaseEngine] = {}
         self._instances: dict[str, IInstance] = {}
 
@@ -58,7 +61,9 @@ class Engines:
                 hint = "SQLite needs no setup: ood keeps an app's SQLite files with its other data"
             raise NotFoundError(f"there is no database engine {name}", hint)
         if name not in self._engines:
-            self._engines[name] = self.makers[name]()
+            engine = self._engines[name] = self.makers[name]()
+            if ITrialEngine.providedBy(engine):
+                ITrialEngine(engine).ports_changed = self._changed
         return self._engines[name]
 
     def of(self, login: Login) -> IDatabaseEngine:
@@ -70,6 +75,11 @@ class Engines:
         if name not in self._instances:
             self._instances[name] = ISharedEngine(self.named(engine)).instance(self.servers / name)
         return self._instances[name]
+
+    def ports(self, login: Login) -> set[int]:
+        """Return the ports that the clients of a local database connect to."""
+        engine = ITrialEngine(self._engines.get(login.engine), None)
+        return {login.port, *(engine.trial_ports(login) if engine else ())}
 
     def is_shared(self, engine: str) -> bool:
         return engine in self.makers and ISharedEngine.providedBy(self.named(engine))

@@ -107,7 +107,7 @@ class Draft:
             successor.current = await with_outcome(databases, name, successor.current)
         engines = databases.engines(name) if databases and app.is_program else ()
         successor.check_sources(self._source, self.digest, engines)
-        if app.clone_of and databases is not None:
+        if app.clone_of and not app.cloned_secrets and databases is not None:
             await self._redact(databases.withheld_passwords(app.clone_of))
         app, order = _with_site_file(app, _in_same_package(successor), site)
         current = successor.current or next((one for one in situation.records if one.current), None)
@@ -116,16 +116,15 @@ class Draft:
         )
 
     async def _redact(self, passwords: Collection[str]) -> None:
-        """Keep a committed password from leading a clone to its original's database.
+        """Keep the original's passwords from a clone without secrets.
 
-        A clone without secrets keeps only the env files that come from git or npm.
+        It keeps only the env files that come from git or npm.
         """
         match self._source:
             case releases.ArchiveSource(certain=False) if self._commit:  # a repository after all
                 blanks = False
             case source:
-                is_copy = isinstance(source, releases.DirectorySource | releases.ArchiveSource)
-                blanks = is_copy and not self._situation.app.cloned_secrets
+                blanks = isinstance(source, releases.DirectorySource | releases.ArchiveSource)
 
         def work() -> None:
             with userfiles.acting_as(self._steps.context.account.identity):

@@ -193,6 +193,15 @@ class ISharedEngine(Interface):
         """Return the instance in a directory, which may not exist yet."""
 
 
+class ITrialEngine(Interface):
+    """An engine that loads dumps into a temporary server, which the app's user has to reach."""
+
+    ports_changed = Attribute("A function that it calls when such a server starts or ends.")
+
+    def trial_ports(login: Login) -> Collection[int]:
+        """Return the ports of a database's temporary servers."""
+
+
 class IActivityEngine(Interface):
     """An engine that can tell whether an app uses its database."""
 

@@ -66,6 +66,7 @@ class AppStatuses:
             trouble=(
                 *unsaved,
                 *_without_site(self._store.document, name),
+                *self._unisolated(name),
                 *status.trouble,
                 *self._machines.trouble(name),
                 *self._parts.trouble(name),
@@ -86,6 +87,14 @@ class AppStatuses:
             findings=tuple(finding for source in self._parts.findings for finding in source(name)),
             problems=self._parts.problems(name),
         )
+
+    def _unisolated(self, name: str) -> Iterator[str]:
+        if self._parts.databases and self._parts.databases.misplaced(name):
+            others = "production" if self._store.document.app(name).clone_of else "clones"
+            yield (
+                f"it is not isolated from {others} until its database has moved to another "
+                f"server; if this lasts, see: ood log {quote(name)}"
+            )
 
     def listed(self, name: str | None) -> list[AppStatus]:
         if name is None:

@@ -13,11 +13,13 @@ from twisted.logger import Logger
 from ood.common.background import Retries, to_the_end
 from ood.control.apps.deletion import Deletion
 from ood.control.clones.copying import Copier
+from ood.control.clones.evidence import explain_refusal
+from ood.control.clones.relocation import Relocation
 from ood.control.clones.settings import Blueprint, source_digest
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.settings.checks import check_unused
-from ood.errors import ConflictError, OodError, OtherSourcesError
+from ood.errors import ConflictError, OodError, OtherSourcesError, WorkerError
 from ood.model.deployment.clones import CloneOrder, check_isolated
 from ood.model.deployment.release import NO_SNAPSHOT_WANTED, Order
 from ood.model.document import App
@@ -36,11 +38,12 @@ class Lifecycle:
         deletion: Deletion,
         copier: Copier,
         unfinished: UnfinishedClones,
+        relocation: Relocation,
         retries: Retries,
     ) -> None:
         self._deletion, self._copier, self._unfinished = deletion, copier, unfinished
         self._store, self._deployments = copier.parts.store, copier.deployments
-        self._retries = retries
+        self._relocation, self._retries = relocation, retries
         self._active: dict[str, int] = {}  # the clones of running commands, with their ports
 
     @asynccontextmanager
@@ -78,6 +81,9 @@ class Lifecycle:
             yield names
             for name in reversed(reserved) if keep else ():  # the site's mark decides
                 self._unfinished.discard(name)
+        except WorkerError as error:
+            explain_refusal(error)
+            raise
         finally:
             await to_the_end(self._release(reserved))
 
@@ -96,6 +102,11 @@ class Lifecycle:
                     f"remove it, and clone again: ood delete {quote(order.name)} --purge",
                 )
             order = replace(order, secrets=apps[order.name].cloned_secrets)
+            for name in names.values():
+                try:
+                    await self._relocation.move(name)
+                except OodError as error:  # a refresh must still mend a damaged database
+                    progress.note(f"warning: {name} stays on its database server: {error.message}")
             ports = {name: apps[name].port for name in names.values()}
             blueprints = await self._copier.blueprints(names, ports, order, {})
             stale = await self._fill(blueprints, progress)
@@ -103,7 +114,9 @@ class Lifecycle:
         is_own = source_digest(clone) != clone.cloned_source
         try:
             await self._build(order, stale, progress, deploys=bool(order.ref) or is_own)
-        except OodError:
+        except OodError as error:
+            if isinstance(error, WorkerError):
+                explain_refusal(error)
             progress.note(
                 f"warning: {order.name} was refreshed, but is now on the release of {original} "
                 "instead of its own"
@@ -190,6 +203,10 @@ class Lifecycle:
             yield f"unlike {original}, the clone isn't linked to {', '.join(others)}"
         if variables := ", ".join(blueprint.disconnected):
             yield f"the clone has no copy of the database in {variables}, and can't use it"
+        if app.is_program and self._copier.parts.isolation_fault():
+            yield "the clone isn't isolated: with production's credentials, it can change its data"
+        elif app.is_program and not blueprint.settings().confine:
+            yield "the clone has no sandbox, so it can reach production's databases by Unix socket"
 
     async def _build(
         self, order: CloneOrder, stale: list[str], progress: DeploymentProgress, *, deploys: bool

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from ood.control.clones.copying import Copier
+from ood.control.clones.evidence import activity, unstarted_tasks, unused_databases
 from ood.control.clones.lifecycle import Lifecycle
 from ood.control.deploying.progress import DeploymentProgress
 from ood.data.core.losses import ANY_ROW
@@ -22,6 +23,9 @@ from ood.procmon.verification.home_page import visit_home_page
 from ood.procmon.verification.visiting import UNAVAILABLE, NewVisitor, Visitor
 
 WARNING = "warning: "
+NO_DATABASE = "the data, because the clone has no database that ood can compare"
+LOG_LINES = 30
+"""Enough of a failed clone's log for an error with its stack trace."""
 
 
 @dataclass(frozen=True)
@@ -42,6 +46,7 @@ class Rehearser:
     ) -> Rehearsal:
         """:param digests: by app, those of the sources that the real update has fetched.
         :raises RehearsalError: the update has failed.
+        :raises InconclusiveError: it never used the clone's databases.
         """
         warnings: list[str] = []
 
@@ -68,10 +73,14 @@ class Rehearser:
                 raise RehearsalError(
                     f"the rehearsal failed, so {name} was not updated: {_of(names, error.message)}",
                     "; ".join((*omitted, "fix the cause and try again; see: ood help staging")),
-                    error.log,
+                    error.log or await self._log(clone.name),
                 ) from None
             progress.step("removing the clone")
         return replace(result, unchecked=(*omitted, *result.unchecked))
+
+    async def _log(self, clone: str) -> tuple[str, ...]:
+        """Return the end of a log that is about to be removed."""
+        return tuple(line.text for line in await self.controller.tail(clone, LOG_LINES, "err"))
 
     async def _update(
         self,
@@ -83,14 +92,23 @@ class Rehearser:
         parts, deployments = self.copier.parts, self.copier.deployments
         site, before = next(iter(names.values())), parts.store.document.apps
         watches = [await parts.watch(clone, before[clone], True) for clone in names.values()]
+        idle = await activity(self.copier.databases, names)
         forced = replace(order, if_new=order.if_new and order.security)
         seconds = await deployments.deploy(site, forced, progress.continued)
         for original in digests.keys() & names.keys():
             if deployments.listed(names[original])[0].digest != digests[original]:
                 reason = f"the source of {original} has changed during its update"
                 raise ConflictError(reason, "repeat the command")
+        migrated = await activity(self.copier.databases, names) if seconds else None
         progress.step("starting the new release")
         responses = await self._responses(names)
+        served = await activity(self.copier.databases, names)
+        compared = any(watch.before for watch in watches)
+        unchecked = (
+            *unused_databases(next(iter(names)), idle, migrated, served),
+            *([] if compared else [NO_DATABASE]),
+            *unstarted_tasks(parts.store.document, names),
+        )
         changes = [await watch.changes(ANY_ROW) for watch in watches]
         fault = ""
         try:
@@ -108,7 +126,8 @@ class Rehearser:
             gone=tuple(text for found in changes for text in found.gone),
             columns=tuple(text for found in changes for text in found.columns),
             rows=tuple(text for found in changes for text in found.rows),
-            unchecked=tuple(text for watch in watches for text in watch.faults.values()),
+            unchecked=(*unchecked, *(text for watch in watches for text in watch.faults.values())),
+            compared=compared,
             old_release_fault=fault,
         )
 

@@ -25,7 +25,7 @@ _URL_PASSWORD = re.compile(r"://[^:/@]*:([^{].*)@")
 @dataclass(frozen=True)
 class Rewriter:
     """:ivar hosts: the clone's by the original's, as are ``ports`` and ``paths``.
-    :ivar passwords: those that the clone must not get.
+    :ivar passwords: those that a clone without secrets must not get.
     """
 
     hosts: Mapping[str, str] = field(default_factory=dict)

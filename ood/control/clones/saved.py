@@ -49,20 +49,24 @@ def make_clone(saved: SavedDirectory, blueprint: Blueprint, record: Release) -> 
         on_release(blueprint.name, blueprint.settings(), record)[0],
     )
     variables = [*blueprint.overrides] if blueprint.order.secrets else None
-    work = partial(_edit_trees, saved, blueprint.rewriter, variables)
+    traces = [*map(os.fsencode, blueprint.traces)]
+    work = partial(_edit_trees, saved, blueprint.rewriter, traces, variables)
     return offloading.run(work, [saved.path])
 
 
 def _edit_trees(
-    saved: SavedDirectory, rewriter: Rewriter, variables: Collection[str] | None
+    saved: SavedDirectory,
+    rewriter: Rewriter,
+    traces: Collection[bytes],
+    variables: Collection[str] | None,
 ) -> Findings:
     """:param variables: those to remove from env files; None for all."""
-    found, traces = Findings(), [*map(os.fsencode, rewriter.traces())]
+    found = Findings()
 
     def edit(tree: str, content: bytes) -> bytes:
         edited = redacted(content, rewriter.passwords)
         if tree == RELEASE and not found.has_traces:
-            found.has_traces = edited != content or any(trace in content for trace in traces)
+            found.has_traces = any(trace in content for trace in traces)
         return edited
 
     for tree in (RELEASE, DATA):

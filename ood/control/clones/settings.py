@@ -76,12 +76,18 @@ class Blueprint:
         """The variables that name a database which the clone doesn't get."""
         return [name for name, value in self._databases.items() if NOWHERE in value]
 
+    @property
+    def traces(self) -> list[str]:
+        """What shows that a build has compiled in the original's addresses or database."""
+        return [*self.addresses.traces(), *filter(None, (login.password for login in self.logins))]
+
     @cached_property
     def rewriter(self) -> Rewriter:
+        if self.order.secrets:
+            return changed(self.addresses, passwords=())
         passwords = {*self.addresses.passwords, *passwords_in(self._env, self._databases)}
-        if not self.order.secrets:
-            secrets = (*filter(is_credential, self._env), *generated_variables(self.app))
-            passwords |= {self._env[name] for name in secrets if not self._is_plain(name)}
+        secrets = (*filter(is_credential, self._env), *generated_variables(self.app))
+        passwords |= {self._env[name] for name in secrets if not self._is_plain(name)}
         return changed(self.addresses, passwords=passwords)
 
     def _is_plain(self, name: str) -> bool:

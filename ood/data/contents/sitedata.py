@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -9,22 +10,25 @@ from pathlib import Path
 from msgspec.structs import replace
 from zope.interface import implementer
 
+from ood.common.atomic import room_bytes
 from ood.common.reporting import added_to
 from ood.data import namedfiles
 from ood.data.contents.checking import check_database, check_files
 from ood.data.contents.directories import ReplaceableDirectory
+from ood.data.contents.dumping import Dumper, database_bytes
 from ood.data.contents.journal import Replacement
 from ood.data.contents.loads import Loads, is_remote
 from ood.data.contents.onepath import OnePath
 from ood.data.contents.operations import operation
 from ood.data.contents.replacing import remove_empty, settings_of
-from ood.data.contents.restoring import ASIDE, Restoration
+from ood.data.contents.restoring import ASIDE, LOAD_SPACE_FACTOR, Restoration
 from ood.data.contents.saved import SavedDirectory
 from ood.data.inventory import service_files, variables
 from ood.errors import ConflictError, UnsafeError
-from ood.interfaces.data import ISiteData
+from ood.interfaces.data import ISiteData, IStagingEngine
 from ood.model.apps.types import PROXY
-from ood.model.copies import Gap, Occasion, Replaced
+from ood.model.copies import Adaptation, Gap, Occasion, Replaced
+from ood.model.logins import Login
 
 
 @implementer(ISiteData)
@@ -76,6 +80,27 @@ class SiteData(OnePath):
         await self._in_thread(check_files, saved, self._copies.directory, self._interrupt)
         for number, database in enumerate(saved.site().databases):
             await self._interrupt.run(check_database, self._databases, database, saved.dump(number))
+
+    async def copy_database(self, source: Login, target: Login, directory: Path) -> None:
+        """Copy a paused app's database to another server, through a dump in a new directory.
+
+        :raises OodError: the copy isn't exact.
+        """
+        engine, dumper = (
+            self._databases.engine_of(target),
+            Dumper(self._databases, self._saver.clock),
+        )
+        dumped = await dumper.dump(source, directory, self._interrupt)
+        size = await database_bytes(self._databases.engine_of(source), source)
+        if room_bytes(os.statvfs(directory)) < LOAD_SPACE_FACTOR * size:
+            raise ConflictError(f"there isn't enough disk space for a copy of {source.database}")
+        remarks = await engine.load(target, directory) or ()
+        if lost := [
+            *dumped.omitted,
+            *(text for text in remarks if not isinstance(text, Adaptation)),
+        ]:
+            raise ConflictError(f"a copy of {source.database} would be incomplete: {lost[0]}")
+        await IStagingEngine(engine).compare(target, directory)
 
     # -- restoring
 

@@ -48,7 +48,17 @@ _STAND_INS = {"trixie": "bookworm"}
 _MANUAL = "https://www.mongodb.com/docs/manual/administration/install-on-linux/"
 
 Action = Literal[
-    "setup", "check", "counts", "size", "layout", "dump", "load", "compare", "probe", "empty"
+    "setup",
+    "check",
+    "counts",
+    "size",
+    "layout",
+    "dump",
+    "load",
+    "compare",
+    "probe",
+    "empty",
+    "logins",
 ]
 
 

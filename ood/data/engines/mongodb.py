@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import os
 import re
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from pwd import getpwnam, struct_passwd
@@ -51,7 +51,14 @@ from ood.data.engines.mongodb_server import TRIAL, MongodbServer, mongod, progra
 from ood.data.logins import database_name, new_login, url_of
 from ood.data.serverprocess import free_server_port
 from ood.errors import OodError
-from ood.interfaces.data import ICountingEngine, IMeasuringEngine, IRenewingEngine, IStagingEngine
+from ood.interfaces.data import (
+    IActivityEngine,
+    ICountingEngine,
+    IMeasuringEngine,
+    IRenewingEngine,
+    IStagingEngine,
+    ITrialEngine,
+)
 from ood.model.copies import Adaptation
 from ood.model.logins import ClientProgram, LayoutQuery, Login
 from ood.system import accounts
@@ -70,6 +77,8 @@ CONNECTING = "db = connect(process.env.MONGODB_URI); undefined"
 
 
 @implementer(
+    ITrialEngine,
+    IActivityEngine,
     ICountingEngine,
     IPipingEngine,
     IRenewingEngine,
@@ -100,6 +109,9 @@ class MongodbEngine:
         self._clients = Clients(reactor)
         self._servers: dict[int, MongodbServer] = {}
         self._loads: defaultdict[int, DeferredLock] = defaultdict(DeferredLock)
+        self._own_logins = Counter[int]()  # by port; each query logs in once
+        self._trials: dict[int, int] = {}
+        self.ports_changed: Callable[[], None] = lambda: None
         self._background = Background()
 
     # -- servers
@@ -154,6 +166,7 @@ class MongodbEngine:
 
     async def _run(self, action: Action, job: Job, stdin: int | None = None) -> Answer:
         user = self._user() if job.key else self._client_user(job.login)
+        self._own_logins[job.login.port] += 1
         try:
             output = await self._clients.run(self._program(action, job, user), stdin=stdin)
         except DatabaseError as error:
@@ -214,6 +227,11 @@ class MongodbEngine:
 
     async def size(self, login: Login) -> int:
         return sum((await self._ask("size", login)).values())
+
+    async def activity(self, login: Login) -> int:
+        await self._ready(login)
+        answer = await self._run("logins", Job(login=login, key=self._server(login).key()))
+        return sum(answer.numbers.values()) - self._own_logins[login.port]
 
     def shell(self, login: Login) -> ClientProgram:
         mongosh = program("mongosh", "MongoDB's shell")
@@ -298,7 +316,16 @@ class MongodbEngine:
         with suppress(OodError):  # it may be damaged
             present = tuple(await self._ask("size", login))
         async with self._loads[login.port], self._server(login).staging(login) as trial:
-            return await self._read("load", Job(login=trial, present=present), directory)
+            self._trials[login.port] = trial.port
+            try:
+                self.ports_changed()
+                return await self._read("load", Job(login=trial, present=present), directory)
+            finally:
+                del self._trials[login.port]
+                self.ports_changed()
+
+    def trial_ports(self, login: Login) -> Sequence[int]:
+        return [self._trials[login.port]] if login.port in self._trials else []
 
     async def switch(self, login: Login, *, keep_old: bool) -> str:
         async with self._loads[login.port]:

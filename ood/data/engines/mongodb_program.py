@@ -74,6 +74,9 @@ def _do(action: Action, job: Job, output: IO[bytes]) -> None:
         _set_up(job)
         output.write(msgspec.json.encode(Answer()))
         return
+    if action == "logins":
+        output.write(msgspec.json.encode(Answer(numbers=_logins(job))))
+        return
     with _connect(job.login) as client:
         content = Content(client, job)
         if not job.login.external:
@@ -116,6 +119,20 @@ def _connect(login: Login) -> Client:
     )
 
 
+def _connect_as_member(job: Job) -> Client:
+    options = "authSource=local&directConnection=true"
+    return _connect(
+        msgspec.structs.replace(job.login, user="__system", password=job.key, options=options)
+    )
+
+
+def _logins(job: Job) -> dict[str, int]:
+    """Return the number of successful logins since the server's start, by mechanism."""
+    with _connect_as_member(job) as client:
+        found = client.admin.command("serverStatus")["security"]["authentication"]["mechanisms"]
+    return {name: int(counters["authenticate"]["successful"]) for name, counters in found.items()}
+
+
 def _wait_for_primary(client: Client) -> None:
     for _ in range(int(ELECTION_SECONDS_MAX / POLL_SECONDS)):
         if client.admin.command("isMaster")["ismaster"]:
@@ -127,9 +144,7 @@ def _wait_for_primary(client: Client) -> None:
 def _set_up(job: Job) -> None:
     """Make a server the only member of its replica set, and give the site's user its password."""
     login = job.login
-    options = "authSource=local&directConnection=true"
-    member = msgspec.structs.replace(login, user="__system", password=job.key, options=options)
-    with _connect(member) as client:
+    with _connect_as_member(job) as client:
         if client.admin.command("isMaster").get("isreplicaset"):
             members = [{"_id": 0, "host": f"{login.host}:{login.port}"}]
             with suppress(OperationFailure):  # it is still reading the configuration that it has

@@ -126,7 +126,7 @@ class MongodbServer:
         :param stays: False if a failure removes the server.
         """
         async with self._lock:
-            key = self._key()
+            key = self.key()
             self._finish_switch()
             await self._process.ready(partial(_is_listening, login.port), stays=stays)
             if renew or not (self.directory / READY).exists():
@@ -134,7 +134,7 @@ class MongodbServer:
                 with suppress(OSError):  # the disk is full, and setting it up again does no harm
                     (self.directory / READY).touch()
 
-    def _key(self) -> str:
+    def key(self) -> str:
         try:
             return (self.directory / KEY).read_text("ascii")
         except FileNotFoundError:
@@ -143,7 +143,7 @@ class MongodbServer:
     @asynccontextmanager
     async def staging(self, login: Login) -> AsyncIterator[Login]:
         """Provide an empty second server, whose data is staged if the block succeeds."""
-        key, directory = self._key(), self.directory / TRIAL
+        key, directory = self.key(), self.directory / TRIAL
         await self.unstage()
         await _remove(self.directory / PREVIOUS)
         trial = replace(login, port=unused_port())

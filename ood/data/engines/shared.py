@@ -158,6 +158,8 @@ class InstanceServer(ManagedServer):
 
     async def adopt(self, profile: ServerProfile) -> None:
         """Run with a profile; other settings take a restart."""
+        if self.exists() and not profile.settings:  # production's server isn't running
+            profile = self.profile
         if profile.settings != self.profile.settings:
             await self.end()
         try:

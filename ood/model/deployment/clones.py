@@ -14,6 +14,11 @@ from ood.model.status import AppStatus
 PASSWORD_BYTES = 12
 """Random bytes in a clone's password, which are 16 characters."""
 ANYWAY = "to do it anyway, add --unisolated"
+PRODUCTION_IS_CLOSED = (
+    "a clone is refused production's databases, so the app must take its database's address and "
+    "credentials from environment variables such as DATABASE_URL, not from its files, and that "
+    "database must be in ood database list"
+)
 
 
 def new_password() -> str:
@@ -44,6 +49,12 @@ class RehearsalError(WorkerError):
     """An update has failed on a temporary clone."""
 
     code = "rehearsal_failed"
+
+
+class InconclusiveError(ConflictError):
+    """A rehearsal's app has never used the clone's databases."""
+
+    code = "rehearsal_inconclusive"
 
 
 class CloneOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -96,7 +107,8 @@ class Rehearsal(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar gone: the tables and columns that no longer exist.
     :ivar columns: the columns of filled tables that were removed or converted.
     :ivar rows: the tables that have lost rows.
-    :ivar unchecked: the data that wasn't copied or compared, as sentences.
+    :ivar unchecked: the data that wasn't copied or compared, and the programs that didn't run.
+    :ivar compared: whether the clone had a database to compare.
     :ivar old_release_fault: why the old release fails on the new schema; empty if it answers.
     """
 
@@ -106,6 +118,7 @@ class Rehearsal(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     columns: tuple[str, ...] = ()
     rows: tuple[str, ...] = ()
     unchecked: tuple[str, ...] = ()
+    compared: bool = True
     old_release_fault: str = ""
 
     def lines(self) -> Iterator[str]:
@@ -113,10 +126,7 @@ class Rehearsal(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
             yield "migration: no release command ran"
         else:
             yield f"migration: {self.migration_ms / 1000:.1f} s"
-        yield f"tables and columns dropped: {', '.join(self.gone) or 'none'}"
-        if converted := [text for text in self.columns if not text.startswith(self._removed())]:
-            yield f"columns converted: {', '.join(converted)}"
-        yield f"rows deleted: {', '.join(self.rows) or 'none'}"
+        yield from self._losses() if self.compared else ()
         yield from (f"not checked: {text}" for text in self.unchecked)
         if not self.responses:
             yield "new release: not started, because it doesn't serve requests"
@@ -124,7 +134,13 @@ class Rehearsal(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         statuses = (f"{page} returns {status}" for page, status in self.responses.items())
         yield f"new release: {', '.join(statuses)}"
         verdict = f"FAILS: {self.old_release_fault}" if self.old_release_fault else "works"
-        yield f"old release on the new schema: {verdict}"
+        yield f"old release{' on the new schema' if self.compared else ''}: {verdict}"
+
+    def _losses(self) -> Iterator[str]:
+        yield f"tables and columns dropped: {', '.join(self.gone) or 'none'}"
+        if converted := [text for text in self.columns if not text.startswith(self._removed())]:
+            yield f"columns converted: {', '.join(converted)}"
+        yield f"rows deleted: {', '.join(self.rows) or 'none'}"
 
     def _removed(self) -> tuple[str, ...]:
         return tuple(f"{column} (" for column in self.gone)

@@ -131,6 +131,7 @@ class ShopCase(SynchronousTestCase):
             *(str(path.relative_to(home)) for path in (*home.glob("*/*"), *home.glob("*/*/*"))),
             *json.loads((home / "config.json").read_text())["apps"],
             *(user.pw_name for user in pwd.getpwall() if user.pw_dir.startswith(str(home))),
+            *(home / "databases.json").read_text().split(),
             *self.shop.do("sql", "SELECT datname FROM pg_database").split(),
         ]
         return [name for name in names if word in name]

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 from tests.integration.clones.support import FILES, ShopCase, Visitor
+from tests.support.databases import NO_MARIADB, NO_MONGODB
 from tests.support.ood import wait_until
 from tests.support.ports import free_ports
 from tests.support.sources import write_sources
@@ -54,7 +55,7 @@ class CloneTests(ShopCase):
             self.assertIn("is not a clone", self.refused("clone", clone.name, self.name, *options))
         self.assertEqual(self.shop.users(), ["ada", "eve"])
 
-    def test_no_copy_of_the_password_reaches_the_clone(self) -> None:
+    def test_variables_env_files_and_builds_lead_to_the_clones_database(self) -> None:
         build = "printenv DATABASE_URL > built.txt"
         self.open_shop({".env": ""}, "-s", "buildCommand", build, "-s", "shared", ".env")
         url = self.shop.do("env", "DATABASE_URL")
@@ -68,12 +69,68 @@ class CloneTests(ShopCase):
         urls = [clone.do("env", name) for name in ("DIRECT_URL", "READ_URL")]
         self.assertEqual({*urls, clone.do("read", "built.txt").strip()}, {own})
         self.assertNotEqual(own, url)
-        self.assertNotIn(urlsplit(url).password, clone.do("read", "database.json"))
         self.assertRegex(clone.do("read", ".env"), r"^#+\n#+\nTITLE=Shop\n$")
         self.assertEqual(clone.do("env", "CRM"), "mysql://not-cloned.invalid/crm")
         self.assertIn("database in CRM", self.notes)
         for path in (".env", "built.txt", "database.json"):
             self.assertIn(url, self.shop.do("read", path))
+        self.staging += "-public"
+        self.assertNotIn(
+            urlsplit(url).password, self.clone("--no-secrets").do("read", "database.json")
+        )
+
+    def test_productions_url_in_an_env_file_does_not_open_its_database(self) -> None:
+        self.open_shop()
+        clone, url = self.clone("-s", "verify", "false"), self.shop.do("env", "DATABASE_URL")
+        (file := self.service.directory / "staging.env").write_text(f"DATABASE_URL={url}\n")
+        self.ood("config", "-a", clone.name, "--env-file", str(file))
+        self.ood("restart", clone.name)
+        self.assertEqual(clone.do("sql", "DELETE FROM users"), "failed")
+        said = self.refused("run", clone.name, "--", "node", "migrate.js")
+        self.assertIn("Connection refused", said)
+        self.assertEqual(self.shop.users(), ["ada"])
+
+    def test_database_commands_work_on_a_server_that_goes_with_the_last_clone(self) -> None:
+        self.open_shop()
+        clone, dump = self.clone(), self.service.directory / "dump"
+        port = urlsplit(clone.do("env", "DATABASE_URL")).port
+        self.assertNotEqual(port, urlsplit(self.shop.do("env", "DATABASE_URL")).port)
+        clone.users("bob")
+        self.ood("database", "dump", clone.name, str(dump))
+        self.ood("database", "remove", clone.name, "postgres", "--yes")
+        self.assertEqual(self.leftovers("postgres-clones"), [])
+        self.ood("database", "add", clone.name, "postgres")
+        self.ood("database", "load", clone.name, str(dump), "--yes")
+        self.assertEqual(clone.users("eve"), ["ada", "bob", "eve"])
+        self.clone("--refresh")
+        self.ood("rollback", clone.name, "--data", "--yes")
+        clone.name = f"{self.name}-renamed"
+        self.ood("rename", self.staging, clone.name)
+        self.service.stop()
+        self.service.start()
+        wait_until(lambda: clone.get().status == 200, "the clone answers")
+        self.assertEqual((clone.users(), self.shop.users()), (["ada", "bob", "eve"], ["ada"]))
+        self.assertEqual(self.service.json("status", clone.name)["trouble"], [])
+        self.ood("delete", clone.name, "--purge", "--yes")
+        self.assertEqual(self.leftovers("postgres-clones"), [])
+
+    def test_other_engines_are_refreshed_and_their_use_is_observed(self) -> None:
+        if missing := NO_MARIADB or NO_MONGODB:
+            self.skipTest(missing)
+        self.open_shop(
+            {},
+            "--database",
+            "mariadb",
+            "--database",
+            "mongodb",
+            "--env",
+            "DATABASE_URL={postgres.url}",
+        )
+        self.clone()
+        self.clone("--refresh")
+        report = self.ood("update", self.name, "--rehearse")
+        for title in ("MariaDB", "MongoDB"):
+            self.assertIn(f"not checked: the {title} database", report)
 
     def test_external_database_is_copied_and_never_replaced(self) -> None:
         self.open_shop()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.integration.clones.support import ShopCase
+from tests.integration.clones.support import FILES, ShopCase
 
 
 class RehearsalTests(ShopCase):
@@ -41,3 +41,35 @@ class RehearsalTests(ShopCase):
         self.commit({"migrations/2.sql": "DROP TABLE users"})
         self.assertIn("returned 500", self.refused("update", self.name, "--rehearse"))
         self.assert_untouched("ada")
+
+    def hard_code_url(self, migrator: str = "{}") -> None:
+        url = repr(self.shop.do("env", "DATABASE_URL"))
+        code = FILES["migrate.js"].replace("process.env.DATABASE_URL", url)
+        drop = "ALTER TABLE users DROP name"
+        self.commit({"migrate.js": migrator.format(code), "migrations/2.sql": drop})
+
+    def test_migration_with_productions_login_is_refused_and_explained(self) -> None:
+        self.hard_code_url()
+        said = self.refused("update", self.name, "--rehearse")
+        self.assertIn("a clone is refused production's databases", said)
+        self.assert_untouched("ada")
+
+    def test_app_that_never_uses_the_clones_database_proves_nothing(self) -> None:
+        self.hard_code_url("process.stderr.write = () => true; try {{ {} }} catch {{}}")
+        server = "require('http').createServer((_, out) => out.end()).listen(process.env.PORT)"
+        self.commit({"server.js": server})
+        self.set("rehearse", "on")
+        for options in (["--rehearse"], []):
+            said = self.refused("update", self.name, *options)
+            self.assertIn("proved nothing", said)
+            self.assertNotRegex(said, "works|dropped: none")
+        self.assertIn("--unset rehearse", said)
+        self.assert_untouched("ada")
+
+    def test_report_lists_what_never_ran(self) -> None:
+        self.ood("worker", "add", self.name, "mailer", "--", "sleep", "1000")
+        self.ood("cron", "add", self.name, "@daily", "--name", "digest", "--", "true")
+        self.commit({"migrate.js": ""})
+        report = self.ood("update", self.name, "--rehearse")
+        for subject in ("background worker mailer", "cron job digest", "the migration"):
+            self.assertIn(f"not checked: {subject}", report)

@@ -21,17 +21,18 @@ function rehearse(name, typedRef) {
   });
 }
 
-function rehearsalReport({ migrationMs, responses, gone, columns, rows, unchecked, oldReleaseFault }) {
+function rehearsalReport({ migrationMs, responses, gone, columns, rows, unchecked, compared, oldReleaseFault }) {
   const warning = (items) => items.length > 0 && h("b.warn", items.join(", "));
+  const schema = compared ? " on the new schema" : "";
   const statuses = Object.entries(responses).map(([page, status]) => `${page} returns ${status}`).join(", ");
   return h("dl.facts", factRows({
     Migration: migrationMs === null ? "no release command ran" : ms(migrationMs),
-    "Tables and columns dropped": warning(gone) || "none",
+    "Tables and columns dropped": compared && (warning(gone) || "none"),
     "Columns converted": warning(columns.filter((text) => !gone.some((column) => text.startsWith(`${column} (`)))),
-    "Rows deleted": warning(rows) || "none",
+    "Rows deleted": compared && (warning(rows) || "none"),
     "Not checked": warning(unchecked),
     "New release": statuses || "not started, because it doesn't serve requests",
-    "Old release": statuses && (oldReleaseFault ? h("b.bad", `fails on the new schema: ${oldReleaseFault}`) : "works on the new schema"),
+    "Old release": statuses && (oldReleaseFault ? h("b.bad", `fails${schema}: ${oldReleaseFault}`) : `works${schema}`),
   }));
 }
 

@@ -1,0 +1,71 @@
+"""Determines what a rehearsal has exercised, and why a clone has failed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from shlex import quote
+
+from ood.errors import WorkerError
+from ood.interfaces.data import IActivityEngine, IDatabases
+from ood.model.deployment.clones import PRODUCTION_IS_CLOSED, InconclusiveError
+from ood.model.document import Document
+
+_REFUSED = re.compile(
+    r"(?i)ECONNREFUSED|connection refused|connect ENOENT|can't (?:reach|connect)|on socket"
+)
+
+
+def explain_refusal(error: WorkerError) -> None:
+    """Add advice to a clone's error about a connection."""
+    if any(map(_REFUSED.search, (error.message, *error.log))):
+        advice = f"if it couldn't connect to its database: {PRODUCTION_IS_CLOSED}"
+        error.hint = "; ".join(filter(None, (advice, error.hint)))
+
+
+async def activity(databases: IDatabases, names: Mapping[str, str]) -> dict[str, int]:
+    """Return the servers' counters, by a description of each database of the clones.
+
+    :param names: the clones by their originals.
+    """
+    counters = {}
+    for original, clone in names.items():
+        for login in databases.of(clone):
+            if IActivityEngine.providedBy(engine := databases.engine_of(login)):
+                title = f"the {engine.title} database of {original}"
+                counters[title] = await IActivityEngine(engine).activity(login)
+    return counters
+
+
+def unused_databases(
+    name: str,
+    before: Mapping[str, int],
+    migrated: Mapping[str, int] | None,
+    after: Mapping[str, int],
+) -> list[str]:
+    """Describe the databases that a rehearsal says nothing about, by their :func:`activity`.
+
+    :param migrated: None if no release command ran.
+    :raises InconclusiveError: it used none of them.
+    """
+    unused = [title for title in before if after[title] <= before[title]]
+    if before and len(unused) == len(before):
+        raise InconclusiveError(
+            f"the rehearsal proved nothing, because the clone never used its copy of "
+            f"{' or '.join(unused)}",
+            f"{PRODUCTION_IS_CLOSED}. If the home page needs no database, name a page that does: "
+            f"ood config -a {quote(name)} -s healthPath PATH",
+        )
+    found = [f"{title}, whose copy the clone never used" for title in unused]
+    if before and migrated and all(migrated[title] <= before[title] for title in before):
+        found.append("the migration, because the release command never used the clone's database")
+    return found
+
+
+def unstarted_tasks(document: Document, names: Mapping[str, str]) -> Iterator[str]:
+    """Describe the programs that a rehearsal doesn't run, including those of the new release."""
+    site = next(iter(names))
+    for original, clone in names.items():
+        app, owner = document.app(clone), "" if original == site else f" of {original}"
+        yield from (f"background worker {task}{owner}" for task in app.background_workers)
+        yield from (f"cron job {task}{owner}" for task in app.cron_jobs)

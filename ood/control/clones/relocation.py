@@ -1,0 +1,138 @@
+"""Moves an app's databases to the server where they belong, as for a clone from an older ood.
+
+The app is paused, its database is copied and compared, and one write switches its login. After a
+crash, it resumes with whichever database is on record, and the other one is dropped.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from contextvars import Context
+from pathlib import Path
+from shlex import quote
+
+from twisted.internet.task import deferLater
+
+from ood.common.background import BackgroundService, to_the_end
+from ood.control.clones.copying import Copier
+from ood.control.clones.unfinished import UnfinishedClones
+from ood.data.contents.sitedata import SiteData
+from ood.data.core.external_data import uses
+from ood.data.databases import Databases
+from ood.data.inventory import RELEASE, site_trees
+from ood.errors import ConflictError, OodError
+from ood.model.data.persistent_files import UNWATCHED
+from ood.model.deployment.release import NO_SNAPSHOT_WANTED, Order
+from ood.model.document import Document
+from ood.model.logins import Login
+from ood.system.accounts import find
+from ood.system.redaction import TEXT_BYTES_MAX
+from ood.system.usertree import Tree
+
+DELAYS_SECONDS = (0.0, 15.0, 60.0, 300.0, 3600.0)
+"""Before each attempt: production's server may start after ood, but an attempt pauses the app."""
+
+
+class Relocation(BackgroundService):
+    def __init__(
+        self, copier: Copier, databases: Databases, sites: SiteData, unfinished: UnfinishedClones
+    ) -> None:
+        super().__init__()
+        self._copier, self._parts, self._deployments = copier, copier.parts, copier.deployments
+        self._databases, self._sites, self._unfinished = databases, sites, unfinished
+        self._begun: set[str] = set()
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        self.on_stop(self._parts.store.subscribe(self._converge))
+        apps = self._parts.store.document.apps
+        self._begun = {
+            name for name in apps if apps[name].clone_of or self._databases.misplaced(name)
+        }
+        self._begin(self._begun)  # production's server may have another version now
+
+    def _converge(self, document: Document) -> None:
+        misplaced = {*filter(self._databases.misplaced, document.apps)}
+        new, self._begun = misplaced - self._begun, misplaced
+        self._begin(new)
+
+    def _begin(self, names: set[str]) -> None:
+        if lasting := sorted(names - self._unfinished.names):
+            # It outlives a command, and so its rights and its progress display.
+            Context().run(self._background.run, "moving databases", self._move_all(lasting))
+
+    async def _move_all(self, names: list[str]) -> None:
+        for seconds in DELAYS_SECONDS:
+            await deferLater(self._parts.clock, seconds)
+            names = [name for name in names if not await self._attempt(name)]
+            if not names:
+                return
+
+    async def _attempt(self, name: str) -> bool:
+        await self._deployments.wait_until_unlocked(name)
+        try:
+            if self._databases.movable(name):
+                async with self._deployments.tidying(name):
+                    moved = await self.move(name)
+                await self._rebuild(name, moved)
+        except (OodError, OSError) as error:
+            self._parts.logs.notice(name, f"can't move its database to another server: {error}")
+            return False
+        return True
+
+    async def move(self, name: str) -> list[Login]:
+        """Return the previous logins of the databases that had to move; needs the app's lock."""
+        return [login for login in self._databases.movable(name) if await self._move(name, login)]
+
+    async def _move(self, name: str, old: Login) -> bool:
+        self._copier.machines.check_here(name)
+        async with self._databases.successor(name, old) as new:
+            if new is None:
+                return False
+            await self._check_users(name, old)
+            async with self._sites.untouched(name):  # a restore may have set data aside there
+                pass
+            await self._sites.pause(name)
+            try:
+                async with self._unfinished.scratch(name) as directory:
+                    await self._sites.copy_database(old, new, directory)
+                await self._databases.switch(name, new)
+            finally:
+                await to_the_end(self._sites.release(name, None))
+        text = f"its database {old.database} has moved from port {old.port} to {new.port}"
+        self._parts.logs.notice(name, text)
+        return True
+
+    async def _check_users(self, name: str, login: Login) -> None:
+        """:raises ConflictError: an app would keep the old address."""
+        users = [*await self._sites.sharing(name, login)]
+        if uses((await self._sites.variables()).get(name, {}), login):
+            users.append(name)
+        if users:
+            raise ConflictError(
+                f"the database of {name} needs another port, but its address is spelled out in "
+                f"the settings of {', '.join(users)}",
+                f"remove it there; {name} itself can use {{{login.engine}.url}}",
+            )
+
+    async def _rebuild(self, name: str, moved: list[Login]) -> None:
+        """Build a release again if it has an old login compiled in."""
+        app = self._parts.store.document.app(name)
+        release = site_trees(self._copier.apps, name, app).get(RELEASE)
+        passwords = [login.password.encode() for login in moved]
+        if moved and release and await self._parts.in_thread(_contains, release, passwords):
+            order = Order(repeat=True, snapshot=NO_SNAPSHOT_WANTED)
+            notice = self._parts.logs.notice
+            again = f"if it fails, run: ood update {quote(name)} --fresh"
+            notice(name, f"rebuilding the release, which has the database's old port; {again}")
+            try:
+                await self._deployments.deploy(name, order, lambda _: None)
+            except OodError as error:
+                notice(name, f"the rebuild failed: {error.message}")
+
+
+def _contains(top: str, words: list[bytes]) -> bool:
+    with suppress(FileNotFoundError), Tree(Path(top), find(None, None)) as tree:
+        texts = (tree.head(path, TEXT_BYTES_MAX) for path, _ in tree.scan(UNWATCHED))
+        return any(word in text for text in texts for word in words)
+    return False
