@@ -8,10 +8,10 @@ from ipaddress import ip_address, ip_network
 from shlex import quote
 
 from ood.errors import Fault, InvalidError
-from ood.model.apps.timezones import check_new_zones
 from ood.model.document import App, Document, Settings
 from ood.model.http.upstreams import UpstreamAddress
 from ood.model.services import Service
+from ood.model.timezones import check_new_zones
 
 UNUSED_PORT = "an unused port"
 OWN_LISTENERS = "ports that the app itself listens on"

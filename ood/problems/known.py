@@ -12,11 +12,11 @@ from twisted.internet.interfaces import IReactorTime
 from ood.common.clock import wall_time
 from ood.interfaces import IStore
 from ood.model.apps.tasks import add_command
-from ood.model.apps.timezones import unknown_zones
 from ood.model.data.backups import LATE, TROUBLES, BackupStatus
 from ood.model.document import App
 from ood.model.monitoring.problems import Problem, Relation, Trouble, sentence
 from ood.model.status import CertificateStatus
+from ood.model.timezones import unknown_zones
 
 EXPIRY_WARNING = timedelta(days=14)
 """Time to replace a certificate that ood doesn't renew."""

@@ -15,7 +15,6 @@ from zope.interface import implementer
 
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IController, Notified
-from ood.model.apps.timezones import check_new_zones
 from ood.model.conflicts import check_conflicts
 from ood.model.copies import KeptCopy, Replaced, rollback_command
 from ood.model.death import DeathList
@@ -40,6 +39,7 @@ from ood.model.schema.settings import effective_settings
 from ood.model.security.sandbox import ConfinementStatus
 from ood.model.security.vulnerabilities import AuditReport
 from ood.model.status import AppStatus, LogLine, WorkerStatus
+from ood.model.timezones import check_new_zones
 from ood.model.values.names import unknown_app
 from ood.model.values.node_versions import SYSTEM, NodeUpdate, NodeUse
 

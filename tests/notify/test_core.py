@@ -209,6 +209,10 @@ class SettingTests(SynchronousTestCase):
             self.assertIn(why, str(error), value)
             self.assertNotIn("verysecret", str(error))
 
+    def test_brackets_in_a_password_are_valid_on_every_python(self) -> None:
+        (target,) = check_settings({"notify": [{"webhook": "https://u:p[w]@h.example/"}]}).notify
+        self.assertRegex(mask(target.url), r"^https://h\.example/")
+
     def test_masked_url_reveals_only_the_host_and_can_be_sent_back(self) -> None:
         """A masked URL reveals only the host, and resolves to the stored URL when sent back."""
         self.assertRegex(

@@ -79,7 +79,10 @@ def _with_dependencies(path: Path) -> Path:
 
 def replace_link(release: Tree, link: str, target: Path) -> None:
     """Atomically replace a link with a relative one to ``target``."""
-    fresh = release.unused(link)
-    release.symlink(fresh, release.relative(link, target))
-    with release.parent(link) as (directory, name):
-        os.rename(os.path.basename(fresh), name, src_dir_fd=directory, dst_dir_fd=directory)
+    fresh, text = release.unused(link), release.relative(link, target)
+    with release.parent(fresh) as (directory, name):
+        if os.fstat(directory).st_uid == 0:  # it is sealed, and so the link is root's
+            os.symlink(text, name, dir_fd=directory)
+        else:
+            release.symlink(fresh, text)
+        os.rename(name, os.path.basename(link), src_dir_fd=directory, dst_dir_fd=directory)

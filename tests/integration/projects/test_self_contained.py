@@ -51,7 +51,8 @@ class SelfContainedTests(SynchronousTestCase):
     def download(self, package: str) -> Path:
         """Install a package outside the project; return the directory with its programs."""
         prefix = self.service.directory / "tools"
-        subprocess.run(["npm", "install", "--silent", "--prefix", prefix, package], check=True)
+        command = ["npm", "install", "--no-audit", "--prefix", str(prefix), package]
+        subprocess.check_output(command, env=self.service.environment)
         return prefix / "node_modules/.bin"
 
     def assert_answers(self, name: str) -> None:

@@ -193,6 +193,11 @@ class FormTests(WebPageCase):
         self.assertEqual(inaccessible(self.page), [])
         self.button("Install and start").click()
         self.dialog().get_by_text("The app needs Redis").wait_for()
+        self.page.locator(".job .badge", has_text="waiting for your answer").wait_for()
+        self.assertEqual(self.page.locator(".job .error:visible").count(), 0)
+        box = self.dialog().get_by_role("radio", name="Yes", exact=True).bounding_box()
+        assert box is not None
+        self.assertEqual(box["width"], box["height"])
         self.button("Continue", self.dialog()).click()
         self.page.get_by_role("heading", name="whole is online").wait_for()
         self.assertRegex(self.ask("/", "whole"), "^given redis://")
