@@ -32,9 +32,8 @@ class CloneMoveTests(FifthReleaseCase):
         obstacle.unlink()
         dump = machine.home / "clones/saved" / CLONE
         wait_until(dump.exists, "the next attempt copies the database", 90)
-        machine.kill()
+        machine.kill_service()
         self.assertTrue(self.is_paused())
-        machine.boot()
         machine.start()
         wait_until(lambda: "has moved" in machine.ood("log", CLONE), "the move is complete", 90)
 

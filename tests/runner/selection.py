@@ -50,12 +50,13 @@ GROUPS = {
     "databases": Group(
         """data.test_postgres data.test_postgres_dumps data.test_postgres_sites
         data.test_postgres_staging data.test_mariadb data.test_mariadb_dumps.LoadTests
-        data.test_mongodb.ServerTests integration.databases data.test_dumping.*ServerTests"""
+        data.test_mongodb.ServerTests integration.databases data.test_dumping.*ServerTests
+        data.test_instances"""
     ),
     "deployments": Group("integration.clones integration.deployments"),
     "backups": Group(
         """integration.backups compat.test_backup compat.test_site_data compat.test_sandboxed_site
-        compat.test_cloned_site"""
+        compat.test_cloned_site compat.test_clone_move"""
     ),
     "promises": Group(
         "integration.promises integration.guarded integration.commands.test_random_commands", jobs=3

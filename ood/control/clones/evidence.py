@@ -18,7 +18,8 @@ _REFUSED = re.compile(
 
 def explain_refusal(error: WorkerError) -> None:
     """Add advice to a clone's error about a connection."""
-    if any(map(_REFUSED.search, (error.message, *error.log))):
+    is_refused = any(map(_REFUSED.search, (error.message, *error.log)))
+    if is_refused and PRODUCTION_IS_CLOSED not in error.message + error.hint:
         advice = f"if it couldn't connect to its database: {PRODUCTION_IS_CLOSED}"
         error.hint = "; ".join(filter(None, (advice, error.hint)))
 

@@ -70,25 +70,29 @@ class Relocation(BackgroundService):
 
     async def _attempt(self, name: str) -> bool:
         await self._deployments.wait_until_unlocked(name)
+        if not (before := self._databases.movable(name)):
+            return True
+        is_done = True
         try:
-            if self._databases.movable(name):
-                async with self._deployments.tidying(name):
-                    moved = await self.move(name)
-                await self._rebuild(name, moved)
+            async with self._deployments.tidying(name):
+                await self.move(name)
         except (OodError, OSError) as error:
             self._parts.logs.notice(name, f"can't move its database to another server: {error}")
-            return False
-        return True
+            is_done = False
+        if (after := self._databases.movable(name)) and after != before:
+            await self._rebuild(name, [login for login in before if login not in after])
+        return is_done
 
-    async def move(self, name: str) -> list[Login]:
-        """Return the previous logins of the databases that had to move; needs the app's lock."""
-        return [login for login in self._databases.movable(name) if await self._move(name, login)]
+    async def move(self, name: str) -> None:
+        """Move those of an app's databases that need it; the caller holds its lock."""
+        for login in self._databases.movable(name):
+            await self._move(name, login)
 
-    async def _move(self, name: str, old: Login) -> bool:
+    async def _move(self, name: str, old: Login) -> None:
         self._copier.machines.check_here(name)
         async with self._databases.successor(name, old) as new:
             if new is None:
-                return False
+                return
             await self._check_users(name, old)
             async with self._sites.untouched(name):  # a restore may have set data aside there
                 pass
@@ -101,7 +105,6 @@ class Relocation(BackgroundService):
                 await to_the_end(self._sites.release(name, None))
         text = f"its database {old.database} has moved from port {old.port} to {new.port}"
         self._parts.logs.notice(name, text)
-        return True
 
     async def _check_users(self, name: str, login: Login) -> None:
         """:raises ConflictError: an app would keep the old address."""
@@ -120,7 +123,7 @@ class Relocation(BackgroundService):
         app = self._parts.store.document.app(name)
         release = site_trees(self._copier.apps, name, app).get(RELEASE)
         passwords = [login.password.encode() for login in moved]
-        if moved and release and await self._parts.in_thread(_contains, release, passwords):
+        if release and await self._parts.in_thread(_contains, release, passwords):
             order = Order(repeat=True, snapshot=NO_SNAPSHOT_WANTED)
             notice = self._parts.logs.notice
             again = f"if it fails, run: ood update {quote(name)} --fresh"

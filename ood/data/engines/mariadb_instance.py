@@ -12,10 +12,10 @@ from ood.data.clients import Clients
 from ood.data.core import mariadb as sql
 from ood.data.engines.mariadb import MariadbEngine
 from ood.data.engines.mariadb_dumps import Session
-from ood.data.engines.mariadb_server import ManagedMariadb, SystemMariadb
+from ood.data.engines.mariadb_server import ManagedMariadb, SystemMariadb, program
 from ood.data.engines.shared import InstanceServer
 from ood.interfaces.data import IActivityEngine, IInstance, ISharedEngine
-from ood.model.logins import Login, ServerProfile
+from ood.model.logins import ClientProgram, Login, ServerProfile
 
 FIRST_PORT = 13330
 """Far from the ports that administrators give to further servers."""
@@ -50,6 +50,12 @@ class ClonesMariadb(InstanceServer, ManagedMariadb):
         settings = (f"--loose-{name}={value}" for name, value in self.profile.settings.items())
         return (*super().command(), *settings, *SMALL, "--userstat")
 
+    async def upgrade(self) -> None:
+        """Convert the system tables if the version has changed, as Debian does for its server."""
+        options = ("--no-defaults", f"--socket={self.socket}", f"--user={self.role}", "--silent")
+        arguments = (program("mariadb-upgrade"), *options)
+        await self._clients.run(ClientProgram(arguments=arguments), user=self.user)
+
 
 @implementer(IInstance, IActivityEngine)
 class MariadbInstance(MariadbEngine):
@@ -59,6 +65,7 @@ class MariadbInstance(MariadbEngine):
 
     async def set_up(self, profile: ServerProfile) -> None:
         await self._server.adopt(profile)
+        await self._server.upgrade()
 
     async def _apply_settings(self) -> None:
         await super()._apply_settings()

@@ -243,7 +243,10 @@ class Confiner:
         account = find(app.user, app.group)
         rights, data = self.rights_of(name, app, account), data_directory(self.apps, name)
         code, neighbour_at = self.code_directory(name, app), partial(self.ports.neighbour_at, name)
-        return Examiner(name, app, account, rights, data, code, neighbour_at)
+        closed = self.ports.is_production_port
+        return Examiner(
+            name, app, account, rights, data, code, neighbour_at, is_production_port=closed
+        )
 
     def programs(self, name: str, app: App) -> list[str] | None:
         """Return the programs of an app's release; None unless its code is root's."""
@@ -296,7 +299,17 @@ class Confiner:
             installing=replace(installing, read=(*installing.read, keys)),
             building=replace(building, read=(*building.read, keys)),
             env=_unless_set(env, app),
-            examiner=Examiner(name, app, account, building, data, target, neighbour_at, then),
+            examiner=Examiner(
+                name,
+                app,
+                account,
+                building,
+                data,
+                target,
+                neighbour_at,
+                then,
+                self.ports.is_production_port,
+            ),
             opened=lambda ports: self.ports.occupied(replace(occupant, registries=ports)),
         )
 

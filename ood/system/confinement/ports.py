@@ -180,6 +180,11 @@ class NeighbourPorts:
             return None
         return next((name for name, ports in self._ports().items() if port in ports), None)
 
+    def is_production_port(self, clone: str, port: int) -> bool:
+        """Whether ``port`` is that of a database which is closed to a clone."""
+        closed = {login.port for login in self._production()} - {*self.databases_of(clone)}
+        return self._started and port in closed
+
     def _is_covered(self, occupant: Occupant) -> bool:
         """Whether ``occupant`` changes no rule: it is as the document says, like all of its app."""
         app, applied = self._document.apps.get(occupant.app), self._table.applied

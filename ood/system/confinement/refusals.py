@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from ood.common import userfiles
 from ood.common.clock import stamp, wall_time
 from ood.model.death import Refusal
+from ood.model.deployment.clones import PRODUCTION_IS_CLOSED
 from ood.model.document import App
 from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.values.placeholders import DATA
@@ -28,6 +29,7 @@ class Examiner:
     :ivar data: the site's data directory.
     :ivar code: the directory of its release.
     :ivar neighbour_at: returns the app whose port is closed to it.
+    :ivar is_production_port: whether a port is that of a database which is closed to a clone.
     :ivar then: the command after which a setting takes effect.
     """
 
@@ -39,6 +41,7 @@ class Examiner:
     code: str
     neighbour_at: Callable[[int], str | None]
     then: str = "restart"
+    is_production_port: Callable[[str, int], bool] = lambda *_: False
 
     def refusal(self, attempt: Attempt) -> Refusal | None:
         """Return the refusal behind a failed attempt; None if it has another cause."""
@@ -65,6 +68,9 @@ class Examiner:
         return self._with_setting(messages.READ, path, "allowRead", self.app.allow_read, path)
 
     def _of_port(self, port: int) -> Refusal | None:
+        if self.app.clone_of and self.is_production_port(self.name, port):
+            target = f"production's database on port {port}"
+            return _refusal(messages.CONNECT, target, PRODUCTION_IS_CLOSED)
         other = self.neighbour_at(port)
         if other is None:
             return None

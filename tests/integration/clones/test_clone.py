@@ -88,6 +88,9 @@ class CloneTests(ShopCase):
         self.assertEqual(clone.do("sql", "DELETE FROM users"), "failed")
         said = self.refused("run", clone.name, "--", "node", "migrate.js")
         self.assertIn("Connection refused", said)
+        connect = "require('net').connect(new URL(process.env.DATABASE_URL).port, '127.0.0.1')"
+        self.commit({"migrate.js": connect})
+        self.assertIn("production's database on port", self.refused("update", clone.name))
         self.assertEqual(self.shop.users(), ["ada"])
 
     def test_database_commands_work_on_a_server_that_goes_with_the_last_clone(self) -> None:
@@ -103,7 +106,8 @@ class CloneTests(ShopCase):
         self.ood("database", "load", clone.name, str(dump), "--yes")
         self.assertEqual(clone.users("eve"), ["ada", "bob", "eve"])
         self.clone("--refresh")
-        self.ood("rollback", clone.name, "--data", "--yes")
+        snapshot = self.notes.partition("--snapshot ")[2].split()[0]
+        self.ood("rollback", clone.name, "--snapshot", snapshot, "--yes")
         clone.name = f"{self.name}-renamed"
         self.ood("rename", self.staging, clone.name)
         self.service.stop()
