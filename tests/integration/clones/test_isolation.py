@@ -23,8 +23,9 @@ PROBE = """
 const fs = require('fs');
 const run = require('util').promisify(require('child_process').execFile);
 const clients = JSON.parse(Buffer.from(fs.readFileSync('clients', 'utf8'), 'hex'));
+const limit = { timeout: 6000, killSignal: 'SIGKILL' }; // mongodump retries forever
 const attempts = Object.entries(clients).map(([name, [program, ...words]]) =>
-  run(program, words).then(() => [name], () => []));
+  run(program, words, limit).then(() => [name], () => []));
 Promise.all(attempts).then((names) => fs.writeFileSync(process.argv[2], names.flat().join()));
 """
 POOLER = """
@@ -50,7 +51,7 @@ def client(login: Login, host: str, port: int) -> list[str]:
         server = ["-s", host] if is_socket else ["-h", host, "-p", str(port)]
         return ["redis-cli", "-e", *server, "--user", user or "default", "-a", password, "DBSIZE"]
     place = quote(host, safe="") if is_socket else f"{f'[{host}]' if ':' in host else host}:{port}"
-    options = f"directConnection=true&serverSelectionTimeoutMS=2000&{login.options}"
+    options = f"directConnection=true&{login.options}"
     return [
         "mongodump",
         f"--uri=mongodb://{user}:{password}@{place}/{database}?{options}",
