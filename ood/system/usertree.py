@@ -9,10 +9,11 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+import posixpath
 import secrets
 import shutil
 import stat
-from collections.abc import Callable, Collection, Container, Iterator
+from collections.abc import Callable, Collection, Container, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import chain, count
 from pathlib import Path
@@ -31,6 +32,8 @@ PUBLIC_MODE = 0o755
 FILE_MODE = 0o640
 BLOCKED = frozenset({errno.EEXIST, errno.ENOTDIR, errno.ELOOP})
 """Errors that mean that a file or link is in the way."""
+MOVING = ".ood-moving"
+"""Name of the temporary links of :meth:`Tree.take_linked`."""
 
 _RENAME_EXCHANGE = 2
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -316,6 +319,17 @@ class Tree:
         text = self.link_text(path)
         return text is not None and text == other.link_text(other_path)
 
+    def is_same_file(self, path: str, other: Tree, other_path: str) -> bool:
+        first, second = self.status(path), other.status(other_path)
+        return first is not None and second is not None and os.path.samestat(first, second)
+
+    def copy_status(self, directory: str, model: os.stat_result) -> None:
+        """Give one of the owner's directories the permissions and times of another."""
+        with _IfReachable(), self.parent(f"{directory}/") as (handle, _):
+            if os.fstat(handle).st_uid == model.st_uid == self.owner.uid:
+                os.fchmod(handle, model.st_mode & 0o777 | stat.S_IRWXU)
+                os.utime(handle, ns=(model.st_atime_ns, model.st_mtime_ns))
+
     def make_directory(self, path: str) -> None:
         with self.parent(path, make=True) as (handle, name):
             self._make(handle, name)
@@ -343,16 +357,51 @@ class Tree:
             os.rename(name, new, src_dir_fd=from_, dst_dir_fd=into)
 
     def take_linked(self, other: Tree, path: str, to: str) -> None:
-        """Like :meth:`take`, and leave a link; a running app never finds ``path`` missing."""
-        text = other.relative(path, self.path / to)
-        self.symlink(to, text)
-        with other.parent(path) as (from_, name), self.parent(to) as (into, new):
-            if exchange(from_, name, into, new):
-                return
-        self.remove(to)
-        self.take(other, path, to)
-        with suppress(FileExistsError):  # the app has created it again, which is found later
-            other.symlink(path, text)
+        """Like :meth:`take`, and leave a link; a running app never finds ``path`` missing.
+
+        Nor ``to``, if that is a link to ``path``: the link that is swapped leads to a temporary one
+        beside it, and so works in both places. After a crash, call :meth:`finish_move` for both.
+        """
+        text, back = other.relative(path, self.path / to), self.link_text(to)
+        try:
+            if back is None:
+                self.symlink(to, text)
+            else:
+                other.replace_link(_beside(path, MOVING), text)
+                self.replace_link(_beside(to, MOVING), back)
+                self.replace_link(to, MOVING)
+            with other.parent(path) as (from_, name), self.parent(to) as (into, new):
+                if exchange(from_, name, into, new):
+                    return
+                os.unlink(new, dir_fd=into)
+            try:
+                self.take(other, path, to)
+            except OSError:
+                if back is not None:
+                    self.symlink(to, back)
+                raise
+            with suppress(FileExistsError):  # the app has created it again, which is found later
+                other.symlink(path, text)
+        finally:
+            for tree, link in ((self, to), (other, path)):
+                tree.finish_move(link)
+                tree.forget_move(link)
+
+    def finish_move(self, path: str) -> None:
+        if self.link_text(path) == MOVING and (text := self.link_text(_beside(path, MOVING))):
+            self.replace_link(path, text)
+
+    def forget_move(self, path: str) -> None:
+        """Remove the temporary link beside ``path``, once no entry there needs it."""
+        if self.link_text(_beside(path, MOVING)):
+            self.remove(_beside(path, MOVING))
+
+    def replace_link(self, path: str, text: str) -> None:
+        """Create a link, or change one atomically."""
+        fresh = _beside(path, f"{MOVING}.new")
+        self.remove(fresh)
+        self.symlink(fresh, text)
+        self.take(self, fresh, path)
 
     def swap(self, path: str, other: Tree, other_path: str) -> None:
         """Exchange two files or directories, atomically if the file system can."""
@@ -395,6 +444,17 @@ class Tree:
                 os.unlink(name, dir_fd=handle)
             except IsADirectoryError:
                 shutil.rmtree(f"/proc/self/fd/{handle}/{name}")
+
+    def remove_empty(self, directories: Iterable[str]) -> None:
+        """Remove directories, up to the first that isn't empty."""
+        with suppress(OSError):
+            for directory in directories:
+                with self.parent(directory) as (handle, name):
+                    os.rmdir(name, dir_fd=handle)
+
+
+def _beside(path: str, name: str) -> str:
+    return posixpath.join(posixpath.dirname(path), name)
 
 
 class _IfReachable:

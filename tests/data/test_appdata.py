@@ -75,7 +75,7 @@ class DataTests(AppDataCase):
         (first / "uploads/b.png").write_text("b")
         self.assertEqual(sorted(os.listdir(second / "uploads")), ["a.png", "b.png"])
         self.assertEqual(os.readlink(second / "uploads"), "../../data/uploads")
-        self.assertEqual((await self.keeper.written("shop", wanted)).shared, ())
+        self.assertEqual((await self.keeper.written("shop", wanted)).shared, ("db.json",))
 
     @run
     async def test_beside_its_directory(self) -> None:
@@ -114,7 +114,7 @@ class DataTests(AppDataCase):
         self.assertEqual((await self.keeper.written("shop", self.app)).shared, ())
         wanted = msgspec.structs.replace(self.next, shared=("uploads",))
         await self.keeper.share("shop", wanted, self.app)
-        self.assertEqual(os.readlink(second / "uploads"), "../../data/uploads")
+        self.assertEqual(os.listdir(second / "uploads"), [])
 
     @run
     async def test_replaced_by_the_app(self) -> None:

@@ -66,7 +66,10 @@ class HandoverCase(AppDataCase):
     """Switches releases in the steps that a deployment takes.
 
     :ivar notes: what the last switch has told.
+    :cvar year: when builds begin. A directory that has changed since then is in use.
     """
+
+    year = 2020
 
     def setUp(self) -> None:
         super().setUp()
@@ -75,7 +78,7 @@ class HandoverCase(AppDataCase):
         self.notes = ""
 
     def path(self, number: int) -> Path:
-        return self.apps / f"shop/releases/20200102-030405-{number:04}"
+        return self.apps / f"shop/releases/{self.year}0102-030405-{number:04}"
 
     @property
     def current(self) -> Path:
@@ -137,7 +140,7 @@ class WhatIsDataTests(HandoverCase):
             name = f".{self.count}-audit.json"
             put(self.current / "logs", name, text=json.dumps({"auditLog": f"{directory}/{name}"}))
             self.update()
-            self.assertEqual(f"find {self.data}/logs " in self.notes, piles_up, self.notes)
+            self.assertEqual("find ./logs/ " in self.notes, piles_up, self.notes)
 
     def test_no_name_makes_a_file_disposable(self) -> None:
         shipped = ("dist/server.js", "public/a.css", "node_modules/wiki/package.json")
@@ -204,7 +207,7 @@ class WhatIsDataTests(HandoverCase):
         for path in ("docs/contract", MANY[0]):
             (release / path).unlink()
         self.update("img/logo.svg", "docs/a.css")
-        self.assert_set_aside({"docs/contract": "written"})
+        self.assert_set_aside({})
         for number in (3, 2, 1):
             if number != 3:
                 self.switch(number)
@@ -258,18 +261,18 @@ class WhatIsDataTests(HandoverCase):
 
     def test_data_stays_when_its_path_is_taken_out_of_shared(self) -> None:
         self.app = replace(self.app, shared=("content",))
-        put(self.update("content/a.md"), "uploads/a.png", "db.json", "content/b.md")
-        self.update("content/a.md")
+        put(self.update("content/a.js"), "uploads/a.png", "db.json", "content/b.md")
+        self.update("content/a.js")
         self.app = replace(self.app, shared=("themes",))
         for number in (3, 4):
-            self.update("content/a.md")
+            self.update("content/a.js")
             self.assert_has("uploads/a.png", "db.json", "content/b.md")
-            self.assert_has("content/a.md", text=f"version {number}")
+            self.assert_has("content/a.js", text=f"version {number}")
 
 
 class CodeWinsTests(HandoverCase):
     def test_changed_code_and_build_output_are_set_aside(self) -> None:
-        shipped = ("server.js", "pages/about.md", "dist/manifest.json")
+        shipped = ("server.js", "pages/about.html", "dist/manifest.json")
         put(self.update(*shipped), *shipped, text="edited")
         self.update(*shipped)
         self.assert_has(*shipped, text="version 2")
@@ -297,10 +300,11 @@ class CodeWinsTests(HandoverCase):
         for number in (3, 4):
             release = self.update("public/app.js", "public/logo.png")
             self.assert_has("public/app.js", "public/logo.png", text=f"version {number}")
-            self.assertRegex(self.notes, "^unused.*: public/app.js$")
+            self.assertRegex(self.notes, "^unused.*: public/app.js$" if number == 3 else "^$")
             put(release, f"public/{number}.png", f"public/uploads/{number}.png")
         self.switch(2)
-        self.assert_has("public/app.js", "public/3.png", "public/4.png", "public/uploads/4.png")
+        self.assertEqual((self.data / "public/app.js").read_text(), "written")
+        self.assert_has("public/3.png", "public/4.png", "public/uploads/4.png")
 
     def test_uploads_arrive_while_a_release_begins_to_ship_files_in_their_directory(self) -> None:
         def upload(old: Path, new: Path) -> None:
@@ -383,7 +387,8 @@ class StandaloneTests(HandoverCase):
         self.app = replace(self.app, directory="web", shared=("uploads",))
         shipped = [f"web/{path}" for path in NEXT]
         release = self.update(*shipped)
-        (release / f"web/{STANDALONE}/uploads").unlink()
+        (release / f"web/{STANDALONE}/uploads").rmdir()
+        (self.data / "uploads").unlink()
         statuses = {path: (release / "web" / path).stat() for path in NEXT}
         manifest = {path: (status.st_mtime_ns, status.st_size) for path, status in statuses.items()}
         records = self.apps / "shop/manifests"

@@ -72,7 +72,8 @@ class PlantedTests(SealingCase):
         self.update("api/index.js", "jobs/index.ts")
         self.assert_lacks("api.json", "jobs/index.js")
         self.assert_has("jobs/a.txt")
-        self.assertIn("api.json, jobs/index.js", self.notes)
+        self.assertIn("jobs/index.js", self.notes)
+        self.assert_set_aside({"api.json": "written"})
         self.assertTrue((self.data / "jobs/index.js").exists())
 
     def test_link_like_those_of_ood_is_not_repeated(self) -> None:
@@ -117,5 +118,6 @@ class PlantedTests(SealingCase):
         self.app = replace(self.app, shared=())
         self.update()
         self.app = replace(self.app, shared=("settings.js",))
+        next(self.data.glob(".set-aside/*/settings.js")).rename(self.current / "settings.js")
         self.update()
         self.assert_has("settings.js")

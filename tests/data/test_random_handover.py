@@ -12,12 +12,18 @@ from twisted.internet.defer import Deferred
 
 from tests.data.test_handover import HandoverCase, put
 
-DIRECTORIES = ("", "up/", "up/thumbs/", "public/", "public/up/")
+DIRECTORIES = ("", "up/", "up/thumbs/", "public/", "public/up/", "pages/", "pages/new/")
+PAGES = ("pages/a.md", "pages/b.md", "pages/more/c.md")
 STEPS = 7
 
 
 class RandomHandoverCase(HandoverCase):
     """:ivar files: the last content of each file that the site has written and not deleted."""
+
+    def build(self, *files: str) -> int:
+        number = super().build(*files)
+        put(self.path(number), *PAGES, text="committed")
+        return number
 
     def change(self, release: Path, allowed: Collection[str], *, deletes: bool = True) -> set[str]:
         """Change some files as a worker would; return their paths."""
@@ -34,11 +40,13 @@ class RandomHandoverCase(HandoverCase):
             if verb == "delete":
                 (release / path).unlink()
                 del self.files[path]
+                self.gone.add(path)
                 continue
             if verb == "rename":
                 name = f"{path}.old"
                 (release / path).rename(release / name)
                 self.files[name] = self.files.pop(path)
+                self.gone.add(path)
                 continue
             put(release, f"{path}.new" if verb == "save" else path, text=text)
             if verb == "save":
@@ -71,17 +79,23 @@ class RandomHandoverCase(HandoverCase):
             path: (release / path).is_file() and (release / path).read_text() for path in self.files
         }
         self.assertEqual(found, self.files, "\n".join(self.log))
+        back = [path for path in self.gone - self.spared if os.path.lexists(release / path)]
+        self.assertEqual(back, [], "\n".join(self.log))
 
     def play(self, seed: int) -> None:
         rng = self.rng = random.Random(seed)
-        self.files: dict[str, str] = {}
+        self.year = rng.choice((2020, 2200))
+        self.files, self.gone = dict.fromkeys(PAGES, "committed"), set[str]()
+        self.spared = set[str]()
         self.log: list[str] = []
         self.update()
         current, earlier = 1, []
         for _ in range(STEPS):
             self.change(self.current, {*self.files})
-            declared = {*self.app.shared, rng.choice(("up", "public", "public/up"))}
+            declared = {*self.app.shared, rng.choice(("up", "public", "public/up", "pages"))}
             shared = rng.choice((sorted(declared), (), *[self.app.shared] * 5))
+            if "pages" in {*self.app.shared} - {*shared}:  # the committed ones count again
+                self.spared = {*PAGES}
             self.app, fails = replace(self.app, shared=tuple(shared)), rng.random() < 0.2
             if earlier and rng.random() < 0.25:
                 number = rng.choice(earlier)
@@ -90,11 +104,9 @@ class RandomHandoverCase(HandoverCase):
                 self.log.append(f"ships {shipped}")
                 number = self.build(*shipped)
             self.switch_somehow(number, fails=fails)
-            if "different files there" in self.notes:  # a conflict that ood has named
-                self.files = {
-                    path: text for path, text in self.files.items() if path not in self.notes
-                }
             self.assert_all_in(self.current)
+            links = [path for path in self.current.rglob("*") if path.is_symlink()]
+            self.assertEqual(links, [], "\n".join(self.log))
             if not fails:
                 current, earlier = number, sorted({*earlier, current} - {number})
             elif number not in earlier:

@@ -6,19 +6,19 @@ until the administrator moves it into place or deletes it.
 
 from __future__ import annotations
 
-import hashlib
 from shlex import join
 
 from ood.data.appdata.records import is_installed
-from ood.data.appdata.release import NAMED_MAX, ReleaseTree, named
-from ood.data.core.written import belongs_to_release
+from ood.data.appdata.release import COMPARED_BYTES_MAX, NAMED_MAX, ReleaseTree, named
+from ood.data.core.written import belongs_to_release, is_link
 from ood.model.data.persistent_files import DATABASES
+from ood.system.cloning import clone
 
 COMMITTED = ".committed"
 """Directory in the data directory for the versions that wait."""
-FILE_BYTES_MAX = 2 << 20
-"""Size of a file to compare: more than translations and settings have."""
-DIGESTS_MAX = 2_000
+HIDDEN = "warning: committed, but hidden by the app's own version"
+KEPT = "warning: a commit deleted these files, but they stay because the app changed them"
+DIGESTS_MAX = 5_000
 """Files to remember for each release, the smallest first; others are compared by size."""
 
 
@@ -35,35 +35,34 @@ class CommittedFiles:
         sizes = {
             path: version[1]
             for path, version in new.shipped.items()
-            if 0 < version[1] <= FILE_BYTES_MAX
-            if not (is_installed(path) or path.endswith(("/", *DATABASES)))
+            if not (is_link(version) or is_installed(path) or path.endswith(("/", *DATABASES)))
         }
         hidden = {path for path in sizes if old is not None and self._is_written(path, old)}
         others = (path for path in sizes if not belongs_to_release(path, new.shipped[path]))
         for path in {*hidden, *sorted(others, key=sizes.__getitem__)[:DIGESTS_MAX]}:
-            key, content = new.key(path), new.tree.head(path, FILE_BYTES_MAX)
+            key = new.key(path)
             if path != next((place for place in new.places(key) if place in sizes), path):
                 continue  # a copy that the server doesn't use
-            new.handover.committed[key] = hashlib.sha256(content).hexdigest()
+            if sizes[path] <= COMPARED_BYTES_MAX:
+                new.handover.committed[key] = new.digest(path)
             kept = f"{COMMITTED}/{key}"
             if old is None or path not in hidden:
                 continue
-            if self._is_changed(path, old) or self._data.is_real(kept):
-                self._keep(path, kept, content)
+            if new.has_newer(path, old) or self._data.is_real(kept):
+                self._keep(path, kept)
+        if old is not None:
+            for path in (old.changes.data & old.shipped.keys()) - {*old.handover.created}:
+                if not old.is_declared(path) and new.counterpart(path, old) not in new.shipped:
+                    new.site.tell(KEPT, path)
 
-    def _is_changed(self, path: str, old: ReleaseTree) -> bool:
-        new, key = self._new, self._new.key(path)
-        if digest := old.handover.committed.get(key):
-            return digest != new.handover.committed[key]
-        before = old.shipped.get(old.counterpart(path, new))
-        return before is None or before[1] != new.shipped[path][1]
-
-    def _keep(self, path: str, kept: str, content: bytes) -> None:
+    def _keep(self, path: str, kept: str) -> None:
         try:
             self._data.remove(kept)
-            self._data.write(kept, content)
+            with self._new.tree.opened(path) as source, self._data.created(kept) as copy:
+                if source is not None:
+                    clone(source, copy.fileno(), self._new.shipped[path][1])
         except OSError:
-            self._new.site.tell("committed, but hidden by the app's own version", path)
+            self._new.site.tell(HIDDEN, path)
         else:
             self._waiting.append(path)
 
@@ -82,7 +81,7 @@ class CommittedFiles:
             if tree.has_same(inner, self._data, kept):
                 self._data.remove(kept)
                 continue
-            committed, own = str(self._data.path / kept), str(tree.path / inner)
+            committed, own = str(self._data.path / kept), str(self._new.tree.path / path)
             replace = (
                 (*run, "cp", "--backup=numbered", own, f"{committed}.replaced"),
                 (*run, "mv", committed, own),

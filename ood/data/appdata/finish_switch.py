@@ -19,13 +19,12 @@ from twisted.logger import Logger
 from ood.common.background import Background, to_the_end
 from ood.common.clock import Condition
 from ood.common.userfiles import acting_as
-from ood.data.appdata import move_written_files, offloading, owndirectory, sharing
+from ood.data.appdata import move_written_files, offloading, owndirectory, parking, sharing
 from ood.data.appdata.release import ReleaseTree, SiteFiles, in_use
 from ood.deploy.core.releases import began_ns
 from ood.errors import ReleaseError, WorkerError
 from ood.model.document import App
 from ood.system import processes
-from ood.system.accounts import find
 from ood.system.processes import Process
 from ood.system.processtree import KILLED_SECONDS
 
@@ -42,21 +41,24 @@ class _Pass:
     """:ivar lingering: the processes that may write more.
     :ivar failed: whether some are in a release that never became current.
     :ivar commanded: the earlier releases whose commands may write more, from any directory.
+    :ivar is_postponed: whether parked files wait for a snapshot to end.
     """
 
     notes: Sequence[str] = ()
     lingering: Sequence[Process] = ()
     failed: bool = False
     commanded: frozenset[str] = frozenset()
+    is_postponed: bool = False
 
     @property
     def is_final(self) -> bool:
-        return not self.lingering and not self.commanded
+        return not (self.lingering or self.commanded or self.is_postponed)
 
 
 class Gatherer:
     """:param in_thread: runs a blocking function, and raises its disk errors as ReleaseError.
     :param commanded: returns an app's releases in which an administrator's commands run.
+    :param named: returns the paths in an app's data directory that settings name.
     """
 
     log = Logger()
@@ -67,11 +69,13 @@ class Gatherer:
         clock: IReactorTime,
         in_thread: Callable[[Callable[[], Any]], Awaitable[Any]],
         commanded: Callable[[str], Sequence[str]],
+        named: Callable[[str, App], Collection[str]],
     ) -> None:
         self._apps = apps
         self._clock = clock
         self._in_thread = in_thread
         self._commanded = commanded
+        self._named = named
         self._followers: dict[str, Background] = {}
 
     async def stop(self) -> None:
@@ -117,7 +121,8 @@ class Gatherer:
     async def _wait(self, name: str, last: _Pass, factor: int = 1) -> None:
         def ended() -> bool:
             is_commanded = not last.commanded.isdisjoint(self._commanded(name))
-            return not is_commanded and not any(map(processes.is_alive, last.lingering))
+            is_running = is_commanded or any(map(processes.is_alive, last.lingering))
+            return not is_running and not last.is_postponed
 
         deadline = self._clock.seconds() + factor * PASS_SECONDS
         await Condition(self._clock).until(ended, deadline, factor * POLL_SECONDS)
@@ -126,7 +131,7 @@ class Gatherer:
         """:param tell: whether the admin gets the notes; otherwise they wait for a later pass."""
         done: _Pass
         home, commanded = self._apps / name, frozenset(self._commanded(name)) - {app.release}
-        work = partial(_gather, home, app, before, commanded, tell=tell)
+        work = partial(_gather, home, app, before, commanded, self._named(name, app), tell=tell)
         trees = in_use(home, [before] if before and before.release != app.release else [])
         try:
             done = await self._in_thread(lambda: offloading.run(work, trees))
@@ -138,25 +143,35 @@ class Gatherer:
 
 
 def _gather(
-    home: Path, app: App, before: App | None, commanded: Collection[str], *, tell: bool
+    home: Path,
+    app: App,
+    before: App | None,
+    commanded: Collection[str],
+    named: Collection[str],
+    *,
+    tell: bool,
 ) -> _Pass:
     if not home.is_dir():
         return _Pass()
-    with SiteFiles.opened(home, find(app.user, app.group), confined=app.confine) as site:
+    with SiteFiles.of(home, app, named) as site:
         pending, earlier = site.pending, set(site.pending.notes)
         if before is not None and before.release not in {None, app.release}:
             site.note_replaced(before)
-        changed = bool(pending.releases or (tell and earlier))
+        changed = bool(pending.releases or pending.is_switching or (tell and earlier))
+        is_postponed = False
         copied: list[str] = []
         if app.release is not None or (before is not None and before.release is not None):
             copied = owndirectory.forget_copied(site, app.shared)
         lingering: list[Process] = []
         if app.release is not None and site.has(app.release):
             current = site.current(app)
+            parking.update_shortcuts(current)
             if before is not None and before.release != app.release and before.cwd:
                 lingering += _leave_directory(before, current, copied)
             if pending.releases:
                 lingering += _gather_into(current, app, commanded)
+            if pending.is_switching and app.is_program and not (pending.releases or lingering):
+                is_postponed = not sharing.settle(site.current(app))
         elif app.release is None and app.is_program and before is not None and before.release:
             lingering += _leave_releases(site)
         others = pending.releases.keys() - {pending.replaced}
@@ -167,7 +182,8 @@ def _gather(
             pending.notes, notes = notes, [note for note in notes if note not in earlier]
         if changed or (notes and not tell):
             site.save()
-        return _Pass(notes, lingering, failed, frozenset(commanded).intersection(pending.releases))
+        commanded = frozenset(commanded).intersection(pending.releases)
+        return _Pass(notes, lingering, failed, commanded, is_postponed)
 
 
 def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> list[Process]:
@@ -177,7 +193,9 @@ def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> 
         ended = True
         if name != current.name and site.has(name):
             replaced = name == pending.replaced
-            if not static:
+            if static:
+                parking.park_all(site.release(name, directory))
+            else:
                 move_written_files.follow_renames(
                     site.release(name, directory), has_failed=not replaced
                 )
@@ -195,9 +213,11 @@ def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> 
                 owndirectory.keep_lacking(source, current, app.cwd)
         if ended:
             del pending.releases[name]
+            pending.gathered.append(name)
     if pending.replaced not in pending.releases:
         pending.replaced = None
-    current.handover.carried = {}  # it has the copies that count
+    handover = current.handover  # it has the copies that count
+    handover.carried, handover.inodes, handover.deleted = {}, {}, []
     current.save()
     site.forget_removed()
     return lingering

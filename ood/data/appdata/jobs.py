@@ -5,14 +5,21 @@ Neither their arguments nor their results grow with the number of files.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from ood.data.appdata import created, migrating, move_written_files, owndirectory, records, rotation
+from ood.data.appdata import (
+    created,
+    migrating,
+    move_written_files,
+    owndirectory,
+    parking,
+    records,
+    rotation,
+)
 from ood.data.appdata.committed import CommittedFiles
 from ood.data.appdata.release import BESIDE, ReleaseTree, SiteFiles, below, prepare
-from ood.data.appdata.sharing import Sharing, set_aside_abandoned
+from ood.data.appdata.sharing import Sharing, settle
 from ood.data.core.loading import LoadPaths
 from ood.data.core.written import is_below, outermost
 from ood.deploy.core.releases import began_ns
@@ -21,12 +28,8 @@ from ood.model.document import App
 from ood.system.accounts import find
 
 
-def _opened(home: Path, app: App) -> AbstractContextManager[SiteFiles]:
-    return SiteFiles.opened(home, find(app.user, app.group), confined=app.confine)
-
-
 def written(home: Path, app: App) -> Written:
-    with _opened(home, app) as site:
+    with SiteFiles.of(home, app) as site:
         if app.release is None or not site.has(app.release):
             return Written()
         release = site.current(app)
@@ -35,21 +38,21 @@ def written(home: Path, app: App) -> Written:
 
 
 def changing(home: Path, app: App, release: str) -> Sequence[str]:
-    with _opened(home, app) as site:
+    with SiteFiles.of(home, app) as site:
         found = owndirectory.changing(site.release(release, app.directory), app.cwd)
     shared = [path.rstrip("/") for path in app.shared]
     return [path for path in found if path not in shared and not is_below(path, shared)]
 
 
 def copy_late_files(home: Path, app: App, before: App) -> None:
-    with _opened(home, app) as site:
+    with SiteFiles.of(home, app) as site:
         new = site.release(str(app.release), app.directory)
         copied = [key for key in app.shared if owndirectory.is_copied(site, key)]
         owndirectory.catch_up(new, before.cwd, began_ns(new.name), copied, started=False)
 
 
 def attach(home: Path, app: App, before: App, release: str, directory: str) -> None:
-    with _opened(home, app) as site:
+    with SiteFiles.of(home, app) as site:
         new = site.release(release, directory)
         if app.release is None and app.cwd:
             keys = migrating.share_own_directory(new, app)
@@ -59,38 +62,45 @@ def attach(home: Path, app: App, before: App, release: str, directory: str) -> N
 
 
 def detach(home: Path, app: App, release: str, directory: str) -> None:
-    with _opened(home, app) as site:
+    with SiteFiles.of(home, app) as site:
         migrating.detach(site.release(release, directory), app)
 
 
 def apply_replacements(home: Path, app: App, release: str, directory: str) -> None:
-    with _opened(home, app) as site:
+    with SiteFiles.of(home, app) as site:
         migrating.apply_replacements(site.release(release, directory), app)
 
 
-def share(home: Path, app: App, before: App | None) -> None:
+def share(home: Path, app: App, before: App | None, named: Collection[str], overlaps: bool) -> None:
     assert app.release is not None, "only releases share data"
     prepare(home, find(app.user, app.group))
-    with _opened(home, app) as site:
+    with SiteFiles.of(home, app, named) as site:
+        if before is not None and site.has(before.release) and not site.pending.releases:
+            settle(site.current(before))  # earlier versions left all shared paths parked
         new = site.release(app.release, app.directory)
         if not new.has_manifest or new.created_record.exists():
             new.handover.created = _created_files(new, before)
         if not new.has_manifest and not new.was_a_directory:
             new.write_manifest(new.files)
         old = None if before is None else _predecessor(site, before, new)
-        if old is not None and new.has_handover and new.name not in site.pending.releases:
-            set_aside_abandoned(new, old)
+        is_idle = new.name not in site.pending.releases
         if before is not None:
             if before.release is None and before.cwd and before.is_program:
                 owndirectory.copy_shared(new, before.cwd, outermost(app.shared))
             site.pending.releases[new.name] = new.directory
+            site.pending.is_switching = True
             site.save()
+        sharing = Sharing(old, new, app.shared, () if before is None else before.shared)
         committed = CommittedFiles(new)
         if not new.has_handover:
             committed.compare(old)
             if old is not None:
                 created.set_aside_replaced_keys(old, new)
-        Sharing(old, new, app.shared, () if before is None else before.shared).run()
+        sharing.run(is_idle=is_idle, overlaps=overlaps)
+        if before is None:
+            parking.update_shortcuts(new)
+            if not site.pending.releases:
+                settle(site.current(app))
         new.created_record.unlink(missing_ok=True)
         committed.report()
         if old is not None:
@@ -116,5 +126,6 @@ def _predecessor(site: SiteFiles, before: App, new: ReleaseTree) -> ReleaseTree 
         return None
     move_written_files.follow_renames(site.release(name, site.pending.releases[name]))
     old = site.release(name, site.pending.releases[name])
+    parking.park_all(old, only_large=True)
     old.adopt(new)
     return old

@@ -10,7 +10,7 @@ from collections.abc import Collection, Container, Iterator, Mapping
 from contextlib import contextmanager
 from time import time_ns
 
-from ood.data.appdata import created, records, replacements
+from ood.data.appdata import created, parking, records, replacements
 from ood.data.appdata.move_written_files import follow_renames
 from ood.data.appdata.owndirectory import copy_shared, is_copied
 from ood.data.appdata.records import Attachment, Migration
@@ -39,12 +39,10 @@ DELETED = "deleted by the release command, but kept for the app"
 CREATED = (
     "because the release command created them; if they are data, add them to the setting shared"
 )
-DOCUMENTS = (".md", ".html")
-"""Suffixes of sources that may just as well be a site's content, unless they are build output."""
 
 
 def share_current(new: ReleaseTree, app: App, earlier: Collection[str]) -> dict[str, bool]:
-    """Move what the current release has to share to the data directory.
+    """Park the shared paths of the current release, except for files among its content.
 
     :param earlier: the setting ``shared`` without the paths that were just found.
     :return: all its keys, each with whether it was declared.
@@ -52,11 +50,20 @@ def share_current(new: ReleaseTree, app: App, earlier: Collection[str]) -> dict[
     site = new.site
     if app.release is None or not site.has(app.release):
         return {}
+    site.pending.is_switching = True
+    site.save()
     follow_renames(site.current(app))
+    parking.park_all(site.current(app), only_large=True)
     current = site.current(app)
     current.adopt(new)
     sharing = Sharing(current, current, app.shared, earlier)
-    sharing.take_from(current)
+    content = {
+        key
+        for key in sharing.keys
+        if "/" in key and not sharing.is_declared(key) and not sharing.needs_parking(key)
+        if not current.tree.is_directory(current.places(key)[0])
+    }
+    sharing.take_from(current, sharing.keys - content)
     current.save()
     keys = outermost(sorted({*site.current(app).links.values()}))
     return {key: sharing.is_declared(key) for key in keys}
@@ -106,7 +113,7 @@ def _join(
     new: ReleaseTree, current: ReleaseTree, closed: Container[str]
 ) -> dict[str, tuple[int, str]]:
     joined = {}
-    for path in current.changes.along:
+    for path in sorted(current.changes.data):
         if path.endswith("/") or is_link(current.files[path]):
             continue
         place = _place(new, current.key(path))
@@ -251,7 +258,7 @@ def _keep_created(new: ReleaseTree, attached: Attachment, now: Files) -> None:
     before, built, others = attached.files, list[str](), list[str]()
     newest = max((time for time, _ in before.values()), default=0)
     for path in sorted(written(before, now).data - before.keys()):
-        judged = posixpath.splitext(path)[0] if path.endswith(DOCUMENTS) else path
+        judged = path.removesuffix(".html")  # may be content, unless it is build output
         if belongs_to_release(judged, now[path]) and now[path][0] >= newest:
             built.append(path)
         elif not path.endswith("/") and new.tree.is_real(path):

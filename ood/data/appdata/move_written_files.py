@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterable
+from collections.abc import Collection
 from contextlib import ExitStack, suppress
+from itertools import chain
 from pathlib import Path
 
+from ood.data.appdata import deletions, parking
 from ood.data.appdata.release import ReleaseTree, SiteFiles, below
-from ood.data.core.written import SQLITE_SIDECARS, belongs_to_release, database_of, is_link, is_same
+from ood.data.core.written import (
+    SQLITE_SIDECARS,
+    belongs_to_release,
+    database_of,
+    is_link,
+    is_same,
+    parents,
+)
 from ood.system.accounts import owner_of
 from ood.system.usertree import BLOCKED, Tree
 
@@ -21,27 +29,32 @@ PLANTED = (
     "to, put them in `shared`; if not, it may be compromised)"
 )
 CONFLICT = "because the current release has different files there"
-DELETED = "because the app deleted them"
+OVERWRITTEN = "as they were committed, because the app changed them during the update"
 STATIC = "because a static site publishes only the files of its release"
-ABANDONED = "because the app's data has changed since they were written"
 REMOVED = "because only this removed release had them"
 REPLACED = "because only this release had them before it was restored"
 
 
 def carry(
-    paths: Iterable[str], source: ReleaseTree, target: ReleaseTree, *, started: bool
+    paths: Collection[str], source: ReleaseTree, target: ReleaseTree, *, started: bool
 ) -> dict[str, str]:
     """Hard-link written files into ``target``; return the new paths of those that it now has.
 
     :param started: whether workers have run in ``target``, so that its files take precedence.
     """
     carried: dict[str, str] = {}
+    directories = {above for path in paths for above in parents(path)}
+    places = {above: target.counterpart(above, source) for above in directories}
+    missing = [above for above in directories if target.tree.status(places[above]) is None]
     for path in sorted(paths):  # a database comes before its auxiliary files
         database = database_of(path, source.files)
         place = target.counterpart(path.rstrip("/"), source)
         is_closed = (f"{place}/" if path.endswith("/") else place) in target.closed
-        if is_closed and target.resolve(place)[0] is target.tree:
+        if is_closed and not target.is_declared(place) and target.resolve(place)[0] is target.tree:
             source.set_aside(path, PLANTED)
+            continue
+        if started and deletions.is_unlinked(path, source, place, target):
+            source.set_aside(path, deletions.DELETED)
             continue
         try:
             if path.endswith("/"):
@@ -50,7 +63,7 @@ def carry(
                 continue
             stranded = database is not None and database in source.handover.aside
             if not stranded and _carry_file(path, source, place, target, started=started):
-                source.handover.carried[path] = source.files[path]
+                source.note_carried(path, source.files[path], target.tree.status(place))
                 source.handover.aside.pop(path, None)
                 carried[path] = place
                 continue
@@ -60,6 +73,9 @@ def carry(
             if error.errno not in BLOCKED:
                 raise
         source.set_aside(path, CONFLICT)
+    for directory in missing:
+        if status := source.tree.status(directory):
+            target.tree.copy_status(places[directory], status)
     return carried
 
 
@@ -74,7 +90,7 @@ def _carry_file(
     tree, inner = target.resolve(place)
     exists = tree.status(inner) is not None
     if exists and tree.has_same(inner, source.tree, path):
-        return not _is_open_database(tree, inner) or _is_joined(tree, inner, source.tree, path)
+        return not _is_open_database(tree, inner) or tree.is_same_file(inner, source.tree, path)
     if exists and not _make_way(path, source, place, target, started=started):
         return False
     text = source.tree.link_text(path)
@@ -97,12 +113,18 @@ def _make_way(
     if present is None or (started and _is_open_database(tree, inner)):
         return False
     if tree is target.tree and is_same(place, target.shipped.get(place), present):
-        return not belongs_to_release(place, source.files[path])
+        if belongs_to_release(place, source.files[path]) and not target.is_declared(place):
+            return False
+        if target.has_handover and target.has_newer(place, source):
+            target.site.set_aside(tree, inner, OVERWRITTEN)
+        return True
     handover = source.handover
     bases = (handover.carried, handover.placed, handover.linked)
     if any(is_same(path, base.get(path), present) for base in bases):
         return True
-    if started or tree is not target.tree:
+    # Both had this very file, and ``source`` has replaced it since it was last written.
+    is_outdated = source.has_passed_on(path, target, place) and present[0] <= source.files[path][0]
+    if tree is not target.tree or (started and not is_outdated):
         return False
     target.site.set_aside(tree, inner, CONFLICT)
     return True
@@ -110,15 +132,6 @@ def _make_way(
 
 def _is_open_database(tree: Tree, path: str) -> bool:
     return any(tree.is_real(path + end) for end in SQLITE_SIDECARS)
-
-
-def _is_joined(first: Tree, first_path: str, second: Tree, second_path: str) -> bool:
-    statuses = first.status(first_path), second.status(second_path)
-    return (
-        statuses[0] is not None
-        and statuses[1] is not None
-        and (os.path.samestat(statuses[0], statuses[1]))
-    )
 
 
 def follow_renames(release: ReleaseTree, *, has_failed: bool = False) -> None:
@@ -152,23 +165,6 @@ def follow_renames(release: ReleaseTree, *, has_failed: bool = False) -> None:
         data.remove(key)
 
 
-def forget_deleted(release: ReleaseTree) -> list[str]:
-    """Set aside the shared files whose links the app has deleted; return the paths of the links."""
-    site, linked = release.site, release.handover.linked
-    missing = [path for path in linked if release.tree.status(path) is None]
-    links = (path for path, version in release.files.items() if is_link(version))
-    renamed = set(map(release.link_target, links)) if missing else set()
-    deleted = []
-    for path in missing:
-        key = release.key(path)
-        del linked[path]
-        is_file = site.data.is_real(key) and not site.data.is_directory(key)
-        if is_file and key not in renamed and release.resolve(path)[0] is release.tree:
-            site.set_aside(site.data, key, DELETED, move=True)
-            deleted.append(path)
-    return deleted
-
-
 def gather(
     source: ReleaseTree, target: ReleaseTree, *, replaced: bool, static: bool, ended: bool
 ) -> None:
@@ -187,30 +183,18 @@ def gather(
     for path in sorted(unsettled if static else unsettled & aside):
         why = PLANTED if path in changes.planted else CODE_WINS
         source.set_aside(path, STATIC if static else why)
+    if replaced and not static:
+        deletions.repeat_late(source, target)
     if not static:
         source.tell_of_executables(unsettled - aside)
         carry(unsettled - aside, source, target, started=True)
-    if replaced and not static:
-        _repeat_deletions(source, target)
     for directory in source.caches:
-        if any(below(path, directory) for path in source.files.keys() - source.shipped):
+        left = source.files.keys() - source.shipped - changes.data
+        if any(below(path, directory) for path in left):
             site.tell("left behind, because CACHEDIR.TAG marks them as caches", directory)
     for directory in changes.packages:
         site.tell("left behind, because each release installs its own packages", directory)
     source.save()
-
-
-def _repeat_deletions(source: ReleaseTree, target: ReleaseTree) -> None:
-    """Take out of ``target`` what the app has deleted in ``source`` since it was passed on."""
-    for path in forget_deleted(source):
-        for place in target.places(source.key(path)):
-            if target.linked_key(place):
-                target.tree.remove(place)
-    for path in source.handover.carried.keys() - source.files.keys():
-        version, place = source.handover.carried.pop(path), target.counterpart(path, source)
-        is_gone = source.resolve(path)[0] is source.tree and place not in target.shipped
-        if is_gone and is_same(place, version, target.tree.version(place)):
-            source.site.set_aside(target.tree, place, DELETED, move=True)
 
 
 def rescue(home: Path, name: str, saved: Path | None = None) -> None:
@@ -227,17 +211,21 @@ def rescue(home: Path, name: str, saved: Path | None = None) -> None:
         copies = [] if saved is None else [stack.enter_context(Tree(saved, account))]
         if not release.is_complete:  # no worker has ever run in it
             return
+        parking.park_all(release)
         release.adopt(None)
         others = [
-            site.release(path.name).tree
+            site.release(path.name)
             for path in (home / "releases").iterdir()
             if path.name != name and path.is_dir()
         ]
         try:
             for path in sorted(release.changes.files):
-                elsewhere = (_is_joined(release.tree, path, other, path) for other in others)
-                returns = (copy.has_same(path, release.tree, path) for copy in copies)
-                if not release.is_settled(path) and not any(elsewhere) and not any(returns):
+                if release.is_settled(path) or release.has_passed_on(path, release, path):
+                    continue
+                holders = (other.tree for other in others if path not in other.shipped)
+                if not any(
+                    tree.has_same(path, release.tree, path) for tree in chain(copies, holders)
+                ):
                     release.set_aside(path, REPLACED if copies else REMOVED)
         except OSError as error:
             site.tell(f"not removed, because its files can't be saved ({error.strerror})", name)

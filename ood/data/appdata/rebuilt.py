@@ -7,10 +7,14 @@ import shutil
 from datetime import datetime
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from ood.data.appdata import records
+from ood.data.appdata.records import Handover
 from ood.data.appdata.release import ReleaseTree, SiteFiles
 from ood.data.core.written import is_link
 from ood.system.accounts import SystemUser
+from ood.system.sealing import unseal
 from ood.system.usertree import Tree
 
 
@@ -26,12 +30,16 @@ def inherit(home: Path, account: SystemUser, copy: Path, kept: Path, release: st
         old, new = ReleaseTree(site, tree, ""), site.release(release)
         if new.has_manifest:
             return
+        old.handover = saved = records.read(kept / "handover.json", Handover) or Handover()
         changes = old.changes
         shipped = {
             path: version for path, version in new.files.items() if path not in changes.files
         }
         for path in changes.files & old.shipped.keys():
             shipped[path] = (0, 0)  # the build took the changed file for a source
+        shipped |= {path: old.shipped[path] for path in old.deleted - new.files.keys()}
+        for place in filter(new.tree.is_real, {*saved.declared, *changes.shared}):
+            unseal(new.tree, place)
         for path in sorted(changes.files - changes.aside):
             if path.endswith("/"):
                 new.tree.make_directory(path.rstrip("/"))
@@ -41,8 +49,8 @@ def inherit(home: Path, account: SystemUser, copy: Path, kept: Path, release: st
             if is_link(version) and (key := old.linked_key(path)):
                 new.tree.remove(path)
                 new.tree.symlink(path, new.tree.relative(path, home / "data" / key))
-        if handover := records.read(kept / "handover.json", records.Handover):
-            records.write(new.created_record, handover.created)
+        new.handover = replace(saved, carried={}, placed={}, aside={}, inodes={})
+        new.save()
         new.write_manifest(shipped)
 
 

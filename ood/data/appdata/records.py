@@ -52,6 +52,11 @@ class Handover(msgspec.Struct):
     :ivar directory: the app's directory for which they were made; None if that isn't known.
     :ivar committed: digests of shipped files that the app might rewrite, by key.
     :ivar created: shipped files that a release command has created, and later releases get.
+    :ivar inodes: those of the carried files, which another release may have changed in place.
+    :ivar deleted: shipped files whose deletion has been passed on.
+    :ivar declared: the places of declared paths, where all files are the app's.
+    :ivar displaced: the places at which shared paths have replaced what it shipped.
+    :ivar shortcuts: the places of the shared paths, by key; see :mod:`.parking`.
     """
 
     carried: dict[str, Version] = {}
@@ -61,6 +66,11 @@ class Handover(msgspec.Struct):
     directory: str | None = None
     committed: dict[str, str] = {}
     created: list[str] = []
+    inodes: dict[str, int] = {}
+    deleted: list[str] = []
+    declared: list[str] = []
+    displaced: list[str] = []
+    shortcuts: dict[str, str] = {}
 
 
 class Attachment(msgspec.Struct):
@@ -97,12 +107,16 @@ class Pending(msgspec.Struct):
     :ivar replaced: the one of them that was current.
     :ivar migration: the last release command that ran while the app was in ``cwd``.
     :ivar notes: what the admin hasn't been told yet.
+    :ivar is_switching: whether paths may be parked, to return once ``releases`` is empty.
+    :ivar gathered: the releases that have left ``releases`` since, and still link the app's files.
     """
 
     releases: dict[str, str] = {}
     replaced: str | None = None
     migration: Migration | None = None
     notes: list[str] = []
+    is_switching: bool = False
+    gathered: list[str] = []
 
 
 def read(file: Path, kind: type[T]) -> T | None:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import posixpath
 import re
 from collections import defaultdict
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Collection, Container, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
@@ -20,8 +21,11 @@ from ood.data.core.written import (
     Changes,
     Files,
     belongs_to_release,
+    deleted,
     held_directories,
     is_link,
+    is_same,
+    is_within,
     outermost,
     parents,
     written,
@@ -30,9 +34,10 @@ from ood.detect.core.framework_caches import working_directory
 from ood.model.data.persistent_files import ASIDE, CODE, STAGING, Version
 from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.system.accounts import SystemUser, owner_of
+from ood.system.accounts import SystemUser, find, owner_of
 from ood.system.executables import executable
-from ood.system.usertree import DIRECTORY_MODE, Tree, change_owner
+from ood.system.mounts import mounts_below, unmounted_in
+from ood.system.usertree import DIRECTORY_MODE, MOVING, Tree, change_owner
 
 BESIDE = ".beside"
 """Directory in the data directory for what an app writes outside its own directory."""
@@ -40,6 +45,8 @@ CACHE_TAG = "CACHEDIR.TAG"
 CACHE_SIGNATURE = b"Signature: 8a477f597d28d172789f06886806bc55"
 NAMED_MAX = 8
 """Paths to name in one note; more would bury the rest of the output."""
+COMPARED_BYTES_MAX = 2 << 20
+"""Size of a shipped file to compare by content: more than pages, translations and settings have."""
 PASSAGE_MODE = 0o711
 """Mode of the parent directories: the app's user can traverse but not list them."""
 
@@ -80,26 +87,35 @@ class SiteFiles:
 
     :ivar home: the directory ``apps/APP``.
     :ivar confined: whether the app is kept from adding to the code of its releases.
+    :ivar named: the paths in its data directory that settings name.
+    :ivar unsaved: the keys that backups leave out, so that they may be missing after a restore.
     """
 
-    def __init__(
-        self, home: Path, account: SystemUser, stack: ExitStack, *, confined: bool
-    ) -> None:
+    def __init__(self, home: Path, account: SystemUser, stack: ExitStack) -> None:
         self.home = home
         self.account = account
-        self.confined = confined
+        self.confined = False
+        self.named: Collection[str] = ()
+        self.unsaved: Collection[str] = ()
         self.pending = records.pending(home)
         self._stack = stack
         self._told: dict[str, list[str]] = defaultdict(list)
 
     @classmethod
     @contextmanager
-    def opened(
-        cls, home: Path, account: SystemUser, *, confined: bool = False
-    ) -> Iterator[SiteFiles]:
+    def of(cls, home: Path, app: App, named: Collection[str] = ()) -> Iterator[SiteFiles]:
+        """Like :meth:`opened`, with an app's settings."""
+        with cls.opened(home, find(app.user, app.group)) as site:
+            site.confined, site.named = app.confine, named
+            site.unsaved = {path.rstrip("/") for path in app.backup_exclude}
+            yield site
+
+    @classmethod
+    @contextmanager
+    def opened(cls, home: Path, account: SystemUser) -> Iterator[SiteFiles]:
         """Yield the app's files; pending notes are saved even if the block fails."""
         with ExitStack() as stack:
-            site = cls(home, account, stack, confined=confined)
+            site = cls(home, account, stack)
             try:
                 yield site
             finally:
@@ -124,6 +140,14 @@ class SiteFiles:
         if not (self.home / "data").exists():
             prepare(self.home, self.account)
         return self._stack.enter_context(Tree(self.home / "data", self.account))
+
+    @cached_property
+    def mounted(self) -> set[str]:
+        """The mount points in the data directory, which is itself ``""``."""
+        top = os.path.realpath(self.data.path)
+        points = (*mounts_below(os.path.dirname(top)), *unmounted_in(top))
+        paths = (below(f"{point}/", top) for point in points)
+        return {path.rstrip("/") for path in paths if path is not None}
 
     def as_linked(self, place: str, key: str) -> str:
         """Return ``place``, with a slash if a link from there to ``key`` leads to a directory."""
@@ -281,12 +305,29 @@ class ReleaseTree:
         """The paths at which it takes nothing that the app wrote, unless the admin shares them."""
         return LoadPaths(self.shipped) if self.site.confined else ()
 
+    def digest(self, path: str) -> str:
+        return hashlib.sha256(self.tree.head(path, COMPARED_BYTES_MAX)).hexdigest()
+
+    def has_newer(self, path: str, other: ReleaseTree) -> bool:
+        """Whether a commit since the release ``other`` has added or changed a shipped file."""
+        if self.name < other.name:
+            return False
+        digests = {release.handover.committed.get(self.key(path)) for release in (self, other)}
+        if None not in digests:
+            return len(digests) > 1
+        before = other.shipped.get(other.counterpart(path, self))
+        return before is None or before[1] != self.shipped[path][1]
+
     # -- what the app wrote
 
     @cached_property
     def _entries(self) -> Files:
         files, staged = self.tree.files(on_executable=self._executables.add), f"{STAGING}/"
-        return {path: version for path, version in files.items() if not path.startswith(staged)}
+        return {
+            path: version
+            for path, version in files.items()
+            if not path.startswith(staged) and not (MOVING in path and is_link(version))
+        }
 
     @cached_property
     def links(self) -> dict[str, str]:
@@ -312,7 +353,67 @@ class ReleaseTree:
     @cached_property
     def changes(self) -> Changes:
         tops = {"", self.directory, self.workplace}
-        return written(self.shipped, self.files, caches=self.caches, tops=tops, closed=self.closed)
+        return written(
+            self._unchanged(),
+            self.files,
+            caches=self.caches,
+            tops=tops,
+            closed=self.closed,
+            declared={*self.handover.declared},
+        )
+
+    def _unchanged(self) -> Files:
+        """Return the versions at which shipped files count as unchanged; content decides."""
+        handover, versions = self.handover, dict(self.shipped)
+        for path, version in self.shipped.items():
+            now = self.files.get(path, version)
+            is_touched = now != version and now[1] == version[1]
+            is_shared = is_touched and (path in handover.carried or path in handover.linked)
+            if is_touched and not is_shared:
+                is_equal = handover.committed.get(self.key(path)) == self.digest(path)
+                versions[path] = now if is_equal else version
+        return versions | dict.fromkeys(handover.deleted, (0, 0))  # in case they are back
+
+    @cached_property
+    def deleted(self) -> set[str]:
+        """The shipped files that the app has deleted."""
+        hidden = {*self.links, *self.handover.displaced, *self.caches}
+        return {
+            path
+            for path in deleted(self.shipped, self.files)
+            if not (is_within(path, hidden) or is_installed(path) or path in self.closed)
+            if not is_within(self.key(path), self.site.unsaved)
+        }
+
+    @property
+    def displaced(self) -> list[str]:
+        """The places at which shared paths have replaced what it shipped."""
+        linked = self.handover.linked
+        held = held_directories(self.shipped_given({})) if linked else ()
+        return sorted({*self.handover.displaced, *(place for place in linked if place in held)})
+
+    def declare(self, keys: Iterable[str]) -> None:
+        """Count all files at these shared paths as the app's."""
+        places = sorted(place for key in keys for place in self.places(key))
+        if places != self.handover.declared:
+            self.handover.declared = places
+            vars(self).pop("changes", None)
+
+    def is_declared(self, path: str) -> bool:
+        return is_within(path, self.handover.declared)
+
+    def note_carried(self, path: str, version: Version, status: os.stat_result | None) -> None:
+        """Record that another release has a file too, with that ``status``."""
+        self.handover.carried[path] = version
+        self.handover.inodes[path] = status.st_ino if status else 0
+
+    def has_passed_on(self, path: str, holder: ReleaseTree, place: str) -> bool:
+        """Whether ``place`` in ``holder`` is the very file that was carried from or to ``path``."""
+        if path not in self.handover.carried or (status := holder.tree.status(place)) is None:
+            return False
+        return status.st_ino == self.handover.inodes.get(path) or is_same(
+            path, self.handover.carried[path], holder.tree.version(place)
+        )
 
     def is_settled(self, path: str) -> bool:
         """Whether this version of a written file has been passed on or set aside."""

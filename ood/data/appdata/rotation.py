@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
-from itertools import islice
+from itertools import chain, islice
 from shlex import join
 
 from ood.data.appdata.release import ReleaseTree
@@ -23,11 +23,13 @@ ENTRIES_MAX = 20_000
 
 def report_abandoned_logs(old: ReleaseTree) -> None:
     site, own_path = old.site, f"/releases/{old.name}/".encode()
+    parked = ((site.data, path) for path, _ in islice(site.data.scan(UNWATCHED), ENTRIES_MAX))
     with suppress(OSError):
-        for path, entry in islice(site.data.scan(UNWATCHED), ENTRIES_MAX):
-            is_list = entry.name.startswith(".") and entry.name.endswith(LIST_SUFFIX)
-            if is_list and own_path in site.data.head(path, HEAD_BYTES):
-                directory = str(site.data.path / os.path.dirname(path))
+        for tree, path in chain(parked, ((old.tree, path) for path in old.changes.data)):
+            is_list = path.endswith(LIST_SUFFIX) and os.path.basename(path).startswith(".")
+            if is_list and own_path in tree.head(path, HEAD_BYTES):
+                key = path if tree is site.data else old.key(path)
+                directory = f"./{os.path.dirname(key)}/"
                 old_logs = ("-maxdepth", "1", "-name", "*.log*", "-mtime", "+30", "-delete")
                 command = join(("ood", "run", site.home.name, "--", "find", directory, *old_logs))
                 site.pending.notes.append(

@@ -1,38 +1,45 @@
-"""Moves shared paths to an app's data directory, and links them into its releases.
+"""Gives a new release the app's files: by hard links, or by symlinks to parked paths.
 
-A path that the admin or a framework's table has *declared* is linked as a whole, in place of what
-the release ships there. One that ood has *found* written never hides a release's own files,
+A path that the admin or a framework's table has *declared* is passed on as a whole, in place of
+what the release ships there. One that ood has *found* written never hides a release's own code,
 nor adds to the code of a confined site.
 """
 
 from __future__ import annotations
 
+import fcntl
 import posixpath
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
+from functools import cached_property
+from math import inf
+from time import time_ns
 
+from ood.data.appdata import deletions, parking
 from ood.data.appdata.move_written_files import (
-    ABANDONED,
     CODE_WINS,
     CONFLICT,
     PLANTED,
     carry,
-    forget_deleted,
+    follow_renames,
 )
-from ood.data.appdata.records import KeptPaths
-from ood.data.appdata.release import BESIDE, ReleaseTree, below
+from ood.data.appdata.records import KeptPaths, is_installed
+from ood.data.appdata.release import BESIDE, ReleaseTree, SiteFiles, below
 from ood.data.core.written import (
     SQLITE_SIDECARS,
     belongs_to_release,
     database_of,
     is_below,
+    is_link,
+    is_within,
     outermost,
     outermost_new,
     parents,
 )
-from ood.model.data.persistent_files import CODE, Version
-from ood.system.sealing import unseal
+from ood.deploy.core.releases import began_ns
+from ood.model.data.persistent_files import CODE, DATABASES, Version
+from ood.system.sealing import open_for_writing, unseal
 
 NOT_IN_CWD = "because the app doesn't see them in its own directory"
 SLOW = (
@@ -41,16 +48,45 @@ SLOW = (
 )
 SLOW_FILES = 5_000
 """Files that take about a second to link into a release one by one."""
+BUSY_NS = 10**9
+"""How recently a directory must have changed to count as in use, if there was no build."""
 
 
-def set_aside_abandoned(release: ReleaseTree, current: ReleaseTree) -> None:
-    """Take out of an earlier release the data that a restore has left behind in it."""
-    for path in sorted(release.changes.data - release.shipped.keys()):
-        if path.endswith("/") or release.is_settled(path):
-            continue
-        tree, inner = current.resolve(current.counterpart(path, release))
-        if not tree.has_same(inner, release.tree, path):
-            release.site.set_aside(release.tree, path, ABANDONED, move=True)
+def settle(release: ReleaseTree) -> bool:
+    """Make the current release the only holder of the app's files, once no other has workers.
+
+    :return: False if that has to wait for a snapshot.
+    """
+    site, linked = release.site, release.handover.linked
+    with suppress(BlockingIOError), parking.locked(site.home, fcntl.LOCK_EX | fcntl.LOCK_NB):
+        follow_renames(release)
+        deletions.forget_deleted(release)
+        for place in [place for place in linked if release.tree.is_real(place)]:
+            key = release.key(place)  # the app has replaced its link
+            if not parking.stays_parked(site, key) and len(release.places(key)) == 1:
+                _vacate(site, key, linked.pop(place))
+        release.handover.displaced = release.displaced
+        parking.unpark(release)
+        site.save()  # or, after a crash, the next step would pass for deletions by the app
+        for name in filter(site.has, {*site.pending.gathered} - {release.name}):
+            deletions.drop_passed_on(site.release(name))
+        site.pending.is_switching, site.pending.gathered = False, []
+        return True
+    return False
+
+
+def _vacate(site: SiteFiles, key: str, superseded: Version | None) -> None:
+    """Free ``key`` in the data directory.
+
+    :param superseded: a version to drop, because the app renamed a newer one over its link.
+    """
+    data = site.data
+    blocking = (above for above in parents(key) if not data.is_directory(above))
+    for path in (*blocking, *(key + end for end in SQLITE_SIDECARS), key):
+        if path == key and superseded is not None and data.version(key) == superseded:
+            data.remove(key)
+        elif data.is_real(path):
+            site.set_aside(data, path, CONFLICT, move=True)
 
 
 def leave(release: ReleaseTree) -> None:
@@ -58,8 +94,10 @@ def leave(release: ReleaseTree) -> None:
 
     Copies, backups and moves contain no release of an app that runs in its own directory.
     """
+    parking.park_all(release)
     site, changes = release.site, release.changes
-    Sharing(release, release, (), ()).take_from(release)
+    sharing = Sharing(release, release, (), ())
+    sharing.take_from(release, sharing.keys)
     for key in {*map(release.key, changes.shared), *release.links.values()}:
         site.tell(f"kept in {site.data.path} for its next release, {NOT_IN_CWD}", key)
     for path in sorted(changes.files):
@@ -120,6 +158,10 @@ def _links_among_shipped(
         yield place, key
 
 
+def _names_directory(path: str) -> bool:
+    return "." not in posixpath.basename(path).lstrip(".")
+
+
 class Sharing:
     """Shares data between a new release and the previous one, whose workers are still running.
 
@@ -140,15 +182,30 @@ class Sharing:
         self._earlier = {path.rstrip("/") for path in earlier}
         self._kept = kept = KeptPaths(new.site.home / "beside.json")
         self._earlier |= {key for key in map(new.key, kept.with_new(())) if below(key, BESIDE)}
-        self._found = set(map(new.key, kept.with_new(self._newly_found())))
         self._listed = listed = {path.rstrip("/") for path in shared}
+        self._found = set(map(new.key, kept.with_new(self._newly_found())))
+        # An earlier release no longer has the files that it shipped there.
+        displaced = set(map(new.key, new.displaced)) if old is not new else set()
+        self._declared = (listed - self._found) | displaced
+        for release in filter(None, (old, new)):
+            release.declare(self._declared)
         others = {key for key in self._found if below(key, BESIDE)}
         if old is not None:
             used = {*old.links.values(), *map(old.key, old.changes.shared)}
-            others |= self._found & {above for key in used for above in parents(key)}
-            others |= {key for key in used if not is_below(key, listed | others)} - listed
-        self._found |= others - listed
-        self._paths = outermost((*shared, *sorted(others - listed)))
+            above = self._found & {above for key in used for above in parents(key)}
+            mixed = {
+                key for key in (listed | others | above) - self._declared if self._is_mixed(key)
+            }
+            shared = [path for path in shared if path.rstrip("/") not in mixed]
+            others = (others | above | used) - mixed
+        self._paths = outermost((*shared, *sorted((others | displaced) - listed)))
+        self.keys = {path.rstrip("/") for path in self._paths}
+
+    def _is_mixed(self, key: str) -> bool:
+        """Whether the old release has shipped files in a directory, beside the app's."""
+        assert self._old is not None
+        place = self._old.places(key)[0]
+        return place in self._old.held and self._old.tree.is_directory(place)
 
     def _newly_found(self) -> Iterator[str]:
         old, new = self._old, self._new
@@ -165,22 +222,39 @@ class Sharing:
                 yield place
 
     def is_declared(self, key: str) -> bool:
-        return key in self._listed and key not in self._found
+        return key in self._declared
 
-    def run(self) -> None:
+    def run(self, *, is_idle: bool, overlaps: bool) -> None:
+        """:param is_idle: whether no workers are left in the new release from an earlier time.
+        :param overlaps: whether the workers of both releases will run at once.
+        """
         old, new = self._old, self._new
+        self._clear_shortcuts()
+        since_ns = max(began_ns(new.name), time_ns() - BUSY_NS if new.has_handover else 0)
+        parked = {
+            key for key in self.keys if self.needs_parking(key, since_ns if overlaps else inf)
+        }
         if old is not None:
-            self.take_from(old)
+            if new.has_handover:
+                deletions.drop_outdated(new, old, is_idle=is_idle)
+            self.take_from(old, parked)
             old.handover.carried, old.handover.placed, old.handover.aside = {}, {}, {}
+            old.handover.inodes, old.handover.deleted = {}, []
             old.save()
-            self._drop_passed_on()
-        self._link({place: key for path in self._paths for place, key in self._links(path)})
+        paths = [path for path in self._paths if path.rstrip("/") in parked]
+        self._link({place: key for path in paths for place, key in self._links(path)})
+        for path in self._paths:
+            if path.rstrip("/") in self._declared - parked:
+                self._prepare_declared(path)
+        new.handover.shortcuts = {key: new.places(key)[0] for key in sorted(self.keys)}
         if old is not None:
             moved = {place for place in old.handover.linked if old.linked_key(place)}
             left = [path for path in old.changes.data - moved if not is_below(path, moved)]
             self._suggest_sharing(old, left)
+            deletions.delete_shipped(old, new)
             for path, place in carry(left, old, new, started=False).items():
-                new.handover.carried[place] = new.tree.version(place) or old.files[path]
+                version = new.tree.version(place) or old.files[path]
+                new.note_carried(place, version, new.tree.status(place))
             old.save()
         self._forget_refused()
         new.handover.directory = new.directory
@@ -201,23 +275,57 @@ class Sharing:
 
     # -- from the old release to the data directory
 
-    def take_from(self, old: ReleaseTree) -> None:
-        """Move the shared paths to the data directory, and leave links to them."""
-        forget_deleted(old)
-        old.tell_of_executables(old.changes.data)
+    def _clear_shortcuts(self) -> None:
+        """Remove the shortcuts that are obsolete, or would pass for parked files."""
+        site, old = self._site, self._old
+        for key in self.keys:
+            name = parking.shortcut_release(site, key)
+            if old is None and name not in {None, self._new.name} and site.has(name):
+                parking.park_all(site.release(str(name)))  # as after a cluster member's absence
+        holder = old or self._new
+        gone = {key for key in self.keys if not holder.tree.is_real(holder.places(key)[0])}
+        parking.remove_shortcuts(site, gone | (holder.handover.shortcuts.keys() - self.keys))
+        for place, key in holder.links.items():  # parked with its directory, it would be a loop
+            is_dangling = holder.linked_key(place) and site.data.status(key) is None
+            if is_dangling and is_below(key, self.keys):
+                holder.tree.remove(place)
+
+    def needs_parking(self, key: str, since_ns: float = inf) -> bool:
+        """:param since_ns: the time from which a change shows that a directory is in use."""
+        site, old, new = self._site, self._old, self._new
+        if parking.is_parked(site, key) or parking.stays_parked(site, key):
+            return True
+        if any(len(release.places(key)) > 1 for release in (old or new, new)):
+            return True
+        if old is not None and old.tree.is_real(place := old.places(key)[0]):
+            return not parking.can_hard_link(old.tree, place, since_ns, self._open_files)
+        return key.endswith(DATABASES) or is_installed(key)  # it can't create files in packages
+
+    @cached_property
+    def _open_files(self) -> set[tuple[int, int]]:
+        return open_for_writing(self._site.account)
+
+    def take_from(self, old: ReleaseTree, keys: Collection[str]) -> None:
+        """Park shared paths."""
+        self._clear_shortcuts()
+        deletions.forget_deleted(old)
+        known = old.handover.shortcuts
+        old.tell_of_executables(p for p in old.changes.data if not is_within(old.key(p), known))
         if old.directory != old.prepared_directory:
             for path in outermost((*old.changes.shared, *old.changes.along)):
                 if below(path, old.directory) is None:
                     self._site.tell(f"kept outside {old.directory}, the app's new directory", path)
-        for key in (path.rstrip("/") for path in self._paths):
-            for place in reversed(old.places(key)):  # the server's own file comes last, and wins
-                self._absorb(old, place, key, found=key in self._found)
+        for key in sorted(keys):
+            places = reversed(old.places(key))  # the last one wins: the newest, or the server's
+            for place in sorted(places, key=lambda place: (old.tree.version(place) or (0,))[0]):
+                self._absorb(old, place, key, found=key not in self._declared)
 
     def _absorb(self, old: ReleaseTree, place: str, key: str, *, found: bool) -> None:
         data = self._data
         if data.link_text(key) == old.tree.relative(place, data.path / key):
             data.remove(key)  # left by an interrupted move
-        if not old.tree.is_real(place) or data.link_text(key) is not None:
+        is_elsewhere = data.link_text(key) is not None and parking.is_parked(self._site, key)
+        if not old.tree.is_real(place) or is_elsewhere:
             if old.linked_key(place):
                 old.handover.linked[place] = data.version(key)
             return
@@ -229,14 +337,9 @@ class Sharing:
         elif not self._is_wanted(old, place, key, found=found):
             return
         unseal(old.tree, place)
-        self._vacate(key, None if old.tree.is_directory(place) else old.handover.linked.get(place))
-        sidecars = [end for end in SQLITE_SIDECARS if old.tree.is_real(place + end)]
-        for end in sidecars:  # first, so that the database is never without them
-            data.join(old.tree, place + end, key + end)
-        data.take_linked(old.tree, place, key)
-        for end in sidecars:
-            old.tree.remove(place + end)
-        old.handover.linked[place] = data.version(key)
+        superseded = None if old.tree.is_directory(place) else old.handover.linked.get(place)
+        _vacate(self._site, key, superseded)
+        parking.park(old, place, key)
 
     def _is_wanted(self, old: ReleaseTree, place: str, key: str, *, found: bool) -> bool:
         """Whether a file in the old release is to become the shared one."""
@@ -245,36 +348,31 @@ class Sharing:
         is_written = old.shipped.get(place) != old.tree.version(place)
         return not found and (is_written or not self._data.is_real(key))
 
-    def _vacate(self, key: str, superseded: Version | None) -> None:
-        """Free ``key`` in the data directory.
+    # -- to the new release
 
-        :param superseded: a version to drop, because the app renamed a newer one over its link.
-        """
-        data = self._data
-        blocking = (above for above in parents(key) if not data.is_directory(above))
-        for path in (*blocking, *(key + end for end in SQLITE_SIDECARS), key):
-            if path == key and superseded is not None and data.version(key) == superseded:
-                data.remove(key)
-            elif data.is_real(path):
-                self._site.set_aside(data, path, CONFLICT, move=True)
-
-    # -- from the data directory to the new release
-
-    def _drop_passed_on(self) -> None:
-        """Remove what a release had when it was last current: the app may have deleted it since."""
-        new = self._new
-        for path, version in new.handover.carried.items():
-            if path not in new.shipped and new.tree.version(path) == version:
-                new.tree.remove(path)
-        for path in new.handover.linked:
-            if (key := new.linked_key(path)) and self._data.status(key) is None:
-                new.tree.remove(path)
+    def _prepare_declared(self, path: str) -> None:
+        """Make way for the app's files at a declared path; without any, the shipped ones stay."""
+        old, new, key = self._old, self._new, path.rstrip("/")
+        place = new.places(key)[0]
+        if old is not None and old.tree.status(own := old.places(key)[0]) is not None:
+            unseal(old.tree, own)
+            for inner, version in new.shipped.items():
+                if is_within(inner, (place,)) and new.tree.version(inner) == version:
+                    new.tree.remove(inner)
+                    new.tree.remove_empty(p for p in parents(inner) if is_within(p, (place,)))
+        elif new.tree.status(place) is None and _names_directory(path):
+            new.tree.make_directory(place)
+        if new.tree.is_real(place):
+            unseal(new.tree, place)
 
     def _links(self, path: str) -> Iterator[tuple[str, str]]:
         """Yield the places and keys of the links for a shared path."""
         key, places = path.rstrip("/"), self._new.places(path.rstrip("/"))
-        if key in self._found:
-            for place in places if self._data.status(key) is not None else ():
+        if self._old is None and parking.shortcut_release(self._site, key) == self._new.name:
+            yield from ((place, key) for place in places if self._new.linked_key(place))
+            return
+        if key not in self._declared:
+            for place in places if parking.is_parked(self._site, key) else ():
                 yield from _links_among_shipped(self._new, place, key)
             return
         if self._data.status(key) is None:
@@ -284,21 +382,35 @@ class Sharing:
                 for end in ("", *SQLITE_SIDECARS):
                     if self._new.tree.is_real(seed + end):
                         self._data.take(self._new.tree, seed + end, key + end)
-            elif path != key or "." not in posixpath.basename(key).lstrip("."):
+            elif _names_directory(path):
                 self._data.make_directory(key)  # the app creates a file itself, through the link
         yield from ((place, key) for place in places)
+
+    def _is_obsolete(self, place: str, key: str) -> bool:
+        """Whether a link that the new release already has must go."""
+        site, old, new = self._site, self._old, self._new
+        if site.as_linked(place, key) in new.closed:
+            return True
+        if place in new.shipped and is_link(new.shipped[place]):
+            return False
+        has_returned = old is not None and old.tree.is_real(old.counterpart(place, new))
+        return has_returned or not parking.is_parked(site, key)
 
     def _link(self, links: dict[str, str]) -> None:
         new = self._new
         for path in sorted(new.changes.files):  # only a release that has run before has any
             is_hidden = path in links or is_below(path, links)
-            if is_hidden and not new.is_settled(path) and new.tree.version(path) is not None:
+            is_written = new.tree.version(path) not in {None, new.shipped.get(path)}
+            if is_hidden and is_written and not new.is_settled(path):
                 new.set_aside(path, CONFLICT)
             elif path in new.changes.planted and path not in new.shipped:
                 self._site.set_aside(new.tree, path.rstrip("/"), PLANTED, move=True)
         for place, key in new.links.items():
-            if place not in links and self._site.as_linked(place, key) in new.closed:
+            if place not in links and self._is_obsolete(place, key):
                 new.tree.remove(place)
+        displaced = {*new.displaced, *new.handover.declared}
+        new.handover.displaced = sorted(p for p in displaced if p in new.held or p in new.shipped)
+        new.handover.inodes, new.handover.deleted = {}, []
         new.handover.carried, new.handover.placed, new.handover.linked = {}, {}, {}
         for place, key in links.items():
             if new.resolve(place) != (self._data, key):

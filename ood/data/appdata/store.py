@@ -6,6 +6,7 @@ the next in three steps, so that it doesn't matter when a worker writes:
 1. :meth:`AppData.share` passes on what is there before the new workers start; if the old
    ones have to end first, once more after that.
 2. :meth:`AppData.gather` passes on the rest, until the workers of the other release have ended.
+   Then the paths that were parked (see :mod:`.parking`) move into the current release.
 3. :func:`rescue` sets aside what only a release has, before it is removed.
 """
 
@@ -13,12 +14,13 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+import msgspec
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
@@ -26,7 +28,7 @@ from zope.interface import implementer
 
 from ood.common.background import InThread, Pending, completed, deferred
 from ood.common.userfiles import is_sealed
-from ood.data.appdata import jobs, move_written_files, offloading, records
+from ood.data.appdata import jobs, move_written_files, offloading, parking, records
 from ood.data.appdata.finish_switch import Gatherer
 from ood.data.appdata.release import SiteFiles, in_use, prepare
 from ood.data.appdata.users import SystemUsers, home_of
@@ -50,6 +52,7 @@ class AppData(Service):
     :param apps: the directory with all apps' files.
     :param in_thread: runs blocking functions.
     :param commanded: returns an app's releases in which an administrator's commands run.
+    :param configured: returns all apps.
     """
 
     def __init__(
@@ -59,13 +62,16 @@ class AppData(Service):
         apps: Path,
         in_thread: InThread,
         commanded: Callable[[str], Sequence[str]] = lambda _: (),
+        *,
+        configured: Callable[[], Mapping[str, App]] = dict,
     ) -> None:
         self._apps = apps
         self._in_thread = in_thread
         self._users = SystemUsers(Runner(reactor, clock), clock, in_thread)
         self._pending = Pending()
         self._sealing: dict[str, DeferredLock] = defaultdict(DeferredLock)
-        self._gatherer = Gatherer(apps, clock, self._do, commanded)
+        self._configured = configured
+        self._gatherer = Gatherer(apps, clock, self._do, commanded, self._named)
 
     def stopService(self) -> Deferred[None]:
         _ = super().stopService()  # type: ignore[no-untyped-call]
@@ -140,11 +146,14 @@ class AppData(Service):
 
     @deferred
     async def share(self, name: str, app: App, before: App | None) -> None:
+        await self._share(name, app, before, overlaps=app.overlaps or app.worker_count() > 1)
+
+    async def _share(self, name: str, app: App, before: App | None, *, overlaps: bool) -> None:
         await self._gatherer.pause(name)
-        await self._run(jobs.share, name, app, before)
+        await self._run(jobs.share, name, app, before, self._named(name, app), overlaps)
 
     async def share_again(self, name: str, app: App, before: App) -> None:
-        await self.share(name, app, before)
+        await self._share(name, app, before, overlaps=False)
         if before.release is None and before.cwd:
             await self._run(jobs.copy_late_files, name, app, before)
 
@@ -172,6 +181,10 @@ class AppData(Service):
 
     def ungathered(self, name: str) -> Sequence[str]:
         return tuple(records.pending(self._apps / name).releases)
+
+    def _named(self, name: str, app: App) -> frozenset[str]:
+        own, others = (msgspec.json.encode(each).decode() for each in (app, self._configured()))
+        return parking.named_keys(self._apps / name, own, others)
 
     def _run(self, job: Callable[..., Any], name: str, *arguments: object) -> Deferred[Any]:
         """Run a job that lists the files of the apps among its ``arguments``."""

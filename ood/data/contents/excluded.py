@@ -81,7 +81,8 @@ def _through_releases(
         source = live.resolve(path if inner is None else posixpath.join(live.directory, inner))
         target = restored.resolve(path, str(saved.tree(RELEASE)))
         is_built = not (OUTPUT | UNWATCHED).isdisjoint(path.split("/"))
-        if not is_built or live.trees[DATA] in {source[0], target[0]}:
+        has_shortcut = os.path.islink(posixpath.join(live.trees[DATA], inner or path))
+        if not is_built or has_shortcut or live.trees[DATA] in {source[0], target[0]}:
             yield (source[0], source[1] + end), (target[0], target[1] + end)
 
 

@@ -22,6 +22,7 @@ from ood.common.background import InThread
 from ood.common.clock import stamp, wall_time
 from ood.common.progress import metered
 from ood.data import namedfiles
+from ood.data.appdata import parking
 from ood.data.appdata.release import keep_manifest
 from ood.data.contents.copying import NoRoomError, Reader, SkippedError
 from ood.data.contents.directories import has_closed_parent, opened
@@ -182,7 +183,7 @@ class Saver:
                 directory.mkdir(parents=True, exist_ok=True, mode=0o700)
             target.path.chmod(0o700)
             reader = Reader(account.identity, frozenset({account.uid}), (cache,), workers)
-            with ExitStack() as stack:
+            with parking.locked(self.apps / name), ExitStack() as stack:
                 trees = _open_trees(stack, name, inventory, reader, aside or {})
                 job = SaveTrees(
                     trees=trees, target=target.path, earlier=shared, ahead=ahead, stored=stored

@@ -19,8 +19,8 @@ Files = Mapping[str, Version]
 """Files, links and empty directories by path in the release; directories end with a slash."""
 
 SIBLINGS_MAX = 32
-"""Maximum number of new entries in an existing directory to share individually. A larger number
-suggests pictures and the like rather than settings or databases, so they are hard-linked.
+"""Maximum number of new entries in an existing directory to list in ``shared``. A larger number
+suggests pictures and the like rather than settings or databases.
 """
 
 OUTPUT = frozenset({".next", ".nuxt", ".output", ".svelte-kit", "build", "dist", "out"})
@@ -49,7 +49,7 @@ _NOT_TEXT = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
 class Changes(Written):
     """All that an app has written.
 
-    :ivar along: files to link into the next release.
+    :ivar along: the data outside of ``shared``.
     :ivar data: the files that the next release needs, whether ``shared`` or ``along``.
     :ivar unfinished: files that it gets if they are still there when the workers have ended.
     :ivar aside: files that it mustn't get, because they would hide its code or block it.
@@ -76,17 +76,22 @@ def written(
     caches: Collection[str] = (),
     tops: Collection[str] = ("",),
     closed: Container[str] = (),
+    declared: Collection[str] = (),
 ) -> Changes:
     """Compare a release's files with those that it shipped.
 
     :param caches: directories that are tagged as caches.
     :param tops: the app's working directories, whose entries are shared however many there are.
     :param closed: paths at which the app may not add to a release.
+    :param declared: paths at which everything is the app's, even code that it hasn't changed.
     """
+    own = frozenset(path for path in now if is_within(path, declared)) if declared else frozenset()
     differing = (path for path, version in now.items() if before.get(path) != version)
     changed = {path for path in differing if not is_same(path, before.get(path), now[path])}
+    changed -= own
     if not changed:
-        return Changes()
+        return Changes(data=own)
+    differences = frozenset(changed)
     is_cache = cache_test(before)
     changed |= {database for path in changed if (database := database_of(path, now))}
     held = held_directories(before)
@@ -108,35 +113,31 @@ def written(
     data = changed - aside - unfinished
     new = {outermost_new(path, held) for path in data}
     output = {top for top in new if posixpath.basename(top) in OUTPUT}  # a later build may go there
-    shared = _to_share(data, before, now, held | built | output, tops)
-    along = (path for path in data if path not in shared and not is_below(path, shared))
+    shared = _to_share(data, now, held | built | output, tops)
+    inside = own | {path for path in differences if is_below(path, shared)}  # whatever their names
     return Changes(
         shared=tuple(sorted(shared)),
-        along=tuple(sorted(along)),
-        data=frozenset(data),
-        unfinished=frozenset(unfinished),
-        aside=frozenset(aside),
-        planted=frozenset(planted),
+        along=tuple(sorted(data - inside - shared)),
+        data=inside | data,
+        unfinished=frozenset(unfinished - inside),
+        aside=frozenset(aside - inside),
+        planted=frozenset(planted - inside),
         packages=tuple(sorted(packages)),
     )
 
 
 def _to_share(
-    data: Collection[str], before: Files, now: Files, held: Collection[str], tops: Collection[str]
+    data: Collection[str], now: Files, held: Collection[str], tops: Collection[str]
 ) -> set[str]:
-    """Return the files, and the directories without shipped files, to move to the data directory.
-
-    A database is always moved: with hard links, each release would have its own auxiliary files.
-    """
+    """Return the files, and the directories without shipped files, to list in ``shared``."""
     siblings: dict[str, set[str]] = defaultdict(set)
     shared = set()
     for path in data:
         if path.endswith("/") or is_link(now[path]):
             continue
         database = database_of(path, now)
-        entry = database or path
-        entry = entry if entry in before else outermost_new(entry, held)
-        if database or path in before or path.endswith(DATABASES):
+        entry = outermost_new(database or path, held)
+        if database or path.endswith(DATABASES):
             shared.add(entry)
         elif not entry.endswith(SQLITE_SIDECARS):
             siblings[entry.rpartition("/")[0]].add(entry)
@@ -144,6 +145,15 @@ def _to_share(
         if directory in tops or len(entries) <= SIBLINGS_MAX:
             shared |= entries
     return {entry for entry in shared if not _NOT_TEXT.search(entry)}
+
+
+def deleted(before: Files, now: Files) -> set[str]:
+    """Return the shipped files that are gone, except for code, build output and caches."""
+    gone = {path for path in before.keys() - now.keys() if not path.endswith("/")}
+    if not gone:
+        return gone
+    is_cache = cache_test(before)
+    return {path for path in gone if not (belongs_to_release(path, before[path]) or is_cache(path))}
 
 
 def is_link(version: Version) -> bool:
@@ -160,7 +170,8 @@ def is_same(path: str, first: Version | None, second: Version | None) -> bool:
 def belongs_to_release(path: str, version: Version) -> bool:
     """Whether a release's own file at ``path`` takes precedence over one that the app wrote."""
     name = posixpath.basename(path)
-    return is_output(path) or is_link(version) or name.endswith(CODE) or name in MANIFESTS
+    is_code = name.endswith(CODE) and not name.endswith(".md")
+    return is_code or is_output(path) or is_link(version) or name in MANIFESTS
 
 
 def is_output(path: str) -> bool:
@@ -233,6 +244,10 @@ def is_below(path: str, directories: Collection[str]) -> bool:
         if path in directories:
             return True
     return False
+
+
+def is_within(path: str, paths: Collection[str]) -> bool:
+    return path in paths or is_below(path, paths)
 
 
 def outermost(paths: Collection[str]) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ CODE = (
     ".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", ".jsx", ".tsx", ".vue", ".svelte", ".astro",
     ".css", ".scss", ".html", ".ejs", ".pug", ".hbs", ".md", ".map", ".sh", ".patch",
 )  # fmt: skip
-"""Suffixes of source files; the next release's version replaces a modified one."""
+"""Suffixes of source files."""
 MANIFESTS = frozenset(
     {
         "package.json", "package-lock.json", "npm-shrinkwrap.json", "pnpm-lock.yaml", "yarn.lock",
@@ -34,7 +34,7 @@ DATABASES = (".db", ".sqlite", ".sqlite3")
 class Written:
     """Files in a release that have to outlive it.
 
-    :ivar shared: paths to move to the app's data directory.
+    :ivar shared: paths to add to the setting ``shared``.
     """
 
     shared: tuple[str, ...] = ()
