@@ -69,6 +69,7 @@ class Runtime:
             base.home.apps,
             deferToThread,
             lambda app: self.commands.releases(app),  # noqa: PLW0108 - created later
+            configured=lambda: store.document.apps,
         )
         servers = home / DATABASES_DIRECTORY
         self.databases = Databases(

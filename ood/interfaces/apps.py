@@ -292,8 +292,7 @@ class IAppData(Interface):
     def share(name: str, app: App, before: App | None) -> Deferred[None]:
         """Make the app's files available to a new release.
 
-        Paths in the setting ``shared`` are moved to the data directory, where both releases find
-        them.
+        Both releases have them until :meth:`gather` is done.
 
         :param app: the app with the new release; ``before`` has the current one, if any.
         """

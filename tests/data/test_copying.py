@@ -32,7 +32,7 @@ from ood.data.contents.copying import (
 from ood.data.contents.directories import opened
 from ood.data.contents.reuse import EarlierFiles, Index
 from ood.errors import UnavailableError
-from ood.model.data.persistent_files import ASIDE
+from ood.model.data.persistent_files import ASIDE, SQLITE_HEADER
 from tests.support.ood import wait_until
 
 SITE, OTHER = 61_001, 61_002
@@ -502,8 +502,8 @@ class DatabaseTests(CopyingCase):
 
     def test_half_a_database(self) -> None:
         """A file that merely starts with an SQLite header is copied as a plain file."""
-        (self.site / "upload.db").write_bytes(sqlite.HEADER + b"and no more")
+        (self.site / "upload.db").write_bytes(SQLITE_HEADER + b"and no more")
         self.give()
         self.assertEqual(self.copy().copied.databases, {})
         copy = self.copies / "1/upload.db"
-        self.assertEqual(copy.read_bytes(), sqlite.HEADER + b"and no more")
+        self.assertEqual(copy.read_bytes(), SQLITE_HEADER + b"and no more")

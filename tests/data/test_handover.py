@@ -591,7 +591,7 @@ class LingeringWorkerTests(HandoverCase):
         state = self.outlast_an_update()
         save(state, "first")
         self.catch_up()
-        (self.current / "state.json").write_text("current")
+        save(self.current / "state.json", "current")
         save(state, "second")
         self.catch_up()
         self.assert_has("state.json", text="current")

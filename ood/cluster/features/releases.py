@@ -29,6 +29,7 @@ from ood.cluster.membership.members import while_answering
 from ood.common.atomic import room_bytes
 from ood.common.background import BackgroundService
 from ood.common.clock import Periodic
+from ood.data.appdata.records import shared_places
 from ood.data.appdata.store import rescue
 from ood.deploy.core.releases import newest_first, superfluous
 from ood.deploy.releases.archive import Packed, platform, sha256_of
@@ -187,7 +188,8 @@ class SharedReleases(BackgroundService):
         if not self.others(app):
             return
         on_step("copying the release to the other servers", "")
-        archive = await self._copies.pack(name, release.name)
+        own = await deferToThread(shared_places, self._files.apps / name, release.name)
+        archive = await self._copies.pack(name, release.name, without=own)
         node = await self._node_for(name, app, release)
         shared = SharedRelease(release=release, archive=archive, node=node)
         await self._shared.put({f"{KEYS}{name}/{release.name}": msgspec.json.encode(shared)})

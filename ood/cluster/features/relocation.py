@@ -25,6 +25,7 @@ from ood.cluster.membership.members import while_answering
 from ood.common import userfiles
 from ood.common.background import BackgroundService
 from ood.common.clock import Periodic
+from ood.data.appdata.records import shared_places
 from ood.data.inventory import outside_data
 from ood.errors import Fault, InvalidError, OodError, UnsafeError
 from ood.model.apps.types import LASTING, PROXY
@@ -220,8 +221,10 @@ class Relocation(BackgroundService):
     async def _search(self, name: str, app: App) -> list[str]:
         """Return some paths of what an app has written on this machine."""
         kept: list[str] = await deferToThread(_filled, data_directory(str(self._apps), name))
+        if app.release is not None:
+            kept += await deferToThread(_filled_shared, self._apps / name, app.release)
         is_done = kept or app.release is None
-        found = kept if is_done else [*(await self._data.written(name, app)).shared]
+        found = sorted({*kept}) if is_done else [*(await self._data.written(name, app)).shared]
         if app.is_program:
             found = [*await deferToThread(_filled_outside, self._apps, name, app), *found]
         return [ascii(path)[1:-1] for path in found[:PATHS_MAX]]  # the site has chosen the names
@@ -284,11 +287,21 @@ def _filled(directory: str) -> list[str]:
     try:
         with userfiles.directory(directory) as top:
             names = sorted({*os.listdir(top)} - CACHES)
-            return [name for name in names if _has_files(name, top)]
+            return [name for name in names if _has_files(directory, name, top)]
     except FileNotFoundError:
         return []
     except OSError:
         return [directory]
+
+
+def _filled_shared(home: Path, release: str) -> list[str]:
+    """Return the shared paths in a release that are or contain files."""
+    paths = {place: f"{home}/releases/{release}/{place}" for place in shared_places(home, release)}
+    return [
+        place
+        for place, path in paths.items()
+        if not os.path.islink(path) and (userfiles.is_file(path) or _filled(path))
+    ]
 
 
 def _filled_outside(apps: Path, name: str, app: App) -> list[str]:
@@ -297,6 +310,9 @@ def _filled_outside(apps: Path, name: str, app: App) -> list[str]:
     return [path for path in paths if not userfiles.is_directory(path) or _filled(path)]
 
 
-def _has_files(name: str, parent: int) -> bool:
-    is_directory = stat.S_ISDIR(os.lstat(name, dir_fd=parent).st_mode)
+def _has_files(directory: str, name: str, parent: int) -> bool:
+    mode = os.lstat(name, dir_fd=parent).st_mode
+    if stat.S_ISLNK(mode) and os.readlink(name, dir_fd=parent).startswith("../releases/"):
+        return userfiles.is_file(f"{directory}/{name}")  # a shortcut; see _filled_shared
+    is_directory = stat.S_ISDIR(mode)
     return not is_directory or any(files for _, _, files, _ in os.fwalk(name, dir_fd=parent))

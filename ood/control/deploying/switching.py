@@ -1,7 +1,7 @@
 """Moves an app and its files from one release to another.
 
 The document is updated last, so nothing changes until the new workers respond. The app's data is
-first moved to its data directory, where both releases find it.
+first made available to both releases.
 """
 
 from __future__ import annotations
@@ -151,10 +151,7 @@ class Switching:
             await self._store.update(
                 lambda document: document.with_app(name, with_written(document.app(name), new))
             )
-            note(
-                f"{name} has written to {', '.join(new)}; these files are now kept in its data "
-                "directory"
-            )
+            note(f"{name} has written to {', '.join(new)}; its next releases get these files too")
 
     async def switch_with_data(
         self, name: str, release: Release, order: Order | None, verification: Verification

@@ -20,9 +20,8 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.data.appdata.release import ReleaseTree, SiteFiles, below
-from ood.data.contents import sqlite
 from ood.data.core.written import SQLITE_SIDECARS, is_within, parents
-from ood.model.data.persistent_files import DATABASES
+from ood.model.data.persistent_files import DATABASES, SQLITE_HEADER
 from ood.model.values.placeholders import DATA
 from ood.system.usertree import BLOCKED, Tree
 
@@ -39,7 +38,7 @@ def is_database(tree: Tree, path: str) -> bool:
     """Whether a file is for SQLite, which would keep a separate log for each hard link."""
     return not tree.is_directory(path) and (
         path.endswith(DATABASES)
-        or tree.head(path, len(sqlite.HEADER)) == sqlite.HEADER
+        or tree.head(path, len(SQLITE_HEADER)) == SQLITE_HEADER
         or any(tree.is_real(path + end) for end in SQLITE_SIDECARS)
     )
 

@@ -131,6 +131,13 @@ def pending(home: Path) -> Pending:
     return read(home / "pending.json", Pending) or Pending()
 
 
+def shared_places(home: Path, release: str) -> list[str]:
+    """Return the shared paths in a release, except for files that it shipped."""
+    manifest = home / "manifests" / f"{release}.json"
+    handover = read(manifest.with_suffix(".handover"), Handover) or Handover()
+    return sorted({*handover.shortcuts.values()} - {*(read(manifest, dict[str, Version]) or ())})
+
+
 def write(file: Path, record: object) -> None:
     file.parent.mkdir(exist_ok=True, mode=0o700)
     replace_file(file, json.dumps(record, default=msgspec.structs.asdict).encode())

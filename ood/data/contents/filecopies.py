@@ -31,7 +31,7 @@ from ood.data.contents.entries import (
 from ood.data.contents.pausing import paused
 from ood.data.contents.reuse import EarlierFiles, Index, settled_version
 from ood.data.contents.sqlite import DamagedDatabaseError, UnreadableDatabaseError
-from ood.model.data.persistent_files import ASIDE
+from ood.model.data.persistent_files import ASIDE, SQLITE_HEADER
 from ood.system.cloning import link_open
 from ood.system.elf import is_program
 from ood.system.sealing import is_sealed_file
@@ -349,7 +349,7 @@ def _sidecars(name: str) -> list[str]:
 
 
 def _is_database(file: int) -> bool:
-    return os.pread(file, len(sqlite.HEADER), 0) == sqlite.HEADER
+    return os.pread(file, len(SQLITE_HEADER), 0) == SQLITE_HEADER
 
 
 def _identity(status: os.stat_result) -> tuple[int, ...]:

@@ -26,7 +26,7 @@ from ood.data.contents.cloning import is_recent
 from ood.data.contents.copying import DEPTH_MAX, is_multifile_database
 from ood.data.contents.stored import SUFFIX, path_in, read_list, record_of, write_list
 from ood.errors import NotFoundError
-from ood.model.data.persistent_files import STAGING
+from ood.model.data.persistent_files import SQLITE_HEADER, STAGING
 from ood.system.elf import is_program
 from ood.system.nofollow import link_to
 
@@ -132,7 +132,7 @@ def _needs_copy(directory: int, name: str, status: os.stat_result) -> bool:
         with suppress(OSError):  # its disk has no extended attributes
             if "security.capability" in os.listxattr(file):
                 return True
-        return os.pread(file, len(sqlite.HEADER), 0) == sqlite.HEADER
+        return os.pread(file, len(SQLITE_HEADER), 0) == SQLITE_HEADER
 
 
 def _is_text(name: str) -> bool:

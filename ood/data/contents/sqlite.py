@@ -20,8 +20,6 @@ from ood.errors import OodError
 from ood.system.accounts import SystemUser
 from ood.system.subprograms import separate
 
-HEADER = b"SQLite format 3\0"
-"""First bytes of every database."""
 BESIDE = ("-wal", "-shm", "-journal")
 """Suffixes of a database's sidecar files."""
 LOCKED_TRIES_MAX = 100

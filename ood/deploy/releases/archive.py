@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import os
 import stat
+from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
@@ -113,11 +114,18 @@ def has_programs(directory: Path) -> bool:
 
 
 async def pack(
-    runner: Runner, directory: Path, path: Path, account: SystemUser, in_thread: InThread
+    runner: Runner,
+    directory: Path,
+    path: Path,
+    account: SystemUser,
+    in_thread: InThread,
+    *,
+    without: Sequence[str] = (),
 ) -> Packed:
     """Make the archive ``path`` of the release in ``directory``.
 
     :param account: user who reads the files.
+    :param without: paths to leave out.
     :raises ReleaseError: that failed; no archive is left.
     """
     part = path.with_name(path.name + PARTIAL)
@@ -125,7 +133,8 @@ async def pack(
         part.touch(0o600)  # whoever opened it before a chmod could go on reading
         with part.open("w+b") as file:
             _lend(file.fileno(), account)
-            arguments = (f"--file={part}", f"--directory={directory}", ".")
+            left = ("--anchored", "--no-wildcards", *(f"--exclude=./{each}" for each in without))
+            arguments = (f"--file={part}", f"--directory={directory}", *left, ".")
             command = ResolvedCommand((*_PACK, *arguments), "/", account)
             await _run(runner, command, None, f"packing {directory.name}", allowed=_CHANGED)
             os.fchown(file.fileno(), os.geteuid(), os.getegid())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -44,12 +45,14 @@ class ReleaseCopies(TaskService):
         self._rescue = rescue
         self._in_thread = in_thread
 
-    def pack(self, name: str, release: str) -> Deferred[archive.Packed]:
-        """Create the archive of a complete release.
+    def pack(
+        self, name: str, release: str, without: Sequence[str] = ()
+    ) -> Deferred[archive.Packed]:
+        """Create the archive of a complete release, ``without`` some of its paths.
 
         Fails with :class:`~ood.errors.ReleaseError`; no archive is left then.
         """
-        return self.tracked(lambda: self._pack(name, release))
+        return self.tracked(lambda: self._pack(name, release, without))
 
     def unpack(self, name: str, app: App, record: Release) -> Deferred[None]:
         """Create a complete release from its archive, or none.
@@ -66,11 +69,13 @@ class ReleaseCopies(TaskService):
         await self._in_thread(self._rescue, self.files.apps, name, release)
         await self.files.remove(self._runner, name, release)
 
-    async def _pack(self, name: str, release: str) -> archive.Packed:
+    async def _pack(self, name: str, release: str, without: Sequence[str]) -> archive.Packed:
         directory, path = self.files.directory(name, release), self.files.archive(name, release)
         owner = userfiles.status(directory)  # the app may have another user now
         account = find(str(userfiles.keeper_of(owner)), str(owner.st_gid))
-        return await archive.pack(self._runner, directory, path, account, self._in_thread)
+        return await archive.pack(
+            self._runner, directory, path, account, self._in_thread, without=without
+        )
 
     async def _unpack(self, name: str, app: App, record: Release) -> None:
         account = find(app.user, app.group)

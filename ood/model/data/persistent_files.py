@@ -28,6 +28,8 @@ MANIFESTS = frozenset(
 )  # fmt: skip
 """Other files that count as sources."""
 DATABASES = (".db", ".sqlite", ".sqlite3")
+SQLITE_HEADER = b"SQLite format 3\0"
+"""First bytes of every SQLite database."""
 
 
 @dataclass(frozen=True)

@@ -674,8 +674,8 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             program.SHARED,
-            "Persistent files and directories, such as uploads. They are stored in the app's data "
-            "directory and shared by all releases.",
+            "Persistent files and directories, such as uploads. A path that you add belongs to "
+            "the app, including code, and later commits don't change it.",
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.FILES,

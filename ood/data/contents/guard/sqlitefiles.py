@@ -15,9 +15,8 @@ import msgspec
 from ood.common import userfiles
 from ood.common.programs import run_program
 from ood.data.contents.guard import sqlitetables
-from ood.data.contents.sqlite import HEADER
 from ood.data.core.losses import Contents
-from ood.model.data.persistent_files import ASIDE, STAGING, UNWATCHED
+from ood.model.data.persistent_files import ASIDE, SQLITE_HEADER, STAGING, UNWATCHED
 from ood.model.data.tables import ROWS_COUNTED_MAX
 from ood.system.accounts import SystemUser
 from ood.system.subprograms import separate
@@ -68,7 +67,7 @@ def _is_database(path: str) -> bool:
         return os.open(name, flags | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY)
 
     with suppress(OSError), open(path, "rb", buffering=0, opener=opener) as file:
-        return file.read(len(HEADER)) == HEADER
+        return file.read(len(SQLITE_HEADER)) == SQLITE_HEADER
     return False
 
 
