@@ -42,6 +42,7 @@ OWN_FILES: Mapping[str, str] = {
     "ood/procmon/commands.py": "ood's run directory",
     "ood/procmon/crashes/evidence.py": "reads a plain file of the app's user, and no link",
     "ood/procmon/crashes/site.py": "acts as the app's user",
+    "ood/procmon/datafiles.py": "only unlinks, in a directory whose name is root's",
     "ood/procmon/endpoints/*.py": "ood's run directory, closed to apps meanwhile",
     "ood/procmon/jobs/timetable.py": "the machine's time zone",
     "ood/procmon/leftovers.py": "ood's run directory",

@@ -75,6 +75,9 @@ class GuardTests(TestCase):
     def test_body_may_take_any_time_as_long_as_it_makes_progress(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._passes("uploads"))
 
+    def test_stores_are_told_from_logs_caches_and_uploads(self) -> Deferred[None]:
+        return Deferred.fromCoroutine(self._passes("files"))
+
     def test_nextjs_invalidations_are_seen_at_once(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._passes("nextjs"))
 

@@ -22,7 +22,6 @@ from ood.cli.settings.config import show_unverified
 from ood.detect.core.plan import Server
 from ood.detect.directory import Directory
 from ood.detect.inplace import Found, detect
-from ood.detect.runtime.facts import NO_OVERLAP_NOTE
 from ood.errors import NotFoundError
 from ood.model.apps.types import NODE, PROGRAMS
 from ood.model.sitefile import OWN_FILE
@@ -137,13 +136,9 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
         env = {**found.server.env, **values.get("env", {})}
         values = {**found.values(), **values, **({"env": env} if env else {})}
     decided = "type" in values or any(options[one] for one in SITE_OPTIONS)
-    facts = runtime_facts(app, values)
-    portless = not decided and bool(facts.worker)
+    portless = not decided and bool(runtime_facts(app, values).worker)
     if portless:
         values["type"] = "worker"
-    saves = "overlap" not in values and not portless and bool(facts.saves_state)
-    if saves:
-        values["overlap"] = False
     _confirm_user(invocation.output, values, confirmed=options["yes"])
 
     async def work(session: CommandContext) -> None:
@@ -168,8 +163,6 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
                 "No listening port was detected, so this is a background worker. If it serves HTTP:"
             )
             invocation.output.advise(f"  ood config -a {quote(app)} -s type node")
-        if saves:
-            invocation.output.sentence(NO_OVERLAP_NOTE)
         _show_next_steps(invocation, app, found, scheduled="schedule" in values)
 
 

@@ -101,6 +101,8 @@ class Control:
                 sites=state.sites,
                 audits=self.audits,
                 run_job=runtime.monitor.run_job,
+                store_evidence=runtime.monitor.store_evidence,
+                overlap_objection=runtime.monitor.overlap_objection,
                 commands=runtime.commands,
                 findings=(
                     self.audits.findings,

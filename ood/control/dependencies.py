@@ -60,6 +60,8 @@ class Parts:
     :ivar confinement: returns the sandbox features in effect.
     :ivar isolation_fault: returns why this server can't refuse outgoing connections.
     :ivar sites: takes and restores snapshots.
+    :ivar store_evidence: returns why several workers of an app would lose data.
+    :ivar overlap_objection: returns why an app's use of files makes restarts stop it first.
     :ivar findings: each returns security findings about an app, from memory.
     :ivar problems: returns the problems that affect an app.
     :ivar facts: returns the result of an app's source analysis.
@@ -95,6 +97,8 @@ class Parts:
     sites: ISiteCopies | None = None
     commands: ICommands | None = None
     run_job: Callable[[str, str], Awaitable[None]] = lambda *_: succeed(None)
+    store_evidence: Callable[[str], str] = lambda _: ""
+    overlap_objection: Callable[[str, App], str] = lambda *_: ""
     audits: IAudits | None = None
     findings: Sequence[Callable[[str], Iterable[Finding]]] = ()
     problems: Callable[[str], tuple[Problem, ...]] = lambda _: ()

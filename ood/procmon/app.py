@@ -122,7 +122,7 @@ class NodeApp(BaseApp):
         return JobApp(*common, task=task, parent=parent, is_held=lambda: OLD_PROCESSES in missing())
 
     def pending_dependencies(self) -> list[str]:
-        if not self.overlaps(self.settings) and self.launcher.leaving:
+        if self.launcher.leaving and not self.overlaps(self.settings):
             return ["the old worker to exit"]
         return self._dependencies()
 
@@ -170,6 +170,7 @@ class NodeApp(BaseApp):
         self.crashes.forget()
         self.refusals.forget()
         self.size.forget()
+        self.data_files.forget()
         self.tasks.forget()
 
     def resize(self, count: int, reason: str) -> None:
@@ -208,9 +209,11 @@ class NodeApp(BaseApp):
         if not settings.running:
             self.errored = False
             self.spare.drop()
-        for number in sorted(self.slots, reverse=True):
-            if number >= self.wanted:
-                self.slots.pop(number).retire()
+        surplus = [number for number in sorted(self.slots, reverse=True) if number >= self.wanted]
+        for number in surplus:
+            self.slots.pop(number).retire()
+        for slot in list(self.slots.values()) if surplus else ():
+            slot.retry_after_surplus()
         for number in range(self.wanted):
             if number not in self.slots:
                 slot = self.slots[number] = Slot(number, self.launcher, self.spare)
@@ -443,6 +446,14 @@ class NodeApp(BaseApp):
         if self._is_settled:
             self.settling.release()
         self.changes.notify()
+        self.check_data_files()
+
+    def check_data_files(self) -> None:
+        """End the workers whose data another worker has changed."""
+        for slot in list(self.slots.values()):
+            if slot.worker is not None and slot.is_online and slot.worker.files.is_outdated:
+                why = "the old worker saved data after the new one had loaded it; replacing that"
+                self.replace(slot.worker, why)
         self._keep_spare()
 
     def _update_extra_ports(self) -> None:

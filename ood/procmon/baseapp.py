@@ -34,6 +34,7 @@ from ood.procmon.crashes.record import (
     signal_name,
 )
 from ood.procmon.crashes.refusals import Refusals
+from ood.procmon.datafiles import DataFiles
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.joinlistener import directory_name
 from ood.procmon.endpoints.node_ipc import SharedServers
@@ -82,6 +83,7 @@ class BaseApp(ABC):
     :ivar errored: whether its workers keep dying, as last published.
     :ivar uid: the user of the last worker.
     :ivar exclusive: whether a restart has shown that two workers can't run side by side.
+    :ivar handing_over: whether requests wait for the old worker's exit, although a new one is up.
     """
 
     def __init__(
@@ -107,6 +109,9 @@ class BaseApp(ABC):
             name, self._file("refusals"), context.confiner, context.clock, self._report_refusal
         )
         self.size = AppSize(self._file("resizings"), settings)
+        self.data_files = DataFiles(
+            self._file("datafiles"), lambda: self._is_undecided(self.settings), self.log
+        )
         self.tracing: IDelayedCall | None = None
         self.changes = Condition(context.clock)
         self.settling = Waiters()
@@ -114,6 +119,7 @@ class BaseApp(ABC):
         self.errored = False
         self.uid: int | None = None
         self.exclusive = False
+        self.handing_over = False
         self._when_gone = when_gone
         self._unsupported: App | None = None
         self._converged = False
@@ -173,7 +179,20 @@ class BaseApp(ABC):
 
     def overlaps(self, settings: App) -> bool:
         """Whether a new worker with ``settings`` may run alongside the worker it replaces."""
-        return settings.overlaps and not (self.exclusive and settings.overlap is None)
+        is_exclusive = self.exclusive and settings.overlap is None
+        return settings.overlaps and not is_exclusive and not self.overlap_objection(settings)
+
+    def overlap_objection(self, settings: App) -> str:
+        """Return why the app's use of files keeps its workers from overlapping, if it does."""
+        return self.data_files.objection() if self._is_undecided(settings) else ""
+
+    def _is_undecided(self, settings: App) -> bool:
+        """Whether neither a setting nor a second worker settles whether workers overlap."""
+        return settings.overlap is None and settings.overlaps and self.size.count < 2
+
+    def store_evidence(self) -> str:
+        """Return why several workers would lose data, unless ``overlap`` overrules that."""
+        return "" if self.settings.overlap else self.data_files.evidence()
 
     @property
     def wanted(self) -> int:
@@ -188,7 +207,7 @@ class BaseApp(ABC):
     @property
     def has_others(self) -> bool:
         """Whether other workers serve while one drains."""
-        return self.wanted > 0 and self.overlaps(self.settings)
+        return self.wanted > 0 and not self.handing_over and self.overlaps(self.settings)
 
     def log(self, text: str) -> None:
         """Write a message from ood to the app's log."""

@@ -214,6 +214,14 @@ class ProcessMonitor(Service):
             if worker.settings.type == JOB or (worker.app.task and worker.owner is None)
         ]
 
+    def store_evidence(self, name: str) -> str:
+        """Return why several workers of an app would lose data; empty if nothing shows that."""
+        return self.apps[name].store_evidence() if name in self.apps else ""
+
+    def overlap_objection(self, name: str, settings: App) -> str:
+        """Return why an app's use of files keeps its workers from overlapping, if it does."""
+        return self.apps[name].overlap_objection(settings) if name in self.apps else ""
+
     def endpoints(self, app: str) -> EndpointPool | None:
         """Return an app's endpoints; None if it has no program."""
         found = self.apps.get(app)

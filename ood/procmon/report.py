@@ -166,6 +166,7 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
         proxied_because=settings.proxied_because() or (("partOf",) if app.hosts.every else ()),
         workers=(*wanted, *rest),
         advice=(
+            *_store_advice(app),
             *_exposure_advice(launcher),
             *_port_advice(app),
             *_session_advice(app),
@@ -173,6 +174,16 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
             *_memory_advice(app),
         ),
     )
+
+
+def _store_advice(app: BaseApp) -> Iterator[Advice]:
+    """Yield a warning if an app with a store is set to run several workers."""
+    least, most = app.settings.worker_range()
+    if most > 1 and (evidence := app.store_evidence()):
+        effect = "its workers may lose each other's changes" if least > 1 else "it isn't scaled up"
+        yield Advice(
+            text=f"{evidence}, so {effect}", key="instances", value="1" if least else "0-1"
+        )
 
 
 def _exposure_advice(launcher: Launcher) -> Iterator[Advice]:

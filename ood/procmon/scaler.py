@@ -33,8 +33,10 @@ class Scaler(Periodic):
         if not ranged:
             return
         for app in ranged:
-            most = app.settings.worker_count()
-            if app.wanted < most and app.is_online and not _reports(app):
+            _, most = _range(app)
+            if app.wanted > most:
+                app.resize(most, app.store_evidence())
+            elif app.wanted < most and app.is_online and not _reports(app):
                 app.resize(most, "ood can't measure the workers' load without its preload module")
         loads = [_load(app) for app in awake.values()]
         machine = self._machine()
@@ -47,6 +49,12 @@ def _has_range(app: NodeApp) -> bool:
     return max(least, 1) < most
 
 
+def _range(app: NodeApp) -> tuple[int, int]:
+    """Return the range of the settings; an app with a store stays at its lower end."""
+    least, most = app.settings.worker_range()
+    return least, max(least, 1) if _has_range(app) and app.store_evidence() else most
+
+
 def _reports(app: NodeApp) -> bool:
     return any(worker.mode == "guard" for worker in app.workers)
 
@@ -54,7 +62,7 @@ def _reports(app: NodeApp) -> bool:
 def _load(app: NodeApp) -> AppLoad:
     """Return an app's load, with fixed limits while its number of workers is changing."""
     workers = app.wanted
-    least, most = app.settings.worker_range()
+    least, most = _range(app)
     joined = [endpoint for endpoint in app.pool.sockets if isinstance(endpoint, JoinedEndpoint)]
     if not joined or not app.is_online or app.restarting:
         least = most = workers

@@ -70,6 +70,8 @@ class Watchdog:
         self._context.oom.poll()
 
     def _check_app(self, app: NodeApp, now: float) -> None:
+        app.data_files.refresh()
+        app.check_data_files()
         for slot in list(app.slots.values()):
             worker = slot.worker
             if worker is None or not slot.is_online:

@@ -287,16 +287,11 @@ class Verbs(ControllerCase):
             self.failureResultOf(self.controller.scale("example.com", wanted), InvalidError)
         self.assertEqual(self.app().instances, "max")
 
-    def test_app_with_data_in_one_process_is_not_scaled_up(self):
-        self.use_analysis()
-        (self.site / "package.json").write_text('{"dependencies": {"lowdb": "7"}}')
+    def test_app_with_a_store_is_not_scaled_up(self):
+        self.controller = self.make_controller(store_evidence=lambda _: "it writes db.json")
         self.successResultOf(self.init())
         error = self.failureResultOf(self.controller.scale("example.com", "+1"), ConflictError)
-        self.assertIn("stays at one worker", error.value.message)
-        key, value = error.value.hint.split()[-2:]
-        self.successResultOf(self.controller.configure("example.com", {key: value}))
-        self.successResultOf(self.controller.scale("example.com", "3"))
-        self.assertEqual(self.app().instances, 3)
+        self.assertIn("stays at one worker: it writes db.json", error.value.message)
 
     def use_analysis(self):
         self.controller = self.make_controller(facts=lambda _, app: succeed(facts_of(app)))

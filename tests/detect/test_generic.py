@@ -12,9 +12,6 @@ from ood.detect.building.frontends import missing_static_directory, unserved_pag
 from ood.detect.core.plan import BuildPlan, Question, Result, Server
 from ood.detect.core.project import Project
 from ood.detect.detection import detectors, plan, result
-from ood.detect.request import RUNNING, Request, Start
-from ood.detect.runtime.analysis import analyse_runtime
-from ood.detect.runtime.in_memory_state import Saving, saving_of
 from ood.detect.variables.envfiles import (
     absent_files,
 )
@@ -631,81 +628,6 @@ class VariableTests(SynchronousTestCase):
         files = {"api/package.json": package(scripts=scripts), "api/here.env": ""}
         found = absent_files(Project(Tree(files), "api"))
         self.assertEqual(found, ("api/.env", ".env.local", "api/test.env"))
-
-
-class SavingTests(SynchronousTestCase):
-    """Programs that save their data when they stop."""
-
-    READS = "const data = JSON.parse(fs.readFileSync('x.json'));"
-
-    def saving(self, code: str, *more: str) -> Saving | None:
-        files = {"index.js": self.READS + code, **{f"{name}.js": "" for name in more}}
-        return saving_of(Project(Tree(files)), "index.js")
-
-    def test_write_in_an_exit_handler_is_found(self) -> None:
-        """A write in an exit handler or its callees is found, with the file name if literal."""
-        for code, files in (
-            ("process.on('SIGTERM', () => { fs.writeFileSync('a.json', x); process.exit() })", "a"),
-            ("const F = path.join(__dirname, 'a.json'); const save = () => { writeFile(F, x) };"
-             "['SIGINT', 'SIGTERM'].forEach((s) => process.once(s, () => save()))", "a"),
-            ("async function save() { await fs.writeFile(`${__dirname}/a.json`, x) }"
-             "process.on('exit', save)", "a"),
-            ("process.on('exit', () => { writeFileSync('t', x); renameSync('t', 'a.json') })", "a"),
-            ("process.on('SIGINT', () => fs.writeFileSync(config.file, x))", ""),
-        ):  # fmt: skip
-            found = self.saving(code)
-            self.assertEqual(found, Saving((f"{files}.json",) if files else ()), code)
-
-    def test_installed_program_is_read_unless_it_is_a_frameworks_command(self) -> None:
-        code = f"{self.READS} process.on('exit', () => fs.writeFileSync(profile, x))"
-        for name, saves in (("next", False), ("wiki", True)):
-            script = f"node_modules/{name}/cli.js"
-            project = Project(Tree({"package.json": package(name), script: code}))
-            request = Request(stage=RUNNING, root="/", app="a", start=Start(script, "node"))
-            self.assertEqual(bool(analyse_runtime(project, request).saves_state), saves, name)
-
-    def test_file_that_is_read_once_and_rewritten_is_found(self) -> None:
-        self.assertEqual(self.saving("app.post('/', () => fs.writeFile('x.json', x))"), Saving())
-        self.assertEqual(self.saving("app.post('/', () => fs.renameSync(tmp, 'x.json'))"), Saving())
-        self.assertIsNone(self.saving("\nfs.writeFileSync('x.json', process.pid)"))
-        file = "path.join(__dirname, 'a')"
-        for read, expected in (
-            ("let rows = read('F')", Saving()),
-            ("try { rows = JSON.parse(read('F')) } catch {}", Saving()),
-            ("const load = () => read('F')", None),
-            ("function load() {\n  const rows = read('F')\n}", None),
-        ):
-            for path in ("FILE", file):
-                code = f"{read};\nconst save = () => fs.writeFile({path}, x)".replace(
-                    "read('F'", f"readFileSync({path}"
-                )
-                found = saving_of(Project(Tree({"index.js": code})), "index.js")
-                self.assertEqual(found, expected, code)
-
-    def test_file_that_is_read_for_each_request_and_replaced_is_found(self) -> None:
-        load = "function load() {\n  return JSON.parse(fs.readFileSync(F))\n}\n"
-        for code, expected in (
-            ("fs.writeFileSync(F + '.tmp', x); fs.renameSync(F + '.tmp', F)", Saving()),
-            ("const write = require('write-file-atomic')", Saving()),
-            ("fs.writeFileSync(tmp, x); fs.renameSync(tmp, photo)", None),
-            ("fs.renameSync(upload.path, F)", None),
-        ):
-            found = saving_of(Project(Tree({"index.js": load + code})), "index.js")
-            self.assertEqual(found, expected, code)
-
-    def test_package_that_keeps_its_data_in_memory_is_found(self) -> None:
-        self.assertEqual(saving_of(Project(Tree({"package.json": package("lowdb")})), ""), Saving())
-
-    def test_other_writes_do_not_count(self) -> None:
-        """Writes at other times, and files that are never read, don't count."""
-        for code in (
-            "process.on('SIGTERM', () => app.close()); app.post('/', () => fs.writeFile('a', x))",
-            "child.on('exit', () => fs.writeFileSync('a', x))",
-            "process.on('message', () => fs.writeFileSync('a', x))",
-        ):
-            self.assertIsNone(self.saving(code), code)
-        tree = Tree({"index.js": "process.on('exit', () => fs.writeFileSync('a', x))"})
-        self.assertIsNone(saving_of(Project(tree), "index.js"))
 
 
 class QuestionTests(SynchronousTestCase):

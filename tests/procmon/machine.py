@@ -58,7 +58,13 @@ class Node:
         self.seq += 1
         self.say({"cmd": "NODE_CLUSTER", "act": act, "seq": self.seq, **more})
 
+    def report(self, *lines: str) -> None:
+        """Report the use of files, as ``files.cjs`` does."""
+        with Path(self.env["OOD_FILES"]).open("a") as file:
+            file.writelines(f"{line}\n" for line in lines)
+
     def listen(self) -> None:
+        self.report("listens")
         server = {"address": None, "port": 3000, "addressType": 6, "index": 0}
         self.act("queryServer", data=None, **server)
         self.act("listening", **server)
@@ -174,7 +180,12 @@ class ContainerTestCase(MachineTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.app = App(
-            cwd=str(self.home), port=3000, script="server.js", handoff="cluster", running=True
+            cwd=str(self.home),
+            port=3000,
+            script="server.js",
+            handoff="cluster",
+            running=True,
+            verify=False,  # a fake process serves no pages
         )
         document = Document(apps={"app": self.app})
         self.dependencies: list[str] = []  # those not online yet

@@ -85,7 +85,14 @@ class EnvironmentTests(ContainerTestCase):
         env = self.environment(handoff="guard", env={"NODE_OPTIONS": "--enable-source-maps"})
         self.assertEqual(
             shlex.split(env["NODE_OPTIONS"]),
-            ["--enable-source-maps", QUIET_INSPECTOR, "--require", '/o d/"g".cjs'],
+            [
+                "--enable-source-maps",
+                "--require",
+                "/o d/files.cjs",
+                QUIET_INSPECTOR,
+                "--require",
+                '/o d/"g".cjs',
+            ],
         )
         for variable, name in (("OOD_JOIN", "join.sock"), ("OOD_BACK", "back.sock")):
             self.assertEqual([Path(env[variable])], [*self.context.run.glob(f"*/{name}")])
@@ -93,13 +100,14 @@ class EnvironmentTests(ContainerTestCase):
     def test_nothing_points_to_the_guard_on_the_cluster_channel(self) -> None:
         """On Node's cluster channel, nothing points to the guard."""
         env = self.environment(node_args=("--title=a",))
-        self.assertFalse({"NODE_OPTIONS", "OOD_JOIN"} & set(env))
+        self.assertNotIn("OOD_JOIN", env)
+        self.assertNotIn("guard.cjs", env["NODE_OPTIONS"])
         self.assertEqual((env["NODE_UNIQUE_ID"], env["NODE_CHANNEL_FD"]), ("1", "3"))
 
     def test_node_arguments_go_into_node_options_for_other_interpreters(self) -> None:
         """Where ood doesn't start Node itself, its arguments go into NODE_OPTIONS."""
         env = self.environment(interpreter="sh", handoff="never", node_args=("-r", "a b.js"))
-        self.assertRegex(env["NODE_OPTIONS"], r'^-r "a b.js" --require \S*loopback.cjs$')
+        self.assertRegex(env["NODE_OPTIONS"], r'^-r "a b.js" --require .*loopback.cjs$')
         self.assertEqual(env["HOST"], "127.0.0.1")
         self.assertNotIn("NODE_CHANNEL_FD", env)
 

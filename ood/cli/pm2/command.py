@@ -20,7 +20,6 @@ from ood.cli.pm2.files import entries_of, gather, is_dump, load, non_app_notes
 from ood.cli.root import command
 from ood.cli.runtime_facts import runtime_facts
 from ood.cli.session import CommandContext, Invocation
-from ood.detect.runtime.facts import NO_OVERLAP_NOTE
 from ood.errors import OodError
 from ood.model.apps.types import JOB, NODE, PROGRAMS, SITES, WORKER
 
@@ -57,7 +56,7 @@ def _deduplicate_names(found: Sequence[Imported]) -> None:
 
 
 def _detect_runtime(one: Imported) -> None:
-    """Recognize a worker, and an app that saves its data when it stops, as it does in PM2."""
+    """Recognize a background worker."""
     facts = runtime_facts(one.name, one.values)
     if "type" not in one.values and facts.worker:
         one.values["type"] = WORKER
@@ -65,9 +64,6 @@ def _detect_runtime(one: Imported) -> None:
             "type: worker, because it doesn't open a port; if it does: ood config -a "
             f"{quote(one.name)} -s type node"
         )
-    elif facts.saves_state:
-        one.values["overlap"] = False
-        one.notes.append(f"overlap: {NO_OVERLAP_NOTE}")
 
 
 def _next_steps(found: Sequence[Imported]) -> Iterator[str]:

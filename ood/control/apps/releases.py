@@ -15,6 +15,7 @@ from ood.control.apps.statuses import AppStatuses
 from ood.control.databases.health import Verdicts
 from ood.control.dependencies import Parts
 from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.overlap import with_overlap
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.housekeeping.security_updates import SecurityUpdates
@@ -88,7 +89,9 @@ class ReleaseCommands:
 
     def plan(self, name: str) -> Plan:
         releases = self._deployments.listed(name)
-        return next((recorded_plan(release) for release in releases if release.current), Plan())
+        plan = next((recorded_plan(release) for release in releases if release.current), Plan())
+        objection = self._parts.overlap_objection(name, self._store.document.app(name))
+        return with_overlap(plan, objection)
 
     @deferred
     async def preview(

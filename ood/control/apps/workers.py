@@ -14,7 +14,12 @@ from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.snapshots import DataCopies
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.machines import Machines
-from ood.control.settings.checks import check_has_workers, check_job_can_run, scaling_advice
+from ood.control.settings.checks import (
+    check_can_scale,
+    check_has_workers,
+    check_job_can_run,
+    scaling_advice,
+)
 from ood.errors import ConflictError
 from ood.model.document import Document
 from ood.model.schema import scaled
@@ -51,6 +56,7 @@ class WorkerCommands:
         before, after = self._store.document.app(name), change(self._store.document).apps[name]
         advice: tuple[Advice, ...] = ()
         if before.worker_count() < 2 <= after.worker_count():
+            check_can_scale(name, after, self._parts.store_evidence(name))
             facts, spread = await self._parts.facts(name, after), self._machines.spreads(after)
             advice = scaling_advice(name, after, facts.runtime, several_machines=spread)
         warnings: list[str] = []

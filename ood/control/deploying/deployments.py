@@ -18,6 +18,7 @@ from ood.common.waiting import Waiters
 from ood.control.dependencies import Parts, changed
 from ood.control.deploying.access_rules import ReleaseGuards, of_same_source
 from ood.control.deploying.existing_app import ExistingApp
+from ood.control.deploying.overlap import with_overlap
 from ood.control.deploying.pipeline import Pipeline, dry_run
 from ood.control.deploying.progress import DeploymentProgress, of_part
 from ood.control.deploying.rollback_target import earlier_release, matching_release, release_hint
@@ -167,6 +168,9 @@ class Deployments:
             app = changed_app(name, without_release(self._app(name)), values)
             order = msgspec.structs.replace(remembered(app, order), if_new=False)
             plan = await self._releases.with_draft(name, app, order, progress.step, dry_run)
+        overlap = app.overlap if "overlap" in values else self._app(name).overlap
+        running = msgspec.structs.replace(self._app(name), overlap=overlap)
+        plan = with_overlap(plan, self._parts.overlap_objection(name, running))
         return completed(plan, self._releases.plan(name, app))
 
     @asynccontextmanager

@@ -160,7 +160,9 @@ class ExistingApp:
             await switching.share_changing(name, release.name, note)
             await switching.share_data(name, release, self.order, note)
             app = self._now()
-            starting = STARTING if app.overlaps else REPLACING
+            if objection := self.parts.overlap_objection(name, app):
+                note(f"{name} runs one worker at a time: {objection}")
+            starting = STARTING if app.overlaps and not objection else REPLACING
             step = starting if app.running and app.has_workers else SWITCHING
             self.progress.step(step)
             with self._restart_progress(step):

@@ -181,17 +181,25 @@ def check_files(app: App) -> None:
         raise InvalidError(faults)
 
 
+def check_can_scale(name: str, after: App, store_evidence: str) -> None:
+    """:raises ConflictError: the app is single-instance."""
+    if store_evidence:
+        reason = f"{store_evidence}, so several workers would lose each other's changes"
+    elif after.is_site and after.overlap is False:
+        reason = "it is a single-instance app (overlap false)"
+    else:
+        return
+    hint = (
+        f"to start more anyway: ood config -a {quote(name)} -s overlap true && "
+        f"ood scale {quote(name)} {quote(str(after.instances))}"
+    )
+    raise ConflictError(f"{name} stays at one worker: {reason}", hint)
+
+
 def scaling_advice(
     name: str, after: App, facts: RuntimeFacts, *, several_machines: bool = False
 ) -> tuple[Advice, ...]:
-    """Return advice for an app that goes from one worker to several.
-
-    :raises ConflictError: it declares a dependency whose data several workers would corrupt.
-    """
-    if reason := sharing(facts.dependencies).single_worker:
-        command = f"ood config -a {quote(name)} -s instances {quote(str(after.instances))}"
-        hint = f"to start more anyway: {command}"
-        raise ConflictError(f"{name} stays at one worker: {reason}", hint)
+    """Return advice for an app that goes from one worker to several."""
     found = sharing(facts.packages)
     losses = [f"it may lose data: {found.single_worker}"] if found.single_worker else []
     advice = [Advice(text=found.remark)] if found.remark else []

@@ -270,7 +270,7 @@ class Serving:
         if runtime is not None and self._add_worker(runtime):
             return
         if runtime is not None:
-            self._add_state(runtime)
+            self._keep_single_instance()
         if build.health_path:
             self._set("healthPath", build.health_path, self._path("app.json"))
         for path, evidence in build.generated.items():
@@ -343,21 +343,12 @@ class Serving:
         )
         return False
 
-    def _add_state(self, runtime: RuntimeFacts) -> None:
-        """Keep the workers of an app that saves its data from memory from overlapping."""
-        situation, had = self._situation, self._earlier.get("overlap") is False
-        if not (evidence := self._evidence(runtime.saves_state, had=had)):
-            return
-        if had or situation.app.release is None:
-            self._set("overlap", False, f"{evidence}; it saves in-memory data to disk", INFERRED)
-            if files := runtime.saved_files if situation.infers else self._earlier.get("shared"):
-                self._set("shared", [*files], evidence, INFERRED)
-        elif not self._is_set("overlap"):
-            text = (
-                "The app seems to save in-memory data to disk, so overlapping workers would lose "
-                "changes."
-            )
-            self._suggest(text, setting(situation, "overlap", "false"), evidence, warning=True)
+    def _keep_single_instance(self) -> None:
+        """Keep the settings that earlier versions inferred for an app with in-memory data."""
+        if self._earlier.get("overlap") is False:
+            self._set("overlap", False, EARLIER, INFERRED)
+            if files := self._earlier.get("shared"):
+                self._set("shared", [*files], EARLIER, INFERRED)
 
 
 def can_wrap(situation: Situation, server: Server | None) -> bool:

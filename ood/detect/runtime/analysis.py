@@ -13,7 +13,6 @@ from ood.detect.detection import detectors
 from ood.detect.request import Request, Start
 from ood.detect.runtime.aliases import aliases, resolving_script
 from ood.detect.runtime.facts import RuntimeFacts
-from ood.detect.runtime.in_memory_state import Saving, saving_of
 from ood.detect.runtime.listening import background_work
 from ood.detect.runtime.paths import sqlite_directories
 from ood.detect.source.imports import imported_packages
@@ -31,7 +30,6 @@ def analyse_runtime(project: Project, request: Request) -> RuntimeFacts:
     # A framework's own command says nothing about the app, and has hundreds of files.
     is_framework = isinstance(detector, Framework) and "node_modules/" in start.script
     is_node, script = start.interpreter == "node", "" if is_framework else start.script
-    saving = (saving_of(project, script) if is_node else None) or Saving()
     starts = _start_files(project, start)
     above = {
         str(path) for file in index.loaded(*starts) for path in PurePosixPath(file.path).parents
@@ -41,9 +39,6 @@ def analyse_runtime(project: Project, request: Request) -> RuntimeFacts:
     return RuntimeFacts(
         worker=background_work(project, script) if is_node else "",
         is_server=bool(server_framework(project) or detector),
-        saves_state=saving.evidence,
-        saved_files=saving.files[:NAMES_MAX],
-        dependencies=tuple(project.table("dependencies"))[:NAMES_MAX],
         packages=tuple(sorted(packages)[:NAMES_MAX]),
         package_directories=tuple(nested[:NAMES_MAX]),
         sqlite_directories=sqlite_directories(index)[:NAMES_MAX],

@@ -4,20 +4,13 @@ from __future__ import annotations
 
 import msgspec
 
-NO_OVERLAP_NOTE = (
-    "the app saves in-memory data to disk, so a restart stops the old worker first (overlap false)"
-)
-
 
 class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
     """Evidence is ``file:line`` or a package in package.json, and empty if nothing was found.
 
     :ivar worker: evidence that the app works in the background and opens no port.
     :ivar is_server: whether it depends on a framework that answers requests.
-    :ivar saves_state: evidence that it loads data at its start and saves all of it from memory.
-    :ivar saved_files: the files that it writes as it exits, relative to its directory.
-    :ivar dependencies: those that its package.json declares.
-    :ivar packages: these, and whatever else the files that it loads import.
+    :ivar packages: its declared dependencies, and whatever else the files that it loads import.
     :ivar package_directories: the directories of such files that have their own package.json.
     :ivar sqlite_directories: those in which its code names a SQLite file.
     :ivar aliases: the prefixes of the import aliases in tsconfig.json.
@@ -27,9 +20,6 @@ class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     worker: str = ""
     is_server: bool = False
-    saves_state: str = ""
-    saved_files: tuple[str, ...] = ()
-    dependencies: tuple[str, ...] = ()
     packages: tuple[str, ...] = ()
     package_directories: tuple[str, ...] = ()
     sqlite_directories: tuple[str, ...] = ()

@@ -13,7 +13,7 @@ _INSIDE = re.compile(r"\w[\w./-]{0,200}")
 _SQLITE_FILE = r"\.(?:db|sqlite3?)\b"
 
 
-def written_path(expression: Node) -> str:
+def _written_path(expression: Node) -> str:
     """Return a path relative to the app's directory; empty if it is computed or leads outside."""
     node = definition_of(expression)
     places = dict.fromkeys(
@@ -41,5 +41,5 @@ def sqlite_directories(index: Index) -> tuple[str, ...]:
     for string in index.strings(_SQLITE_FILE):
         outer = string.passed_to or string.parent
         whole = outer if outer and (_joins(outer) or outer.operator == "+") else string
-        found.append(posixpath.dirname(written_path(whole)))
+        found.append(posixpath.dirname(_written_path(whole)))
     return tuple(dict.fromkeys(filter(None, found)))

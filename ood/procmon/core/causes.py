@@ -51,6 +51,7 @@ EXITING = re.compile(r".*\b(?:[Ee]xiting|[Ss]hutting down|[Ss]topping|[Aa]bortin
 """A message in which the app announces its exit; later lines are not the cause."""
 CODE = re.compile(r"\s+code: '(\w+)'")
 POSITION = re.compile(r"\s+at (?:.* \()?(?:file://)?(/[^():]+:\d+:\d+)\)?$")
+PRELOADED = re.compile(r"/guard-[0-9a-f]{12}/\w+\.cjs:")
 SOURCE = re.compile(r"(?:file://)?(/.+:\d+)")
 """Position of a syntax error, which Node writes above the error."""
 LISTENS = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]):\d+")
@@ -454,8 +455,8 @@ def _thrown(facts: ExitFacts) -> tuple[str, str, str, str]:
 
 
 def _position(lines: Sequence[str]) -> str:
-    """Return the first stack location that is in a file."""
-    found = (POSITION.match(line) for line in lines)
+    """Return the first stack location that is in a file, other than ood's preloaded modules."""
+    found = (POSITION.match(line) for line in lines if not PRELOADED.search(line))
     return next((match[1] for match in found if match is not None), "")
 
 

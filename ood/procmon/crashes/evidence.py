@@ -43,22 +43,32 @@ def take_report(directory: Path, pid: int) -> CrashReport:
 
 
 def take_file(path: Path) -> bytes:
-    """Return and remove a file that a worker has left; empty if there is none.
+    """Return and remove a file that a worker has left; empty if there is none."""
+    content = read_file(path, FILE_BYTES_MAX)
+    with suppress(OSError):
+        path.unlink()
+    return content
+
+
+def read_file(path: Path, bytes_max: int, offset: int = 0) -> bytes:
+    """Return part of a file that a worker writes; empty if there is none.
 
     The directory belongs to the app's user: only a regular file of the same user is read.
     """
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     try:
         owner = path.parent.stat().st_uid
-        with open(os.open(path, flags), "rb") as file:
-            status = os.fstat(file.fileno())
+        descriptor = os.open(path, flags)
+        try:
+            status = os.fstat(descriptor)
             is_regular = stat.S_ISREG(status.st_mode) and status.st_nlink == 1
-            content = file.read(FILE_BYTES_MAX) if is_regular and status.st_uid == owner else b""
+            if not is_regular or status.st_uid != owner or status.st_size <= offset:
+                return b""
+            return os.pread(descriptor, min(bytes_max, status.st_size - offset), offset)
+        finally:
+            os.close(descriptor)
     except OSError:
         return b""
-    with suppress(OSError):
-        path.unlink()
-    return content
 
 
 def memory(joined: Iterable[JoinedEndpoint]) -> float:

@@ -12,6 +12,7 @@
 const fs = require('fs');
 const Module = require('module');
 const path = require('path');
+const { ignore } = require('./files.cjs');
 
 const CACHE_MODULES = '/next/dist/server/lib/incremental-cache/';
 const DIRECTORY = 'ood-invalidations';
@@ -31,7 +32,9 @@ class Invalidations {
   }
 
   open(serverDistDir) {
-    if (this.directory === null && serverDistDir) this.directory = path.join(serverDistDir, '..', 'cache', DIRECTORY);
+    if (this.directory !== null || !serverDistDir) return;
+    this.directory = path.join(serverDistDir, '..', 'cache', DIRECTORY);
+    ignore(path.dirname(serverDistDir));
   }
 
   file(name) {

@@ -44,7 +44,7 @@ class Task(Protocol):
 def record_files(run: Path, name: str, app: App) -> Iterator[Path]:
     """Yield the files with the stored state of an app and its tasks."""
     for task in ("", *dict(_task_settings(app))):
-        for directory in ("deaths", "refusals", "resizings", "jobs"):
+        for directory in ("deaths", "refusals", "resizings", "datafiles", "jobs"):
             yield record_file(run, directory, program_key(name, task))
 
 

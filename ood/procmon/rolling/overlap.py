@@ -29,6 +29,10 @@ _VARYING = re.compile(r"\S*[/\d]\S*")
 """Words that differ between workers and releases: paths, process ids, times."""
 MARKING_SECONDS = 0.5
 """Time after its first answer in which a worker may still write its lock file."""
+HOLD_SECONDS = 3.0
+"""How long requests wait for the exit of a worker that may have a store. Most exit at once, and a
+long download must not stall an app that has none.
+"""
 LOCKS = Path("/proc/locks")
 _WHOLE_FILE_LOCK = re.compile(r"^\d+: \w+ +\w+ +WRITE (\d+) \S+ 0 EOF$", re.MULTILINE)
 OBSTACLE_LENGTH_MAX = 200

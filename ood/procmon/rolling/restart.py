@@ -307,11 +307,36 @@ class Restart:
     ) -> None:
         """Drain the old worker once the new one has stayed up."""
         fresh = await self._start(new, probation, quiet=quiet)
-        old = slot.worker
+        old, data_files = slot.worker, self._app.data_files
+        data_files.refresh()
+        if old is not None and not fresh.files.is_outdated and data_files.is_suspect(old.files):
+            await self._watch_exit(slot, old, fresh)
+        if fresh.files.is_outdated or fresh.state != "online":
+            fresh.stop(drain=False)
+            await self._stop_first(slot, new.settings, probation)
+            return
         if old is not None:  # before others notice that the new one serves, and check for resources
             self._draining[old] = self._clock.seconds() + DRAIN_RESERVE_SECONDS
         if self._put(slot, fresh) and old is not None:
             old.stop(drain=True)
+
+    async def _watch_exit(self, slot: Slot, old: Worker, fresh: Worker) -> None:
+        """Stop the old worker while requests wait, to see whether it saves data."""
+        app = self._app
+        app.handing_over = True
+        try:
+            slot.vacate()
+            old.stop(drain=True)
+            await self._until(lambda: old.state == "stopped", overlap.HOLD_SECONDS)
+            app.data_files.refresh()
+            if old.state == "stopped" and old.files.use.created_on_demand:
+                await self._hand_over(old.settings, fresh.settings)
+        except BaseException:
+            fresh.stop(drain=False)
+            slot.fill()
+            raise
+        finally:
+            app.handing_over = False
 
     async def _stop_first(self, slot: Slot, target: App, probation: float) -> None:
         """Stop the old worker before starting the new one; requests wait meanwhile.

@@ -25,6 +25,7 @@ from ood.net.fdchannel import FdChannel
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.core import join
 from ood.procmon.core.advice import HEAP_SHARE_MAX
+from ood.procmon.datafiles import remove_reports, report_path
 from ood.procmon.endpoints.joinlistener import JoinListener, directory_name
 from ood.procmon.endpoints.port import free_port
 from ood.procmon.upgrade import SavedWorker
@@ -45,6 +46,8 @@ ENV = "/usr/bin/env"
 """Looks an administrator's command up in the app's PATH, with the app's rights."""
 BLOCKED_PRELOAD, BLOCKED_FILE = "blocked.cjs", "blocked"
 """The module that lists a confined site's blocked programs, and the list beside its sockets."""
+FILES_PRELOAD = "files.cjs"
+"""The module that reports which files a worker loads and writes."""
 TRIAL_PRELOAD, TRIAL_VARIABLE = "trial.cjs", "OOD_TRIAL"
 """The module that finds what keeps a worker from starting, and the variable that asks for it."""
 
@@ -85,6 +88,8 @@ def _preloads(record: SavedWorker, cwd: str) -> Iterator[str]:
     """Yield the modules beside the guard that a worker's Node loads first."""
     if _uses_permission_model(record.app):
         return
+    if record.app.has_workers and not record.task:
+        yield FILES_PRELOAD
     if record.app.confine:
         yield BLOCKED_PRELOAD
     if record.own_port is not None:
@@ -355,6 +360,8 @@ class Launcher:
         for preload in _preloads(record, resolved.cwd):
             required = ("--require", str(Path(context.guard).with_name(preload)))
             env["NODE_OPTIONS"] = options = environment.with_arguments(options, required)
+            if preload == FILES_PRELOAD and listener is not None:
+                env["OOD_FILES"] = str(report_path(listener.join_path.parent, record.token))
         if settings.confine and listener is not None:
             env["OOD_BLOCKED"] = str(listener.join_path.with_name(BLOCKED_FILE))
         guarded = record.mode == "guard" or (record.mode == "port" and settings.handoff != "never")
@@ -445,6 +452,7 @@ class Launcher:
     def close(self) -> None:
         """Stop listening for processes that join."""
         for listener in self._join_listeners.values():
+            remove_reports(listener.join_path.parent)
             listener.close()
             self.app.context.store.forget_joining(str(listener.join_path.parent))
         self._join_listeners.clear()

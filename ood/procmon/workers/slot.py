@@ -71,6 +71,9 @@ class Spare(WorkerOwner):
         worker = self.worker
         if worker is None or worker.state != "online":
             return None
+        if not self._app.overlaps(worker.settings):  # the dead worker has written to a store
+            self.drop()
+            return None
         self.worker = None
         self._timer = self._app.context.clock.callLater(SPARE_REFILL_SECONDS, self._retry)
         return worker
@@ -135,6 +138,7 @@ class Slot(WorkerOwner):
         self._dependency_deadline: float | None = None
         self._awaits_predecessor = False
         self._closed = False
+        self._rivals: list[Worker] = []
 
     @property
     def is_online(self) -> bool:
@@ -182,10 +186,19 @@ class Slot(WorkerOwner):
             self.fill()
 
     def _is_blocked(self) -> bool:
-        """Whether an earlier worker of this slot is left, beside which the next can't run."""
-        return not self._app.overlaps(self.settings()) and any(
-            worker.instance == self.instance for worker in self._launcher.leaving
-        )
+        """Whether an earlier worker is left, beside which the next can't run."""
+        leaving = self._launcher.leaving
+        self._rivals = [worker for worker in self._rivals if worker in leaving]
+        has_predecessor = any(worker.instance == self.instance for worker in leaving)
+        return bool(self._rivals) or (has_predecessor and not self._app.overlaps(self.settings()))
+
+    def retry_after_surplus(self) -> None:
+        """If workers fail here, start the next once surplus ones have released their locks."""
+        if self.failed_starts and not self.is_online:
+            if (worker := self.vacate()) is not None:
+                worker.stop(drain=False)
+            self._rivals = self._launcher.leaving
+            self.fill()
 
     def put(self, worker: Worker) -> None:
         """Put a worker that is online into this slot."""

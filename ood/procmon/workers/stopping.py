@@ -94,16 +94,20 @@ async def linger(
     app.pool.changed()
 
 
-async def terminate(app: BaseApp, root: RootProcess, tree: ProcessTree, *, hung: bool) -> None:
+async def terminate(
+    app: BaseApp, root: RootProcess, tree: ProcessTree, *, hung: bool, kill: bool
+) -> None:
     """End every process of a worker.
 
     The app's own clean-up gets the whole killTimeout, however long the drain took.
+
+    :param kill: whether to skip that clean-up, which would save outdated data.
     """
     settings, clock = app.settings, app.changes.clock
     timeout = settings.kill_timeout / 1000
     if hung or root.exited:
         timeout = min(timeout, LEFTOVER_SECONDS)
-    signum = signal.Signals[settings.stop_signal]
+    signum = signal.SIGKILL if kill else signal.Signals[settings.stop_signal]
     survivors = await tree.end(signum, clock.seconds() + timeout, lambda: root.exited)
     if survivors:
         pids = ", ".join(str(process.pid) for process in survivors)

@@ -27,6 +27,7 @@ from ood.procmon.core import node_ipc
 from ood.procmon.core.restart import is_clean_stop
 from ood.procmon.crashes.evidence import CrashEvidence
 from ood.procmon.crashes.record import Death, describe_exit
+from ood.procmon.datafiles import FileReport, report_path
 from ood.procmon.endpoints.base import HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.node_ipc import IpcChannel
@@ -113,12 +114,14 @@ class Worker:
         self.evidence = CrashEvidence(
             clock, context.oom, reports, self._output.tail, context.runtime
         )
+        self.files = FileReport(report_path(reports, self.token), self.settings)
+        app.data_files.add(self.files)
         self._startup = Startup(app, self.settings, self.mode, self.endpoints, self.tree)
         self._record = record
         self._gone = gone
         self._flush_timer: IDelayedCall | None = None
         self._persisted: SavedWorker | None = None
-        self._reported = False
+        self._reported = self._has_died = False
         self._ipc: IpcChannel | None = None
         if record.ipc is not None:
             self._ipc = IpcChannel(
@@ -239,7 +242,9 @@ class Worker:
         self.app.changed()
 
     def _update_accepting(self) -> None:
-        self.endpoints.accept(self.state == "online" and not self.held and not self.evidence.hung)
+        serves = self.state == "online" and not self.held
+        self.files.has_served |= serves
+        self.endpoints.accept(serves and not self.evidence.hung)
 
     def serve(self, owner: WorkerOwner, instance: int) -> None:
         """Start to serve requests, in the slot ``instance``."""
@@ -360,7 +365,7 @@ class Worker:
         self._output.end()
         owner, self.owner = self.owner, None
         if owner is not None:
-            self._reported = True
+            self._reported = self._has_died = True
             facts = self.app.context.facts(self.app.name, self.settings)
             owner.failed(self, self._death(reason, facts))
         self.app.changed()
@@ -375,7 +380,10 @@ class Worker:
                 finishes = self.mode == "cluster"
                 await drain(self.app, self.root, self.endpoints.all, finishes=finishes)
                 self._on("drained")
-            await terminate(self.app, self.root, self.tree, hung=self.evidence.hung)
+            self.app.data_files.refresh()
+            hung, kill = self.evidence.hung, self.files.is_outdated
+            self._reported |= kill
+            await terminate(self.app, self.root, self.tree, hung=hung, kill=kill)
         finally:
             self._report_exit()
             self._on("gone")
@@ -395,6 +403,8 @@ class Worker:
         context.taken_ports.discard(self._record.own_port or 0)
         context.resources.roots.discard(self.pid)
         context.memory.consumers.discard(self._consumer)
+        was_stopped = not self._has_died and self.root.signal != signal.SIGKILL
+        self.app.data_files.ended(self.files, was_stopped=was_stopped)
         self._gone(self)
 
     # -- exit

@@ -578,8 +578,7 @@ class SourceHintTests(HintCase):
         self.refused("init", "shop", two)
         self.assertEqual(self.service.json("config", "-a", "shop", "-g", "source"), two)
 
-        self.write("one", package_json='{"dependencies": {"lowdb": "1"}}')
-        self.service.ood("init", "alone", "--cwd", one)
+        self.service.ood("init", "alone", "--cwd", one, "-s", "overlap", "false")
         self.refused("scale", "alone", "3")
         self.assertEqual(self.service.json("config", "-a", "alone", "-g", "instances"), 3)
 

@@ -59,6 +59,7 @@ class NextTests(SynchronousTestCase):
         self.assertEqual(location, f"http://{self.name}/?from=go")
         self.assert_all_workers_follow()
         self.assert_sleep_forgets_nothing()
+        self.assertNotIn("overlap", self.service.ood("plan", self.name, "--current"))
         warning = self.service.run("config", "-a", self.name, "-s", "cache", "true").stderr
         self.assertIn("revalidatePath", warning)
 

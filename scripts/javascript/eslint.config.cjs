@@ -1,0 +1,10 @@
+'use strict';
+module.exports = [
+  require('@eslint/js').configs.recommended,
+  {
+    rules: {
+      'no-undef': 'off', // tsc checks this, and knows Node's globals
+      'no-unused-vars': ['error', { caughtErrorsIgnorePattern: '^_' }],
+    },
+  },
+];

@@ -1,0 +1,142 @@
+"""Apps that keep their data in files, on an in-memory machine."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from ood.procmon.app import NodeApp
+from ood.procmon.core.scaling import SAMPLE_SECONDS
+from ood.procmon.rolling.overlap import HOLD_SECONDS
+from ood.procmon.scaler import Scaler
+from tests.procmon.machine import Node
+from tests.procmon.test_rolling import RollTestCase
+
+STORE = "store db.json"
+MAY_SAVE = ("loaded db.json", "traps")
+
+
+class DataFileTests(RollTestCase):
+    def running(self, *report: str) -> Node:
+        (node,) = self.start()
+        node.report(*report)
+        return node
+
+    def candidate(self, *report: str) -> Node:
+        self.done = self.node_app.roll()
+        self.machine.nodes[-1].report(*report)
+        return self.listen()
+
+    def leave(self, *nodes: Node) -> None:
+        for node in nodes:
+            node.exit()
+        self.clock.pump([0.1] * 10)
+
+    def serving(self) -> int | None:
+        worker = self.node_app.slots[0].worker
+        return None if worker is None else worker.pid
+
+    def overlaps(self) -> bool:
+        return self.node_app.overlaps(self.app)
+
+    def assert_third_worker_follows(self, *nodes: Node) -> None:
+        self.assertEqual((self.serving(), len(self.machine.nodes)), (None, 2))
+        self.leave(*nodes)
+        self.assertEqual(self.listen().pid, self.serving())
+        self.pause()
+        self.successResultOf(self.done)
+
+    def test_store_stops_the_overlap_unless_the_setting_allows_it(self) -> None:
+        self.running(STORE)
+        self.assertFalse(self.overlaps())
+        self.converge(overlap=True)
+        self.assertEqual((self.overlaps(), self.node_app.store_evidence()), (True, ""))
+
+    def test_worker_that_reports_nothing_is_stopped_first(self) -> None:
+        Path(self.running().env["OOD_FILES"]).unlink()
+        self.assertEqual((self.overlaps(), self.node_app.store_evidence()), (False, ""))
+
+    def test_evidence_outlasts_the_worker_and_the_service(self) -> None:
+        self.leave(self.running(f"store {self.home}/data/db\x1b.json"))
+        again = NodeApp(self.context, "app", self.app, self.node_app.hosts)
+        self.assertEqual(again.store_evidence(), "it loads and writes data/db.json")
+
+    def test_first_write_during_the_overlap_discards_the_new_worker(self) -> None:
+        old = self.running()
+        self.done = self.node_app.roll()
+        old.report(STORE)
+        self.assert_third_worker_follows(old, self.listen())
+
+    def test_new_worker_that_loads_what_the_old_one_wrote_is_discarded(self) -> None:
+        old = self.running("wrote notes/1")
+        self.assert_third_worker_follows(old, self.candidate("loaded notes/1"))
+
+    def test_log_and_cache_that_both_workers_use_keep_the_overlap(self) -> None:
+        self.running("wrote log", "wrote page")
+        new = self.candidate("missed log", "wrote log", "read page")
+        self.assertEqual(self.serving(), new.pid)
+
+    def test_first_write_at_shutdown_discards_the_new_worker(self) -> None:
+        old, new = self.running(*MAY_SAVE), self.candidate(*MAY_SAVE)
+        old.report(STORE)
+        self.leave(old)
+        self.assert_third_worker_follows(new)
+
+    def test_requests_wait_only_for_the_first_exit_that_saves_nothing(self) -> None:
+        old, new = self.running(*MAY_SAVE), self.candidate(*MAY_SAVE)
+        self.assertIsNone(self.serving())
+        self.leave(old)
+        self.assertEqual(self.serving(), new.pid)
+        self.assertEqual(self.candidate().pid, self.serving())
+
+    def test_new_worker_is_replaced_if_a_slow_old_one_saves_after_the_switch(self) -> None:
+        old, new = self.running(*MAY_SAVE), self.candidate(*MAY_SAVE)
+        self.clock.advance(HOLD_SECONDS)
+        self.assertEqual(self.serving(), new.pid)
+        old.report(STORE)
+        self.leave(old)
+        self.assert_third_worker_follows(new)
+
+    def test_spare_does_not_take_over_with_outdated_data(self) -> None:
+        self.converge(spare=1)
+        old, spare = self.running(), self.listen()
+        old.report(STORE)
+        self.leave(old)
+        self.assertNotEqual(self.serving(), spare.pid)
+
+    def test_several_workers_keep_running_with_a_warning(self) -> None:
+        self.start(2)[0].report(STORE)
+        self.assertIn("db.json, so its workers may lose", self.node_app.status().advice[0].text)
+        self.assertTrue(self.overlaps())
+
+    def test_autoscaling_returns_to_one_worker(self) -> None:
+        node = self.running()
+        self.converge(instances="1-2")
+        self.node_app.resize(2, "it is busy")
+        node.report(STORE)
+        scaler = Scaler(self.clock, lambda: [self.node_app], lambda: self.room)
+        scaler.start()
+        self.clock.pump([SAMPLE_SECONDS] * 3)
+        scaler.stop()
+        self.assertEqual(self.node_app.wanted, 1)
+
+    def test_store_is_forgotten_once_a_later_release_has_run_without_it(self) -> None:
+        node = self.running("loaded db.json", STORE)
+        self.converge(release="20260102-030405-1a2b")
+        for _ in range(2):
+            self.assertFalse(self.overlaps())
+            self.node_app.roll()
+            self.leave(node)
+            node = self.listen()
+        self.assertTrue(self.overlaps())
+
+    def test_scaling_down_waits_for_the_surplus_worker_that_holds_the_lock(self) -> None:
+        self.converge(instances=2)
+        surplus = self.listen()
+        self.machine.nodes[0].exit(1)
+        self.pause()
+        self.converge(instances=1)
+        settled = self.node_app.settled()
+        self.machine.nodes[-1].exit(1)
+        self.leave(surplus)
+        self.listen()
+        self.successResultOf(settled)
