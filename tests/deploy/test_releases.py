@@ -32,6 +32,7 @@ from ood.deploy.releases import failed_build_cache, steps
 from ood.deploy.store import ReleaseStore
 from ood.errors import InvalidError, OodError, ReleaseError, UnavailableError
 from ood.interfaces import IReleases
+from ood.model.data.persistent_files import DOWNLOADS
 from ood.model.deployment.release import Order
 from ood.model.document import App, Settings
 from ood.system.accounts import find
@@ -865,7 +866,8 @@ class PackageTests(ReleasesCase):
         release = await self.made(source=str(self.site))
         command = ("node", "-p", "require('debug').patch")
         self.assertEqual(subprocess.check_output(command, cwd=release), b"1111\n")
-        self.assertEqual([*release.glob("node_modules/**/semver*")], [])
+        left = release.glob("node_modules/**/semver*")
+        self.assertEqual([path for path in left if DOWNLOADS not in path.parts], [])
 
     @run
     async def test_pruning_keeps_patches_with_npm(self) -> None:

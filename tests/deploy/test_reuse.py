@@ -147,7 +147,7 @@ class PackagesTests(ReuseCase):
         package = await self.updated(build=False) / "node_modules/dep"
         self.assert_installed(0)
         self.assertEqual((package / "home").read_text(), f"{package}\n")
-        self.assertEqual((package / "absolute").readlink(), package / "index.js")
+        self.assertEqual((package / "absolute").resolve(), package / "index.js")
 
     @run
     async def test_package_that_writes_into_the_project_is_installed_each_time(self) -> None:

@@ -174,15 +174,15 @@ class Saver:
         """
         account = find(app.user, app.group)
         workers = self.workers(name) if aside is None else ()
-        # A link to its downloads, such as ood's own to Yarn, leads to no data.
-        cache = cache_directory(str(self.apps), name, account.uid)
+        # Older releases link to their package manager, which a restore downloads again.
+        managers = f"{cache_directory(str(self.apps), name, account.uid)}/managers"
         shared = [str(earlier.tree(tree)) for tree in TREES] if earlier else []
 
         def work() -> list[SkippedError]:
             for directory in reversed((target.path, *target.path.parents[:2])):
                 directory.mkdir(parents=True, exist_ok=True, mode=0o700)
             target.path.chmod(0o700)
-            reader = Reader(account.identity, frozenset({account.uid}), (cache,), workers)
+            reader = Reader(account.identity, frozenset({account.uid}), (managers,), workers)
             with parking.locked(self.apps / name), ExitStack() as stack:
                 trees = _open_trees(stack, name, inventory, reader, aside or {})
                 job = SaveTrees(
