@@ -39,7 +39,7 @@ class Cloning:
     ) -> None:
         copier = controller.copier(base.home, sites, databases)
         unfinished = records.unfinished_clones
-        self.relocation = Relocation(copier, databases, sites, unfinished)
+        self.relocation = Relocation(copier, databases, sites, unfinished, records.logs.notice)
         lifecycle = Lifecycle(
             controller.deletion, copier, unfinished, self.relocation, base.retries
         )

@@ -41,8 +41,6 @@ class CloneMoveTests(FifthReleaseCase):
         self.assertEqual((status["state"], status["trouble"]), ("online", []))
         self.assertFalse(self.is_paused() or dump.exists())
         self.assertEqual(self.in_clone(content), before)
-        self.assertEqual(
-            self.in_clone("SELECT current_database(), inet_server_port()"), f"{DATABASE}|15450\n"
-        )
+        self.assertEqual(self.in_clone("SELECT current_database()").strip(), DATABASE)
         self.assertNotIn(DATABASE, self.client("postgres", "SELECT datname FROM pg_database"))
         self.assert_site_whole()

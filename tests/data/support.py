@@ -174,7 +174,7 @@ class LineDatabases:
         return self._engine
 
     def engine_of(self, login: Login) -> LineEngine:
-        return self._engine
+        return self.engine(login.engine)
 
     def misplaced(self, app: str) -> Sequence[Login]:
         return ()

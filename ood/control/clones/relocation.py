@@ -6,6 +6,7 @@ crash, it resumes with whichever database is on record, and the other one is dro
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context
 from pathlib import Path
@@ -34,12 +35,20 @@ DELAYS_SECONDS = (0.0, 15.0, 60.0, 300.0, 3600.0)
 
 
 class Relocation(BackgroundService):
+    """:param notice: writes to an app's log."""
+
     def __init__(
-        self, copier: Copier, databases: Databases, sites: SiteData, unfinished: UnfinishedClones
+        self,
+        copier: Copier,
+        databases: Databases,
+        sites: SiteData,
+        unfinished: UnfinishedClones,
+        notice: Callable[[str, str], None],
     ) -> None:
         super().__init__()
         self._copier, self._parts, self._deployments = copier, copier.parts, copier.deployments
         self._databases, self._sites, self._unfinished = databases, sites, unfinished
+        self._notice = notice
         self._begun: set[str] = set()
 
     def startService(self) -> None:
@@ -77,7 +86,7 @@ class Relocation(BackgroundService):
             async with self._deployments.tidying(name):
                 await self.move(name)
         except (OodError, OSError) as error:
-            self._parts.logs.notice(name, f"can't move its database to another server: {error}")
+            self._notice(name, f"can't move its database to another server: {error}")
             is_done = False
         if (after := self._databases.movable(name)) and after != before:
             await self._rebuild(name, [login for login in before if login not in after])
@@ -104,7 +113,7 @@ class Relocation(BackgroundService):
             finally:
                 await to_the_end(self._sites.release(name, None))
         text = f"its database {old.database} has moved from port {old.port} to {new.port}"
-        self._parts.logs.notice(name, text)
+        self._notice(name, text)
 
     async def _check_users(self, name: str, login: Login) -> None:
         """:raises ConflictError: an app would keep the old address."""
@@ -125,13 +134,14 @@ class Relocation(BackgroundService):
         passwords = [login.password.encode() for login in moved]
         if release and await self._parts.in_thread(_contains, release, passwords):
             order = Order(repeat=True, snapshot=NO_SNAPSHOT_WANTED)
-            notice = self._parts.logs.notice
             again = f"if it fails, run: ood update {quote(name)} --fresh"
-            notice(name, f"rebuilding the release, which has the database's old port; {again}")
+            self._notice(
+                name, f"rebuilding the release, which has the database's old port; {again}"
+            )
             try:
                 await self._deployments.deploy(name, order, lambda _: None)
             except OodError as error:
-                notice(name, f"the rebuild failed: {error.message}")
+                self._notice(name, f"the rebuild failed: {error.message}")
 
 
 def _contains(top: str, words: list[bytes]) -> bool:

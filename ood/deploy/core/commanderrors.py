@@ -19,6 +19,7 @@ DISK_FULL = ("the disk is full", "free some space, then deploy again")
 """The reason, and what to do about it."""
 NO_COMPILER = "the app has native code to compile, and no compiler is installed"
 UNSET = "it requires an environment variable that is not set"
+UNREACHABLE = "the server can't be reached"
 UNEXPLAINED = "see the lines above"
 """The hint for a failure without a known reason."""
 NPM_GAVE_UP = "npm exited without giving a reason, which happens when downloads keep failing"
@@ -85,7 +86,7 @@ _REASONS = (
     (r"Could not resolve host|EAI_AGAIN|ENOTFOUND|Connection refused|ECONNREFUSED"
      r"|Couldn't connect to server|Connection timed out|ETIMEDOUT|ESOCKETTIMEDOUT"
      r"|Network is unreachable",
-     "the server can't be reached", "check the network connection, and the firewall's rules"),
+     UNREACHABLE, "check the network connection, and the firewall's rules"),
     (r"does not appear to be a git repository", "the git repository doesn't exist",
      "check the URL; a local repository must exist on every server that builds the app"),
     (r"[Rr]epository .* not found|is this a git repository",

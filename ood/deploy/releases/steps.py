@@ -16,6 +16,7 @@ from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.deploy.core.commanderrors import (
     DISK_FULL,
     NO_COMPILER,
+    UNREACHABLE,
     UNSET,
     CommandErrors,
     names_log_file,
@@ -253,7 +254,8 @@ class Steps:
             if seconds is None and outcome.fault.startswith(TOO_SLOW):
                 minutes = math.ceil(2 * context.build_seconds / 60)
                 reason, hint = "", f"to give it more time: ood config -s buildTimeout {minutes:d}m"
-            if (not reason or reason.startswith(UNSET)) and not outcome.fault.startswith(TOO_SLOW):
+            may_be_refused = not reason or reason.startswith((UNSET, UNREACHABLE))
+            if may_be_refused and not outcome.fault.startswith(TOO_SLOW):
                 reason, hint = self._refusal(errors.lines, installing) or (reason, hint)
             why = reason or f"it {outcome.fault}"
             message, path = f"{self._step} failed: {why}", base.get("PATH", SYSTEM_PATH)
