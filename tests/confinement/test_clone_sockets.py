@@ -73,7 +73,7 @@ class WithoutMountsTests(PrivateTmpTestCase):
     def test_cloning_needs_consent_and_the_doctor_names_the_remedy(self) -> None:
         site = self.deployed()
         refused = self.service.run("clone", site.name, "staging")
-        self.assertRegex(" ".join(refused.stderr.split()), "mount namespaces.*--unisolated")
+        self.assertRegex(" ".join(refused.stderr.split()), "namespaces.*restart ood.*--unisolated")
         self.assertIsInstance(self.cloned(site, "--unisolated").tries("pid"), int)
         findings = json.loads(self.service.run("doctor", "--json").stdout)["findings"]
         (finding,) = (found for found in findings if found["text"].startswith("clones may"))

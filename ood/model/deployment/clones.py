@@ -9,10 +9,12 @@ from typing import Any
 import msgspec
 
 from ood.errors import ConflictError, WorkerError
+from ood.model.security.sandbox import NO_MOUNTS
 from ood.model.status import AppStatus
 
 PASSWORD_BYTES = 12
 """Random bytes in a clone's password, which are 16 characters."""
+RESTART = "after an upgrade, run systemctl restart ood, which restarts all apps"
 ANYWAY = "to do it anyway, add --unisolated"
 PRODUCTION_IS_CLOSED = (
     "a clone is refused production's databases, so the app must take its database's address and "
@@ -36,12 +38,12 @@ class UnisolatedError(ConflictError):
 
 
 def check_isolated(fault: str) -> None:
-    """:param fault: why this machine can't refuse outgoing connections; empty if it can."""
+    """:param fault: why this machine can't isolate clones; empty if it can."""
     if fault:
         raise UnisolatedError(
             f"ood can't isolate a clone on this server ({fault}), so it could send email, make "
             "payments, or change production's databases",
-            ANYWAY,
+            f"{RESTART}; {ANYWAY}" if fault == NO_MOUNTS else ANYWAY,
         )
 
 
