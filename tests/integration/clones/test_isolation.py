@@ -55,7 +55,7 @@ def client(login: Login, host: str, port: int) -> list[str]:
     return [
         "mongodump",
         f"--uri=mongodb://{user}:{password}@{place}/{database}?{options}",
-        "--archive",
+        "--archive=/dev/null",
     ]
 
 
