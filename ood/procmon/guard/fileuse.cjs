@@ -29,7 +29,7 @@ const LOGS_MAX = 16;
  */
 
 /**
- * Add an entry, and drop the oldest if there are more than `limit`.
+ * Add an entry, and drop the oldest quarter beyond `limit`: a Map is slow to find its first key after deletions.
  * @template T
  * @param {Map<string, T>} map
  * @param {string} key
@@ -38,7 +38,8 @@ const LOGS_MAX = 16;
  */
 function remember(map, key, value, limit) {
   map.set(key, value);
-  if (map.size > limit) map.delete(String(map.keys().next().value));
+  if (map.size <= limit) return;
+  for (const old of Array.from(map.keys()).slice(0, limit / 4)) map.delete(old);
 }
 
 class FileUse {
