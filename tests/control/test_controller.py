@@ -293,6 +293,11 @@ class Verbs(ControllerCase):
         error = self.failureResultOf(self.controller.scale("example.com", "+1"), ConflictError)
         self.assertIn("stays at one worker: it writes db.json", error.value.message)
 
+    def test_scaling_warns_if_overlap_is_off(self):
+        self.successResultOf(self.init())
+        self.successResultOf(self.controller.configure("example.com", {"overlap": "false"}))
+        self.assertIn("overlap is false", self.warnings())
+
     def use_analysis(self):
         self.controller = self.make_controller(facts=lambda _, app: succeed(facts_of(app)))
 

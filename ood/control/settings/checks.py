@@ -183,12 +183,9 @@ def check_files(app: App) -> None:
 
 def check_can_scale(name: str, after: App, store_evidence: str) -> None:
     """:raises ConflictError: the app is single-instance."""
-    if store_evidence:
-        reason = f"{store_evidence}, so several workers would lose each other's changes"
-    elif after.is_site and after.overlap is False:
-        reason = "it is a single-instance app (overlap false)"
-    else:
+    if not store_evidence:
         return
+    reason = f"{store_evidence}, so several workers would lose each other's changes"
     hint = (
         f"to start more anyway: ood config -a {quote(name)} -s overlap true && "
         f"ood scale {quote(name)} {quote(str(after.instances))}"
@@ -202,6 +199,8 @@ def scaling_advice(
     """Return advice for an app that goes from one worker to several."""
     found = sharing(facts.packages)
     losses = [f"it may lose data: {found.single_worker}"] if found.single_worker else []
+    if after.is_site and after.overlap is False and not losses:
+        losses = ["it may lose data: overlap is false, as for a single-instance app"]
     advice = [Advice(text=found.remark)] if found.remark else []
     advice += (
         Advice(text=f"{fault}; one worker avoids that: ood scale {quote(name)} 1")

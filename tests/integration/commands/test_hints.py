@@ -578,7 +578,8 @@ class SourceHintTests(HintCase):
         self.refused("init", "shop", two)
         self.assertEqual(self.service.json("config", "-a", "shop", "-g", "source"), two)
 
-        self.service.ood("init", "alone", "--cwd", one, "-s", "overlap", "false")
+        store = "const fs = require('fs'); fs.writeFileSync('db', fs.readFileSync('db'));"
+        self.service.add("alone", Path(self.write("alone", server_js=store + SERVER, db="")))
         self.refused("scale", "alone", "3")
         self.assertEqual(self.service.json("config", "-a", "alone", "-g", "instances"), 3)
 
