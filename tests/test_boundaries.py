@@ -51,6 +51,7 @@ OWN_FILES: Mapping[str, str] = {
     "ood/procmon/rolling/overlap.py": "/proc",
     "ood/procmon/fdstore/*.py": "ood's run directory",
     "ood/deploy/nodes/*.py": "versions of Node, which are root's",
+    "ood/deploy/releases/selfcontained.py": "in releases by open directories",
     "ood/deploy/releases/archive.py": "archives are root's; in releases by open directories",
     "ood/deploy/releases/fetch.py": "the name of a release is root's",
     "ood/deploy/releases/buildcaches.py": "only root may enter; in caches by open directories",

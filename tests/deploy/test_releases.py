@@ -901,7 +901,9 @@ class PackageTests(ReleasesCase):
             cd site && npm install --package-lock-only --allow-git=all ms@2.0.0
             mv package-lock.json npm-shrinkwrap.json
         """
-        subprocess.run(("sh", "-ec", script), cwd=self.directory, check=True, capture_output=True)
+        command, env = ("sh", "-ec", script), os.environ | FOR_REGISTRY
+        subprocess.run(command, cwd=self.directory, env=env, check=True, capture_output=True)
+        self.app = structs.replace(self.app, env=FOR_REGISTRY)
         runtime = NodeRuntime(str(self.directory / "bin/node"))
         self.releases = ReleaseStore(
             reactor, MonotonicClock(reactor), self.apps, rescue, runtime=runtime
