@@ -59,7 +59,8 @@ class Listing:
         with _entered(parent, directory) as handle:
             if handle is None:
                 return
-            names = [] if directory in self._closed else os.listdir(handle)
+            is_closed = directory in self._closed or prefix in self._closed
+            names = [] if is_closed else os.listdir(handle)
             if prefix and not names:
                 self.files[prefix] = (os.fstat(handle).st_mtime_ns, 0)
             for name in self._add_files(handle, names, prefix):

@@ -248,7 +248,7 @@ class Tree:
     ) -> dict[str, Version]:
         """Return all files, links and empty directories.
 
-        :param closed: names of directories to list as if they were empty.
+        :param closed: directories to list as if they were empty: names, or paths with a slash.
         :param on_executable: called with each file that has an execute bit.
         :raises OSError: a directory can't be read.
         """

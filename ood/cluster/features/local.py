@@ -203,6 +203,8 @@ class LocalApps(BackgroundService):
                 try:
                     async with self._transfers:
                         await self.catch_up(name)
+                    if self._linked.get(name) == self._release(name):
+                        await self._gather(name)
                 except OodError as error:
                     self.problems[name] = error.message
                     deadline = self._clock.seconds() + RETRY_SECONDS
@@ -310,7 +312,12 @@ class LocalApps(BackgroundService):
         with suppress(NotFoundError):  # it was deleted meanwhile
             await self._machines.settled_here(name, again=again, now=now)
         if app.release is not None and self._linked.get(name) == app.release:
-            del self._linked[name]
+            await self._gather(name)
+
+    async def _gather(self, name: str) -> None:
+        """End a switch that another machine began: the document's release gets the app's files."""
+        app = self._store.document.apps.get(name)
+        if app is not None and not self.lacks(name) and self._linked.pop(name, None):
             _ = await self._data.gather(name, app)  # it logs its notes
 
     async def _wait_for_document(self, name: str, expected: App | None) -> None:
@@ -336,7 +343,7 @@ class LocalApps(BackgroundService):
             document's version.
         :raises OodError: a new worker doesn't start; the old ones continue.
         """
-        self._trials.pop(name, None)
+        had_trial = self._trials.pop(name, None) is not None
         if not self._apps.find(name).status().running:
             return
         if candidate is None:
@@ -344,12 +351,18 @@ class LocalApps(BackgroundService):
             self._apps.reconverge()
             await self._machines.restart_here(name, None, verification)
             self.problems.pop(name, None)
+            if had_trial:
+                await self._gather(name)
             return
         if self.obstacle(name, candidate):
             return  # it is stopped here once the change is committed
-        await self._machines.restart_here(
-            name, self._provisioner.with_node(name, candidate), verification
-        )
+        try:
+            await self._machines.restart_here(
+                name, self._provisioner.with_node(name, candidate), verification
+            )
+        except OodError:
+            await self._gather(name)
+            raise
         if candidate.release is not None:
             self._ready[name] = candidate.release
         if machine != self._members.me:

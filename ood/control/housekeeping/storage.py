@@ -20,6 +20,7 @@ from ood.common.home import Home
 from ood.common.paths import BUILDS_DIRECTORY, COPIES_DIRECTORY
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.control.dependencies import Parts
+from ood.data.appdata.records import shared_places
 from ood.data.inventory import CWD, DATA, RELEASE, site_trees
 from ood.deploy.releases import reuse
 from ood.errors import OodError, UnavailableError
@@ -29,6 +30,7 @@ from ood.model.data.backups import BackupStatus
 from ood.model.data.storage import AppStorage, SpaceUse
 from ood.model.logins import Login
 from ood.system import accounts
+from ood.system.diskusage import NOTABLE_BYTES
 from ood.system.runner import Runner
 from ood.system.subprograms import separate
 
@@ -134,8 +136,12 @@ class StorageReports(BackgroundService):
         return uses, "; ".join(missing)
 
     async def _files(self, name: str) -> list[SpaceUse]:
-        trees = site_trees(self._home.apps, name, self._parts.store.document.app(name))
-        kinds = self._directories(name, trees)
+        app = self._parts.store.document.app(name)
+        trees, places = site_trees(self._home.apps, name, app), []
+        if app.release is not None:
+            places = await self._parts.in_thread(shared_places, self._home.apps / name, app.release)
+        shared = {f"{trees[RELEASE]}/{place}": place for place in places}
+        kinds = dict.fromkeys(shared, "data") | self._directories(name, trees)
         with open(os.memfd_create("sizes"), "w+b") as output:
             command = separate(PROGRAM, accounts.find(None, None), *kinds)
             done = await self._runner.run(
@@ -145,12 +151,13 @@ class StorageReports(BackgroundService):
         if done.fault:
             raise UnavailableError(f"the measurement {done.fault}")
         sizes = msgspec.json.decode(printed, type=list[tuple[int, dict[str, int]]])  # noqa: TID251 - ood's own
-        return [
-            SpaceUse(
-                kind=kinds[path], bytes=size, largest=largest if path in trees.values() else {}
-            )
-            for path, (size, largest) in zip(kinds, sizes, strict=True)
-        ]
+        uses = []
+        for path, (size, inner) in zip(kinds, sizes, strict=True):
+            largest = inner if path in trees.values() else {}
+            if path in shared and size >= NOTABLE_BYTES:
+                largest = {shared[path]: size}
+            uses.append(SpaceUse(kind=kinds[path], bytes=size, largest=largest))
+        return uses
 
     def _directories(self, name: str, trees: Mapping[str, str]) -> dict[str, str]:
         """Return the kind of each directory. What several have in common counts for the first."""

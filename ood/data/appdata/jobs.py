@@ -18,7 +18,7 @@ from ood.data.appdata import (
     rotation,
 )
 from ood.data.appdata.committed import CommittedFiles
-from ood.data.appdata.release import BESIDE, ReleaseTree, SiteFiles, below, prepare
+from ood.data.appdata.release import BESIDE, ReleaseTree, SiteFiles, prepare
 from ood.data.appdata.sharing import Sharing, settle
 from ood.data.core.loading import LoadPaths
 from ood.data.core.written import is_below, outermost
@@ -33,8 +33,11 @@ def written(home: Path, app: App) -> Written:
         if app.release is None or not site.has(app.release):
             return Written()
         release = site.current(app)
+        known = release.handover.shortcuts.values()
+        release.unlisted = {f"{place}/" for place in known if parking.is_large(release.tree, place)}
         keys = (release.key(path) for path in release.changes.shared)
-        return Written(tuple(sorted({key for key in keys if not below(key, BESIDE)})))
+        covered = {BESIDE, *(path.rstrip("/") for path in app.shared)}
+        return Written(tuple(sorted({key for key in keys if not is_below(key, covered)})))
 
 
 def changing(home: Path, app: App, release: str) -> Sequence[str]:

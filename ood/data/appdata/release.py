@@ -210,6 +210,7 @@ class ReleaseTree:
     release that lead to it.
 
     :ivar directory: the app's directory in the release.
+    :ivar unlisted: directories, each with a slash, that the scan takes for empty.
     """
 
     def __init__(self, site: SiteFiles, tree: Tree, directory: str) -> None:
@@ -224,6 +225,7 @@ class ReleaseTree:
         self.has_handover = self._handover.exists()
         self.attachment_record = self._manifest.with_suffix(".attached")
         self.created_record = self._manifest.with_suffix(".created")
+        self.unlisted: Collection[str] = ()
         self._executables: set[str] = set()  # noted as its files are listed
 
     def save(self) -> None:
@@ -322,7 +324,7 @@ class ReleaseTree:
 
     @cached_property
     def _entries(self) -> Files:
-        files, staged = self.tree.files(on_executable=self._executables.add), f"{STAGING}/"
+        files, staged = self.tree.files(self.unlisted, self._executables.add), f"{STAGING}/"
         return {
             path: version
             for path, version in files.items()
