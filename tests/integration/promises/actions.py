@@ -90,7 +90,7 @@ class Actions:
                 raise BrokenPromiseError(f"{app} still answers after {outcome.command}")
 
     def clone(self) -> Action:
-        """Clone the site, write to the clone, and delete it."""
+        """Clone the site, use the clone, also with the original's credentials, and delete it."""
         site, name = self._site, f"clone-{self._name}"
         outcome = self._run("clone", self._name, name, "-s", "basicAuth", "{}")
         seen = (yield)[self._name]
@@ -189,6 +189,9 @@ class Actions:
 
     def break_start(self) -> Action:
         yield from self._fail_update("start")
+
+    def break_page(self) -> Action:
+        yield from self._fail_update("page")
 
     def break_migration(self) -> Action:
         yield from self._fail_update("migration")

@@ -122,7 +122,19 @@ def plan(seed: int) -> Plan:
         if steps[-1].moves[0].action == "new_machine":
             steps.append(Step((replace(steps[-1].moves[0], action="backup"),)))
     deployed = {shape.name for shape in shapes if not shape.directory}
-    return Plan(shapes, tuple(_with_renames(_with_clones(step, deployed)) for step in steps))
+    steps = [_with_broken_pages(_with_renames(_with_clones(step, deployed))) for step in steps]
+    return Plan(shapes, tuple(steps))
+
+
+def _with_broken_pages(step: Step) -> Step:
+    """Make some updates into ones that start, but answer every request with an error."""
+    moves = (
+        replace(move, action="break_page")
+        if move.action in {"update", "break_start"} and 0.8 <= move.pick < 0.85
+        else move
+        for move in step.moves
+    )
+    return replace(step, moves=tuple(moves))
 
 
 def _with_clones(step: Step, sites: Collection[str]) -> Step:

@@ -12,6 +12,8 @@ CODE = "code"
 """The store that holds an app's version."""
 LINKED = "linked"
 """A directory of uploads that is a symlink to a place outside of the site."""
+MEMORY = "memory"
+"""A file that the app loads as it starts, and rewrites from memory."""
 ODD_PLACES = ("uploads", "dist/uploads", ".next/standalone/uploads", "tmp", "cache")
 
 SCHEMAS = {
@@ -33,7 +35,7 @@ LARGE_BYTES = 9 << 20
 
 @dataclass(frozen=True)
 class Shape:
-    """A kind of site. Stores are database engines, ``sqlite``, or directories.
+    """A kind of site. Stores are database engines, ``sqlite``, ``memory``, or directories.
 
     :ivar directory: its ``cwd`` below the machine's web root; empty if it begins as a release.
     :ivar deployed: whether new versions become releases, rather than being copied to ``cwd``.
@@ -95,10 +97,10 @@ class Shape:
 
 GROUPS: tuple[tuple[Shape, ...], ...] = (
     (Shape("files", (*ODD_PLACES, "sqlite"), built=True),),
-    (Shape("shop", ("postgres", "uploads"), large=True),),
+    (Shape("shop", ("postgres", "uploads", MEMORY), large=True),),
     (Shape("wiki", ("mariadb", "uploads"), large=True, confined=False),),
     (Shape("blog", ("mariadb", "redis")),),
-    (Shape("queue", ("redis", "tmp"), confined=False),),
+    (Shape("queue", ("redis", "tmp", MEMORY), confined=False),),
     (Shape("front", ("uploads",), part=("postgres", "uploads")),),
     (Shape("plain", ("uploads", "sqlite", "postgres"), "plain", deployed=False),),
     (Shape("adopted", ("uploads", "cache", "sqlite"), "adopted"),),

@@ -56,7 +56,7 @@ class Site:
     def develop(self, fault: str = "", *, in_place: bool = False) -> int:
         """Write a new version into the source, or ``in_place`` into ``cwd``; return its number.
 
-        :param fault: the stage at which the site's last app fails: build, migration or start.
+        :param fault: the stage at which the site's last app fails: build, migration, start or page.
         """
         version = next(self._numbers)
         if not fault:
@@ -162,7 +162,17 @@ class Site:
         for app, store in self.shape.places():
             if not self._write(ask, app, store, next(self._numbers)):
                 raise BrokenPromiseError(f"the clone of {app} can't write to {store}")
+        self._assert_isolated(ask)
         return data
+
+    def _assert_isolated(self, ask_clone: Callable[[str, str, bytes], Answer]) -> None:
+        """Give a clone the original's credentials, with which only the original may get in."""
+        ask = partial(self._server.ask, self.machine)
+        for app, engine in (place for place in self.shape.places() if place[1] in ENGINES):
+            path, credentials = f"read-with?store={engine}", ask(app, "credentials").body
+            assert ask(app, path, credentials).status == HTTPStatus.OK, f"{app} can't use its own"
+            if ask_clone(app, path, credentials).status == HTTPStatus.OK:
+                raise BrokenPromiseError(f"the clone of {app} reaches its original's {engine}")
 
     def _read(self, ask: Callable[[str, str], Answer]) -> Data:
         entries = set()

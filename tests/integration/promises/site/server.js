@@ -1,6 +1,8 @@
 // POST /APP/setup           creates the tables
 // POST /APP/write?store=S&number=N&times=T   stores the body, repeated T times
 // GET  /APP/data            {"version": 1, "stores": {STORE: {NUMBER: MD5}}}
+// GET  /APP/credentials     the variables for its databases
+// POST /APP/read-with?store=S   reads a database with the variables in the body
 const http = require("http");
 const { buffer } = require("stream/consumers");
 const { claim } = require("./claim");
@@ -9,6 +11,7 @@ const { open } = require("./stores");
 
 if (fault === "start") throw new Error("this version doesn't start");
 claim("worker");
+for (const name of stores) open(name).load?.();
 
 const routes = {
   "/": async () => "up",
@@ -25,11 +28,18 @@ const routes = {
     const read = stores.map(async (name) => [name, Object.fromEntries(await open(name).read())]);
     return JSON.stringify({ version, stores: Object.fromEntries(await Promise.all(read)) });
   },
+  [`/${app}/credentials`]: async () =>
+    JSON.stringify(Object.entries(process.env).filter(([key]) => /^PG|^SITE_(?!APP)/.test(key))),
+  [`/${app}/read-with`]: async (query, request) => {
+    Object.assign(process.env, Object.fromEntries(JSON.parse(await buffer(request))));
+    return JSON.stringify(await open(query.get("store")).read());
+  },
 };
 
 http
   .createServer(async (request, response) => {
     const { pathname, searchParams } = new URL(request.url, "http://site");
+    if (fault === "page") return response.writeHead(500).end("this version fails");
     if (!routes[pathname]) return response.writeHead(404).end();
     try {
       response.end(await routes[pathname](searchParams, request));

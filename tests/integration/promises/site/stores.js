@@ -41,6 +41,20 @@ const directory = (path) => ({
   },
 });
 
+let values = {};
+const memory = {
+  load() {
+    if (fs.existsSync("values.json")) values = JSON.parse(fs.readFileSync("values.json"));
+  },
+  async write(number, body) {
+    const next = { ...values, [number]: md5(body) };
+    fs.writeFileSync("values.json~", JSON.stringify(next));
+    fs.renameSync("values.json~", "values.json");
+    values = next;
+  },
+  read: async () => Object.entries(values),
+};
+
 const SQLITE = `
 import hashlib, sqlite3, sys
 database = sqlite3.connect("data/site.sqlite", timeout=30, isolation_level=None)
@@ -124,4 +138,4 @@ const mongodb = {
   damage: async () => toMongodb((await fromMongodb()).map(({ _id }) => ({ _id, body: "!" })), "upsert"),
 };
 
-exports.open = (name) => ({ sqlite, postgres, mariadb, mongodb, redis })[name] ?? directory(name);
+exports.open = (name) => ({ memory, sqlite, postgres, mariadb, mongodb, redis })[name] ?? directory(name);
