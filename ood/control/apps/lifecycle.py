@@ -15,8 +15,8 @@ from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.snapshots import DataCopies
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.machines import Machines, RemoteRequest, keeps_node
+from ood.control.outcome import Switch, observe
 from ood.control.verification.background_workers import background_warnings
-from ood.control.verification.outcome import Switch, observe
 from ood.control.verification.start_failures import naming_start_command, suggest_databases
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.model.apps.types import JOB, NODE

@@ -20,8 +20,8 @@ from ood.control.deploying.progress import DeploymentProgress
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.housekeeping.security_updates import SecurityUpdates
 from ood.control.machines import Machines
+from ood.control.outcome import Switch
 from ood.control.pushes import push_hook
-from ood.control.verification.outcome import Switch
 from ood.deploy.planning.recorded import recorded_plan
 from ood.metering import reporting_tasks
 from ood.model.copies import Replaced

@@ -18,7 +18,7 @@ from ood.control.databases.checks import (
 from ood.control.databases.log_errors import logged_faults, missed_in_log
 from ood.control.dependencies import Parts
 from ood.control.machines import Machines
-from ood.control.verification.outcome import Switch, Verdict, observe
+from ood.control.outcome import Switch, Verdict, observe
 from ood.model.remarks import NOT_READY, about_component
 from ood.model.status import AppStatus
 

@@ -20,11 +20,11 @@ from ood.control.deploying.startup_guard import Starts
 from ood.control.deploying.switching import Switching
 from ood.control.deploying.update_guard import UpdateGuard
 from ood.control.machines import Machines
+from ood.control.outcome import baseline, has_failed
 from ood.control.settings.provenance import (
     notes,
     on_release,
 )
-from ood.control.verification.outcome import baseline, has_failed
 from ood.control.verification.start_failures import naming_start_command, suggest_databases
 from ood.data.contents.guard.watch import Watch
 from ood.data.core.losses import A_TENTH, ANY_ROW, HALF
