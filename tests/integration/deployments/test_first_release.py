@@ -14,6 +14,7 @@ from tests.support.ood import RunningOod, wait_until
 SERVER = """
 const fs = require('fs');
 require('http').createServer((request, response) => {
+  if (request.headers['user-agent'] === 'ood') return response.end();
   const count = Number(fs.readFileSync('data/count', 'utf8')) + 1;
   fs.writeFileSync('data/count', String(count));
   response.end(JSON.stringify({text: String(count)}));
