@@ -145,7 +145,8 @@ class CloneTests(ShopCase):
         self.ood("database", "add", self.name, "--url-file", str(file))
         self.assertEqual(self.clone().users("bob"), ["ada", "bob"])
         self.ood("stop", self.staging)
-        self.ood("config", "-a", self.staging, "--unset", "allowOutgoing")
+        address = f"127.0.0.1:{urlsplit(file.read_text()).port}"
+        self.ood("config", "-a", self.staging, "-s", "allowOutgoing", address)
         self.ood("database", "remove", self.staging, "postgres", "--yes")
         self.ood("database", "add", self.staging, "--url-file", str(file))
         self.assertIn("isn't its own", self.refused("clone", self.name, self.staging, "--refresh"))
