@@ -1,11 +1,15 @@
 import fs from 'node:fs';
 
+// A link stands in for a database: a file that the app loads and rewrites would make it single-instance.
 const file = () => `${process.env.HOME}/price`;
 
 export function price() {
-  return fs.existsSync(/*turbopackIgnore: true*/ file()) ? fs.readFileSync(/*turbopackIgnore: true*/ file(), 'utf8') : '0';
+  return fs.lstatSync(/*turbopackIgnore: true*/ file(), { throwIfNoEntry: false })
+    ? fs.readlinkSync(/*turbopackIgnore: true*/ file())
+    : '0';
 }
 
 export function setPrice(value) {
-  fs.writeFileSync(/*turbopackIgnore: true*/ file(), value);
+  fs.symlinkSync(value, /*turbopackIgnore: true*/ `${file()}.new`);
+  fs.renameSync(/*turbopackIgnore: true*/ `${file()}.new`, /*turbopackIgnore: true*/ file());
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+from base64 import b64decode
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from tests.support.ood import RunningOod, wait_until
 
 BUILD_SECONDS = 900
 WORKERS = 3
+DOT = b64decode("R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7")
 WAYS = {"/": "/set?invalidate=path", "/tagged": "/set?invalidate=tag", "/old": "/api/set"}
 """For each cached page, the request that changes the price and invalidates the page."""
 
@@ -34,6 +36,7 @@ class NextTests(SynchronousTestCase):
         source = self.service.directory / "source"
         shutil.copytree(SOURCES / "projects/next", source)
         shutil.copytree(SOURCES / "next-cache", source, dirs_exist_ok=True)
+        (source / "public/dot.gif").write_bytes(DOT)
         self.add(source)
 
     def add(self, source: Path) -> None:
@@ -59,7 +62,7 @@ class NextTests(SynchronousTestCase):
         self.assertEqual(location, f"http://{self.name}/?from=go")
         self.assert_all_workers_follow()
         self.assert_sleep_forgets_nothing()
-        self.assertNotIn("overlap", self.service.ood("plan", self.name, "--current"))
+        self.assert_caches_keep_the_overlap()
         warning = self.service.run("config", "-a", self.name, "-s", "cache", "true").stderr
         self.assertIn("revalidatePath", warning)
 
@@ -75,6 +78,14 @@ class NextTests(SynchronousTestCase):
                 before = self.prices(path, clients)
                 clients[0].ask("/set", method="POST", body=b"99")
                 self.assertEqual(self.prices(path, clients), before, path)
+
+    def assert_caches_keep_the_overlap(self) -> None:
+        self.service.ood("scale", self.name, "1")
+        for _ in range(2):
+            image = get(self.service.http_port, self.name, "/_next/image?url=/dot.gif&w=64&q=75")
+            self.assertEqual(image.status, 200)
+            self.service.ood("restart", self.name)
+        self.assertNotIn("overlap", self.service.ood("plan", self.name, "--current"))
 
     def assert_sleep_forgets_nothing(self) -> None:
         self.service.ood("config", "-a", self.name, "-s", "instances", "0-1")
