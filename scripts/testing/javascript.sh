@@ -2,7 +2,8 @@
 # shellcheck shell=sh disable=SC2154
 
 # The files that have JSDoc types. Add every new one.
-TYPED_JAVASCRIPT="ood/procmon/guard/files.cjs ood/procmon/guard/fileuse.cjs tests/guard/files_test.cjs"
+TYPED_JAVASCRIPT="ood/procmon/guard/files.cjs ood/procmon/guard/fileuse.cjs ood/procmon/guard/realpaths.cjs
+    tests/guard/files_test.cjs"
 
 install_javascript_tools() {
     mkdir -p "$1"

@@ -48,6 +48,8 @@ BLOCKED_PRELOAD, BLOCKED_FILE = "blocked.cjs", "blocked"
 """The module that lists a confined site's blocked programs, and the list beside its sockets."""
 FILES_PRELOAD = "files.cjs"
 """The module that reports which files a worker loads and writes."""
+REALPATHS_PRELOAD = "realpaths.cjs"
+"""The module that keeps the real paths of persistent files inside the release."""
 TRIAL_PRELOAD, TRIAL_VARIABLE = "trial.cjs", "OOD_TRIAL"
 """The module that finds what keeps a worker from starting, and the variable that asks for it."""
 
@@ -90,6 +92,8 @@ def _preloads(record: SavedWorker, cwd: str) -> Iterator[str]:
         return
     if record.app.has_workers and not record.task:
         yield FILES_PRELOAD
+    if record.app.release is not None:
+        yield REALPATHS_PRELOAD
     if record.app.confine:
         yield BLOCKED_PRELOAD
     if record.own_port is not None:

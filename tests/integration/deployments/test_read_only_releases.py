@@ -18,7 +18,7 @@ if (fs.existsSync('rewrites')) fs.appendFileSync('lib.js', '');
 const book = fs.existsSync('holds') && fs.openSync('guestbook.html', 'a');
 require('http').createServer((request, response) => {
   if (request.url !== '/') fs.appendFileSync('db.json', request.url);
-  if (book) fs.writeSync(book, request.url);
+  if (book && request.url !== '/') fs.writeSync(book, request.url);
   let writable = true;
   try { fs.appendFileSync('lib.js', ''); } catch { writable = false; }
   response.end(JSON.stringify({ writable, data: fs.readFileSync('db.json', 'utf8') }));

@@ -29,11 +29,31 @@ require('http').createServer((request, response) => {
   response.end(JSON.stringify([atStart, Object.fromEntries(read(top))]));
 }).listen(process.env.PORT);
 """
+BUSY = """
+const fs = require('fs'), { promisify } = require('util');
+fs.mkdirSync('uploads', { recursive: true });
+fs.openSync('uploads/unfinished', 'a');
+const { realpath, realpathSync } = fs;
+const forms = [realpathSync, realpathSync.native, promisify(realpath), fs.promises.realpath];
+const atStart = Promise.all(forms.map((form) => form('uploads')));
+require('http').createServer(async (request, response) => {
+  response.end(JSON.stringify([`${__dirname}/uploads`, ...await atStart]));
+}).listen(process.env.PORT);
+"""
 
 
 class WikiTests(SynchronousTestCase):
     if not nodes():
         skip = "there is no node"
+
+    def test_directory_that_is_in_use_has_its_real_path_in_the_new_release(self) -> None:
+        service = shared_service(self)
+        put(service.directory / "wiki", "server.js", text=BUSY)
+        service.ood("init", HOST, str(service.directory / "wiki"))
+        service.ood("start", HOST)
+        service.ood("deploy", HOST)
+        own, *real = get(service.http_port, HOST).json()
+        self.assertEqual(real, [own] * 4)
 
     def test_pages_are_as_the_users_left_them_after_update_rollback_and_sharing(self) -> None:
         service = shared_service(self)
