@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import itertools
 import os
 import socket
 
@@ -26,11 +27,13 @@ class SupervisorTests(SynchronousTestCase):
 
     def passed(self, *sockets: socket.socket) -> SystemdNotifier:
         """Return a notifier that has inherited duplicates of ``sockets``."""
-        # Start above all open descriptors: those after a lower gap may be in use.
-        first = fcntl.fcntl(sockets[0], fcntl.F_DUPFD, max(map(int, os.listdir("/proc/self/fd"))))
-        os.close(first)
-        for place, sock in enumerate(sockets):
-            os.dup2(sock.fileno(), first + place)
+        # A thread that waits in accept() reserves a number, which /proc doesn't list.
+        for first in itertools.count(max(map(int, os.listdir("/proc/self/fd")))):
+            copies = [fcntl.fcntl(sock, fcntl.F_DUPFD, first) for sock in sockets]
+            if copies == [*range(first, first + len(sockets))]:
+                break
+            for copy in copies:
+                os.close(copy)
         self.patch(systemd, "FIRST_DESCRIPTOR", first)
         self.environ = {
             "PATH": "/bin",
