@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import groupby
 from shlex import quote
 
 from ood.common.background import Background
@@ -102,7 +103,8 @@ class Verifier:
             message += f", because {cause.text}"
         self._app.log(message)
         hint = (
-            f"if it needs longer to warm up: ood config -a {quote(name)} -s listenTimeout 5m; to "
-            "switch anyway, add --no-verify"
+            "the previous version stays in use; if the new one needs longer to warm up: "
+            f"ood config -a {quote(name)} -s listenTimeout 5m; to switch anyway, add --no-verify"
         )
-        return VerificationError(message, hint, with_response(log, visit))
+        once = [line for line, _ in groupby(log)]  # each request may have logged the same error
+        return VerificationError(message, hint, with_response(once, visit))

@@ -66,6 +66,7 @@ class VerificationTests(SynchronousTestCase):
         said = self.assert_refused_unnoticed(FAILS)
         for text in ("verifying the home page", "GET / returned 500", "TypeError: no template"):
             self.assertIn(text, said)
+        self.assertEqual(said.count("no template"), 1)
         self.assertNotIn("start command", said)
         said = self.command("update", "--no-verify")
         self.assertIn("its home page fails", said)
