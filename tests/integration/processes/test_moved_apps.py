@@ -95,7 +95,7 @@ class MovedAppsOnNode20(SynchronousTestCase):
         with Client(service.http_port, name) as client:
             visits = self.visit(client)
             service.ood("restart", name)
-            self.check_saved(save, visits)
+            self.check_saved(save, visits + 1)  # ood has requested the home page
         service.ood("scale", name, "2")
         service.ood("scale", name, "1")
         self.check_saved(save)
