@@ -90,6 +90,7 @@ class LocalApps(BackgroundService):
         self._generation = 0
         self._locks: dict[str, DeferredLock] = {}
         self._active: dict[str, App] = {}
+        self._deleted: set[str] = set()  # their last release still has their files
         self._ready: dict[str, str] = {}
         self._linked: dict[str, str | None] = {}  # releases that may lack late writes
         self._busy: set[str] = set()
@@ -130,6 +131,10 @@ class LocalApps(BackgroundService):
             self._active.pop(name, None)
             return structs.replace(app, running=False)
         before = self._active.get(name)
+        if name in self._deleted:
+            self._deleted.discard(name)
+            if before is not None and self._has_inherited(name, app, before):
+                before = None
         if self._is_provisioned(name, app, before):
             self._active[name] = app
             return self._provisioner.with_node(name, app)
@@ -144,6 +149,11 @@ class LocalApps(BackgroundService):
             return app.release == before.release or self._is_restored(name, app.release)
         # It ran this release before the service started.
         return self.releases.has(name, app.release)
+
+    def _has_inherited(self, name: str, app: App, deleted: App) -> bool:
+        """Whether an app was added again here, so that its release has the deleted one's files."""
+        release = app.release or ""
+        return release > (deleted.release or "") and self.releases.has(name, release)
 
     def _is_restored(self, name: str, release: str) -> bool:
         """Whether a release comes with its own data, which must not give way to the present one."""
@@ -162,6 +172,7 @@ class LocalApps(BackgroundService):
 
     def _follow(self) -> None:
         """Fetch releases that this machine lacks; offer those that others lack."""
+        self._deleted |= self._active.keys() - self._store.document.apps.keys()
         self._generation += 1
         self._changes.notify()
         for name, app in self._store.document.apps.items():
