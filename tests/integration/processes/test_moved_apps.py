@@ -103,8 +103,9 @@ class MovedAppsOnNode20(SynchronousTestCase):
         commands = (("deploy", name, str(SOURCES / "save")),) * 2 + (("rollback", name),)
         for command in commands if self.deploys else ():
             service.ood(*command)
-            self.check_saved(left[-1])
             left.append(Path(service.json("status", name)["cwd"]))
+            self.check_saved(save if left[-2] == save else left[-1])  # a release passes it on
+            (left[-1] / "visits.json").unlink(missing_ok=True)
         with Client(service.http_port, name) as client:
             visits = self.visit(client)
             service.ood("stop", name)
