@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import msgspec
+import yaml  # noqa: F401 - used on demand, when the app's user may be unable to import it
 
 from ood.analyzer.answer import CPU_SECONDS_MAX, FACTS_BYTES_MAX, MEMORY_BYTES_MAX
 from ood.common import landlock
