@@ -1,19 +1,23 @@
 """Errors that a user can act on.
 
-Each says what is wrong, where, and what to do. The API returns ``{"error": {"code", "message",
-"hint"}}``, the CLI writes one line to stderr, and ``twistd ood`` one line before it exits with
-status 1.
+Each has a cause, details and remedies. The API returns them as fields of ``{"error": ...}``, and
+the CLI writes each on a line of its own.
 """
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
 from shlex import quote
+from typing import TypeAlias, TypeVar
+
+_Error = TypeVar("_Error", bound="OodError")
 
 _LOGIN = re.compile(r"""([a-zA-Z][\w+.-]{,30}://)([^\s/:"<>?#]*)(:[^\s/"<>?#]*)?@""")
 """Takes linear time, because it also reads what sites write."""
-_APP = re.compile(r"(\bood (?:[a-z-]+ ){1,2})APP\b")
+_APP = re.compile(r"^((?:\w+: )?ood (?:[a-z-]+ ){1,2})APP\b")
+"""The placeholder as a command's first argument, so never within a value from a user or an app."""
 _WEB_URL = re.compile(r"""https?://[^\s"<>]*""", re.IGNORECASE)
 
 
@@ -37,10 +41,44 @@ def _masked(login: re.Match[str]) -> str:
     return f"{scheme}{user}:***@" if password else login[0]
 
 
+def _with_app(command: str, name: str) -> str:
+    return _APP.sub(lambda found: found[1] + quote(name), command)
+
+
+@dataclass(frozen=True)
+class Remedy:
+    """One way to resolve an error.
+
+    :ivar text: what to do, or when the command helps.
+    :ivar command: a shell command that does it, with capitals for values to fill in; may be empty.
+    """
+
+    text: str
+    command: str = ""
+
+    def __str__(self) -> str:
+        """Return the remedy in one line, with the command last."""
+        return ": ".join(filter(None, (self.text, self.command)))
+
+
+Hint: TypeAlias = str | Remedy | Sequence[str | Remedy]
+"""One remedy, or several with the likeliest first. A string is a remedy without a command."""
+
+
+def _remedies_of(hint: Hint) -> tuple[Remedy, ...]:
+    """Return the distinct remedies in ``hint`` that aren't empty, with credentials masked."""
+    given = (hint,) if isinstance(hint, str | Remedy) else hint
+    remedies = (Remedy(entry) if isinstance(entry, str) else entry for entry in given)
+    masked = (Remedy(without_logins(each.text), without_logins(each.command)) for each in remedies)
+    return tuple(dict.fromkeys(filter(str, masked)))
+
+
 class OodError(Exception):
-    """:ivar message: one sentence on what is wrong, and where. Credentials are masked, here and in
-        ``hint``.
-    :ivar hint: what to do about it; may be empty.
+    """An error with a cause, details and remedies, in all of which credentials are masked.
+
+    :ivar message: the cause: one sentence on what is wrong, and where.
+    :ivar details: further facts, such as the state that the failure has left.
+    :ivar remedies: what to do about it, the likeliest first.
     :ivar packages: Debian packages that would help; the first available one is enough.
     :cvar code: a stable, machine-readable identifier.
     :cvar http_status: the status of the API's response.
@@ -49,22 +87,68 @@ class OodError(Exception):
     code = "failed"
     http_status = 500
     packages: tuple[str, ...] = ()
+    details: tuple[str, ...] = ()
 
-    def __init__(self, message: str, hint: str = "") -> None:
+    def __init__(self, message: str, hint: Hint = "") -> None:
         self.message = without_logins(message)
-        self.hint = without_logins(hint)
+        self.remedies = _remedies_of(hint)
         super().__init__(self.message)
+
+    @property
+    def hint(self) -> str:
+        """Details and remedies in one line, for logs and older clients; setting replaces both."""
+        return "; ".join((*self.details, *map(str, self.remedies)))
+
+    @hint.setter
+    def hint(self, text: str) -> None:
+        self.details = ()
+        self.set_remedies(text)
+
+    def set_remedies(self, *remedies: str | Remedy) -> None:
+        self.remedies = _remedies_of(remedies)
+
+    def add_remedies(self, *remedies: str | Remedy) -> None:
+        """Append remedies that are less likely to help than the present ones."""
+        self.set_remedies(*self.remedies, *remedies)
+
+    def with_details(self: _Error, *details: str) -> _Error:
+        """Append details, and return this error."""
+        added = map(without_logins, filter(None, details))
+        self.details = tuple(dict.fromkeys((*self.details, *added)))
+        return self
+
+    def with_advice_of(self: _Error, cause: OodError) -> _Error:
+        """Take over the details and remedies of ``cause`` ahead of its own; return this error."""
+        self.details = (*cause.details, *self.details)
+        self.set_remedies(*cause.remedies, *self.remedies)
+        return self
 
     def name_app(self, name: str) -> None:
         """Replace the placeholder APP in suggested commands with the app's name."""
-        self.message, self.hint = (
-            _APP.sub(lambda found: found[1] + quote(name), text)
-            for text in (self.message, self.hint)
+        self.remedies = tuple(
+            replace(remedy, command=_with_app(remedy.command, name)) for remedy in self.remedies
         )
 
+    def json_fields(self) -> dict[str, object]:
+        """Return the fields that every error has in JSON."""
+        return {"code": self.code, "message": self.message, **self.advice_fields()}
+
+    def advice_fields(self) -> dict[str, object]:
+        """Return the JSON fields that accompany the cause, also in events."""
+        return {
+            "hint": self.hint,
+            "details": list(self.details),
+            "remedies": [asdict(remedy) for remedy in self.remedies],
+        }
+
     def __str__(self) -> str:
-        """Return message and hint in one line."""
+        """Return the whole error in one line, for logs."""
         return f"{self.message} ({self.hint})" if self.hint else self.message
+
+
+def advice_lines(details: Sequence[str], remedies: Sequence[str | Remedy]) -> list[str]:
+    """Return the lines that are printed below an error's cause."""
+    return [*(f"  {detail}" for detail in details), *(f"  - {remedy}" for remedy in remedies)]
 
 
 class StartupError(OodError):
@@ -106,7 +190,7 @@ class WorkerError(OodError):
     code = "worker"
     http_status = 502
 
-    def __init__(self, message: str, hint: str = "", log: tuple[str, ...] = ()) -> None:
+    def __init__(self, message: str, hint: Hint = "", log: tuple[str, ...] = ()) -> None:
         super().__init__(message, hint)
         self.log = tuple(map(without_logins, log))
 
@@ -124,7 +208,7 @@ class MissingProgramError(ReleaseError):
     """A release needs a program from one of Debian's packages."""
 
     def __init__(self, message: str, package: str, log: tuple[str, ...] = ()) -> None:
-        hint = f"install it, then repeat the command: apt install {quote(package)}"
+        hint = Remedy("install it, then repeat the command", f"apt install {quote(package)}")
         super().__init__(message, hint, log)
         self.packages = (package,)
 
@@ -166,11 +250,11 @@ class MissingPackagesError(OodError):
     code = "missing_packages"
     http_status = 409
 
-    def __init__(self, what: str, packages: tuple[str, ...], hint: str = "") -> None:
+    def __init__(self, what: str, packages: tuple[str, ...], hint: Hint = "") -> None:
         """:param hint: how to install it, if the system has no package."""
         super().__init__(
             f"this server doesn't have {what}",
-            hint or f"install it: sudo apt install {quote(packages[0])}",
+            hint or Remedy("install it", f"sudo apt install {quote(packages[0])}"),
         )
         self.packages = packages
 
@@ -243,7 +327,7 @@ class UnavailableError(OodError):
     code = "unavailable"
     http_status = 503
 
-    def __init__(self, message: str, hint: str = "", retry_seconds: int = RETRY_SECONDS) -> None:
+    def __init__(self, message: str, hint: Hint = "", retry_seconds: int = RETRY_SECONDS) -> None:
         super().__init__(message, hint)
         self.retry_seconds = retry_seconds
 
@@ -273,6 +357,14 @@ class InvalidError(OodError):
     code = "invalid"
     http_status = 400
 
-    def __init__(self, faults: list[Fault], hint: str = "") -> None:
+    def __init__(self, faults: list[Fault], hint: Hint = "") -> None:
         super().__init__("; ".join(str(fault) for fault in faults), hint)
         self.faults = tuple(faults)
+
+    def name_app(self, name: str) -> None:
+        """Also name the app where a fault gives a command as the way to a valid value."""
+        super().name_app(name)
+        for fault in self.faults:
+            named = replace(fault, allowed=_with_app(fault.allowed, name))
+            before, after = without_logins(str(fault)), without_logins(str(named))
+            self.message = self.message.replace(before, after)

@@ -25,7 +25,7 @@ from ood.api.problems import MethodError, TooManyError, WebRequest, refuse
 from ood.common.atomic import room_bytes
 from ood.common.clock import watched
 from ood.common.leafresource import LeafResource
-from ood.errors import ConflictError, NotFoundError, UnavailableError
+from ood.errors import ConflictError, NotFoundError, Remedy, UnavailableError
 from ood.model.logins import DumpFile
 
 MOUNT = "downloads"
@@ -110,7 +110,9 @@ class Downloads(LeafResource):
 
         def check_room() -> None:
             if room_bytes(os.statvfs(directory)) < 0:
-                hint = "on the server, write it to another disk: ood database dump APP FILE"
+                hint = Remedy(
+                    "on the server, write it to another disk", "ood database dump APP FILE"
+                )
                 raise ConflictError("there isn't enough disk space for the dump", hint)
 
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)

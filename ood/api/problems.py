@@ -84,7 +84,7 @@ class InternalError(OodError):
 
 def problem(error: OodError) -> dict[str, Any]:
     """Return ``error`` as a JSON value."""
-    inner: dict[str, Any] = {"code": error.code, "message": error.message, "hint": error.hint}
+    inner = error.json_fields()
     if isinstance(error, InvalidError):
         inner["faults"] = [
             {"key": fault.key, "problem": fault.problem, "allowed": fault.allowed}

@@ -13,12 +13,12 @@ import click
 
 from ood.api.types import URL_VARIABLE
 from ood.cli.commands import all_commands
-from ood.cli.console.output import Output, adapt_sudo, sentence_lines
+from ood.cli.console.output import Output
 from ood.cli.console.text import one_line, visible
 from ood.cli.root import VARIABLE
 from ood.cli.session import DEGRADED, CommandInterruptedError, ExitStatus, Invocation
 from ood.common.bootstrap import use_utf8
-from ood.errors import OodError, without_logins
+from ood.errors import OodError, Remedy, without_logins
 
 DONE, FAILED, USAGE, INTERRUPTED = 0, 1, 2, 130
 """Exit statuses; the last one as in shells after SIGINT."""
@@ -121,27 +121,19 @@ def _usage_error(error: click.UsageError) -> UsageError:
     """Translate click's error to one line that mentions help."""
     text = one_line(error.format_message()).removesuffix(".")
     command = "" if error.ctx is None else error.ctx.command_path.removeprefix("ood")
-    return UsageError(text[:1].lower() + text[1:], f"see: ood help{command}")
+    return UsageError(text[:1].lower() + text[1:], Remedy("see", f"ood help{command}"))
 
 
 def _report(output: Output, error: OodError) -> None:
-    """Report an error: as JSON, or as the app's last log lines followed by a one-line message."""
+    """Report an error: as JSON, or as the last log lines, cause, details and remedies."""
     log = getattr(error, "log", ())
     if output.json:
-        plain = {"code": error.code, "message": error.message, "hint": error.hint}
-        plain = getattr(error, "error", plain)
+        plain = getattr(error, "error", error.json_fields())
         output.err.write(json.dumps({"error": plain}) + "\n")
         return
     for line in log:
         output.err.write(f"  | {visible(line)}\n")
-    hint = adapt_sudo(error.hint)
-    message = f"{error.message} ({hint})" if hint else error.message
-    lines = sentence_lines(output.err, f"ood: {one_line(message)}")
-    if len(lines) > 1 and hint:  # advice is on its own line, to be copied
-        lines = sentence_lines(output.err, f"ood: {one_line(error.message)}")
-        lines += sentence_lines(output.err, f"  {one_line(hint)}")
-    for line in lines:
-        output.err.write(f"{line}\n")
+    output.error(error, "ood: ")
 
 
 def _report_bug(output: Output, error: Exception) -> None:

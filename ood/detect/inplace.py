@@ -9,7 +9,7 @@ from typing import Any
 from ood.detect.building.nodecall import node_call
 from ood.detect.core.plan import Server
 from ood.detect.core.project import ENDINGS, PACKAGE, BrokenPackageError, Files, Project
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 
 USUAL_NAMES = ("server", "app", "index")
 """Usual names of the start file, in order of preference."""
@@ -79,7 +79,7 @@ def _from_start(project: Project) -> tuple[Server, str] | None:
     if script is None and project.has_directory(file):
         return through_npm
     if script is None:
-        hint = "without --cwd, ood installs and builds the app: ood init APP DIRECTORY"
+        hint = Remedy("without --cwd, ood installs and builds the app", "ood init APP DIRECTORY")
         raise NotFoundError(f"{why} runs {file}, which does not exist", hint)
     return Server(script, args=args, node_args=options, env=env), why
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from ood.common.userfiles import Identity, acting_as, keeper_of, user_of
-from ood.errors import WorkerError
+from ood.errors import Remedy, WorkerError
 
 T = TypeVar("T")
 
@@ -52,7 +52,7 @@ def _user(user: str | None) -> pwd.struct_passwd:
         shown = os.getuid() if user is None else user
         raise WorkerError(
             f"user: there is no user {shown}",
-            "set another user, or create one for the app: ood config -a APP -s user new",
+            Remedy("set another user, or create one for the app", "ood config -a APP -s user new"),
         ) from None
 
 

@@ -13,7 +13,7 @@ from typing import Any
 from ood.common import userfiles
 from ood.common.cgroups import WorkerGroup
 from ood.common.system import SYSTEM_PATH
-from ood.errors import WorkerError
+from ood.errors import Remedy, WorkerError
 from ood.model.document import App
 from ood.model.values.node_versions import SYSTEM, Version, parse_version
 from ood.system.accounts import SystemUser, describe, find, obstacle, retry_as
@@ -61,7 +61,7 @@ class NodeRuntime:
             return self
         if not self.has(version):
             raise WorkerError(
-                f"Node.js {version} is not installed", "download it again: ood start APP"
+                f"Node.js {version} is not installed", Remedy("download it again", "ood start APP")
             )
         return NodeRuntime(str(self._installed(version)), self._search, self.versions)
 
@@ -78,7 +78,9 @@ class NodeRuntime:
         if found is None and self.has(SYSTEM):
             return str(self._installed(SYSTEM))
         if found is None:
-            hint = "install it (apt install nodejs), or have ood download one: ood start APP"
+            hint = Remedy(
+                "install it (apt install nodejs), or have ood download one", "ood start APP"
+            )
             raise WorkerError(f"there is no node in {self._search}", hint)
         return found
 
@@ -152,7 +154,7 @@ def _reach(account: SystemUser, path: Path, bit: int, key: str, hint: str = "") 
         blocker = obstacle(account, real, bit)
     except (OSError, RuntimeError) as error:
         reason = getattr(error, "strerror", None) or str(error)
-        correct = f"correct it with: ood config -a APP -s {quote(key)} PATH"
+        correct = Remedy("correct it with", f"ood config -a APP -s {quote(key)} PATH")
         raise WorkerError(f"{key}: {path}: {reason}", correct) from None
     if blocker is not None:
         verb = "enter" if blocker.is_dir() else {os.R_OK: "read", os.X_OK: "run"}[bit]
@@ -178,7 +180,9 @@ def runnable(account: SystemUser, program: str, name: str) -> str:
 
 def _script(app: App, account: SystemUser, cwd: str, bit: int) -> str:
     if app.script is None:
-        raise WorkerError("script: none is set", "ood config -a APP -s script FILE")
+        raise WorkerError(
+            "script: none is set", Remedy("set one", "ood config -a APP -s script FILE")
+        )
     return _reach(account, Path(cwd) / app.script, bit, "script")
 
 
@@ -202,7 +206,10 @@ def command(app: App, runtime: NodeRuntime, inherited_path: str | None = None) -
     account = find(app.user, app.group)
     cwd = _reach(account, Path(app.cwd), os.X_OK, "cwd")
     if not userfiles.is_directory(cwd):
-        raise WorkerError(f"cwd: {cwd} is not a directory", "ood config -a APP -s cwd PATH")
+        raise WorkerError(
+            f"cwd: {cwd} is not a directory",
+            Remedy("correct it with", "ood config -a APP -s cwd PATH"),
+        )
     runtime = runtime.for_app(app)
     if app.interpreter == "node":
         node = runnable(account, runtime.node(), "node")

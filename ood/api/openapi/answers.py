@@ -152,12 +152,16 @@ def _steps(end: str, optional: Schema | None = None, **last: Schema) -> Schema:
 
 def _error() -> Schema:
     fault = object_of({"key": TEXT, "problem": TEXT, "allowed": TEXT})
+    command = text("A shell command, with capitals for values to fill in; may be empty.")
+    remedy = object_of({"text": TEXT, "command": command})
     packages = "Debian packages, one of which has to be installed first."
     choices = "With code question: suggested answers, the best one first."
     fields = {
         "code": text("A stable, machine-readable identifier."),
-        "message": text("The error."),
-        "hint": text("What to do about it; may be empty."),
+        "message": text("The cause."),
+        "details": array_of(TEXT, description="Further facts."),
+        "remedies": array_of(remedy, description="What to do about it, the likeliest first."),
+        "hint": text("Details and remedies in one line; may be empty."),
         "faults": array_of(fault, description="With code invalid: all errors."),
         "log": array_of(TEXT, description="With code worker: the app's last log lines."),
         "packages": array_of(TEXT, description=packages),

@@ -82,7 +82,7 @@ async def _each(session: CommandContext, apps: Sequence[str], action: Action) ->
             status = await action(session, name)
         except OodError as error:
             failed.append(name)
-            session.output.remark(str(error))
+            session.output.error(error)
         else:
             done.append(status)
             if not session.output.json:

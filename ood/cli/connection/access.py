@@ -25,7 +25,7 @@ from ood.common.paths import (
     TOKEN_FILE,
     default_home,
 )
-from ood.errors import OodError, UnavailableError
+from ood.errors import OodError, Remedy, UnavailableError
 
 KERNEL_SOCKETS = Path("/proc/net/tcp")
 """The kernel's list of TCP sockets, which begins with listening ones."""
@@ -41,6 +41,11 @@ class ApiError(OodError):
 
     def __init__(self, error: Mapping[str, Any], step: str = "") -> None:
         super().__init__(str(error.get("message", "")), str(error.get("hint", "")))
+        if "remedies" in error:  # an older service sends only the hint
+            self.set_remedies(
+                *(Remedy(each["text"], each["command"]) for each in error["remedies"])
+            )
+            self.with_details(*error.get("details", ()))
         self.code = str(error.get("code", "failed"))
         self.log = tuple(str(line) for line in error.get("log", ()))
         self.error = error

@@ -79,6 +79,15 @@ class SshError(OodError):
     code = "ssh"
 
 
+class UnreadableTokenError(SshError):
+    """The SSH user can't read the token of the other server's ood."""
+
+    def __init__(self, message: str, home_syntax: str = "with --home") -> None:
+        """:param home_syntax: how the command is given the other server's state directory."""
+        login = "log in as the user who runs ood there, such as root"
+        super().__init__(message, (login, f"specify its state directory {home_syntax}"))
+
+
 def check_host(host: str) -> None:
     """Refuse a host that ssh would take for an option.
 
@@ -237,12 +246,7 @@ class SshTunnel:
         if done.returncode == NO_TOKEN:
             stderr = (done.stderr.strip().splitlines() or ["it can't be read"])[-1]
             reason = stderr.rpartition(": ")[2]
-            hint = (
-                "log in as the user who runs ood there, such as root, or specify its state "
-                "directory with --home"
-            )
-            text = f"{self.host}: {where}/{TOKEN_FILE}: {reason}"
-            raise SshError(text, hint)
+            raise UnreadableTokenError(f"{self.host}: {where}/{TOKEN_FILE}: {reason}")
         try:
             token, address = rest[0].strip(), json.loads(rest[1])  # noqa: TID251 - the service's file
             access = ApiAccess(Path(f"{self.host}:{where}"), int(address["port"]), token)

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from shutil import get_terminal_size
 from typing import Any, TextIO
 
-from ood.cli.console.text import HANG, visible, with_sudo, wrap_sentence
+from ood.cli.console.text import HANG, one_line, visible, with_sudo, wrap_sentence
+from ood.errors import OodError, advice_lines
 
 _ANSI = {"red": "31", "yellow": "33", "dim": "2"}
 
@@ -80,6 +81,13 @@ class Output:
     def remark(self, text: str) -> None:
         """Write a line that isn't part of the results."""
         self.err.write(visible(adapt_sudo(text)) + "\n")
+
+    def error(self, error: OodError, lead: str = "") -> None:
+        """Write an error's cause after ``lead``, and a line for each detail and remedy."""
+        details = [adapt_sudo(one_line(detail)) for detail in error.details]
+        remedies = [adapt_sudo(one_line(str(remedy))) for remedy in error.remedies]
+        for text in (one_line(lead + error.message), *advice_lines(details, remedies)):
+            self.err.writelines(f"{line}\n" for line in sentence_lines(self.err, text))
 
     def painted(self, text: str, colour: str) -> None:
         """Write a line in colour, if colours are enabled."""

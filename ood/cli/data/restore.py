@@ -129,7 +129,7 @@ class Restoration:
                 await install_any(self._session.invocation, names, impossible)
                 installed = True
             except OodError as error:
-                self._output.remark(str(error))
+                self._output.error(error)
         return installed
 
     def _ask_to_overwrite(self, reasons: Mapping[str, str]) -> bool:

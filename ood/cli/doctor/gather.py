@@ -303,8 +303,8 @@ def app_facts(home: Path, name: str, app: App, runtime: NodeRuntime) -> AppFacts
     try:
         command(here, runtime, os.environ.get("PATH"))
     except OodError as error:
-        fix = error.hint.replace("APP", name)
-        return AppFacts(error.message, fix, known)
+        error.name_app(name)
+        return AppFacts(error.message, error.hint, known)
     return AppFacts(packages=known)
 
 

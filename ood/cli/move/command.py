@@ -37,7 +37,7 @@ def move(invocation: Invocation, app: str, server: str, address: str | None) -> 
     The app keeps running while most data is copied; then visitors wait a few seconds. This server
     forwards them until you change the DNS records. USER is the user that ood runs as on SERVER.
     """
-    from ood.cli.connection.ssh import SshError, tunnel
+    from ood.cli.connection.ssh import UnreadableTokenError, tunnel
     from ood.cli.move.moving import Peer, move
 
     invocation.require_local("move")
@@ -46,6 +46,5 @@ def move(invocation: Invocation, app: str, server: str, address: str | None) -> 
         with tunnel(host, remote_home) as (ssh, access):
             peer = Peer(ssh, access, address or ssh.address())
             invocation.run(lambda session: move(session, peer, app))
-    except SshError as error:  # --home refers to the local ood
-        error.hint = error.hint.replace("with --home", f"as in {host}:/srv/ood")
-        raise
+    except UnreadableTokenError as error:  # --home refers to the local ood
+        raise UnreadableTokenError(error.message, f"as in {host}:/srv/ood") from None

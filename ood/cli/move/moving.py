@@ -231,7 +231,7 @@ class _Move:
                 await side.step(ABANDON)
             except OodError as error:
                 if error.code != NotFoundError.code:  # else it has ended there, or never began
-                    self._session.output.remark(str(error))
+                    self._session.output.error(error)
             else:
                 if side is self._here:
                     self._session.output.remark(f"{self._app} stays on this server.")
@@ -270,7 +270,7 @@ class _Move:
             if status["urls"]:
                 await self._configure()
         except OodError as error:  # the site has moved, even if some settings are missing
-            self._session.output.remark(f"some settings may not have been copied: {error}")
+            self._session.output.error(error, "some settings may not have been copied: ")
             self._session.invocation.is_incomplete = True
         untrusted = "" if not source or is_among(source, trusted) else source
         notes = [*loaded.get("notes", ()), *_guard_notes(config, untrusted)]
@@ -317,7 +317,7 @@ class _Move:
         try:
             await self._client.ask("PATCH", "/settings", {"trustedProxies": [*known, address]})
         except ApiError as error:
-            self._session.output.remark(f"{address} was not added to trustedProxies: {error}")
+            self._session.output.error(error, f"{address} was not added to trustedProxies: ")
             return known
         return [*known, address]
 

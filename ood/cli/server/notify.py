@@ -216,7 +216,7 @@ async def _add(session: CommandContext, values: Mapping[str, Any]) -> None:
         if error.code != UNDELIVERED or "email" not in values or "smtp" in values:
             await install_missing(session.invocation, error)
         elif is_interactive(output):
-            output.remark(f"ood needs a mail server: {error.message.partition(' added: ')[2]}")
+            output.remark(f"ood needs a mail server: {error.message}")
             values = _ask_server(values)
         else:
             again = f"ood notify add {shlex.quote(values['email'])}"

@@ -115,8 +115,9 @@ class Service:
                     if error.code != ConflictError.code:
                         raise
                     if self._clock.seconds() > deadline:
-                        hint = "the old version keeps running; stop that app, or try again later"
-                        raise ApiError({**error.error, "hint": hint}) from None
+                        error.with_details("the old version keeps running")
+                        error.set_remedies("stop that app, or try again later")
+                        raise ApiError(error.json_fields()) from None
                 await deferLater(self._reactor, RETRY_SECONDS)
 
     def _announced(self) -> int:

@@ -32,6 +32,7 @@ from ood.errors import (
     OodError,
     QuestionError,
     ReleaseError,
+    Remedy,
     StoreError,
     UnavailableError,
     WorkerError,
@@ -206,6 +207,8 @@ class _Error(msgspec.Struct, kw_only=True):
     code: str
     message: str
     hint: str = ""
+    details: tuple[str, ...] = ()
+    remedies: tuple[Remedy, ...] | None = None
     faults: tuple[Fault, ...] | None = None
     log: tuple[str, ...] | None = None
     option: str | None = None
@@ -247,6 +250,8 @@ def _error_of(status: int, remote: _Error) -> OodError:
         error = kind(remote.message, remote.hint, remote.log)
     else:
         error = _PLAIN.get(remote.code, OodError)(remote.message, remote.hint)
+    if remote.remedies is not None:  # an older member sends only the hint
+        error.details, error.remedies = remote.details, remote.remedies
     error.code, error.http_status = remote.code, status
     return error
 

@@ -378,29 +378,32 @@ class Deployments:
         began = self._clock.seconds()
         before = self._app(name).release or OWN_DIRECTORY
 
-        def publish(outcome: str, text: str, reason: str = "", **more: str) -> None:
+        def release() -> str:
             now = self._store.document.apps.get(name)
-            release = (now.release if now is not None else None) or OWN_DIRECTORY
+            return (now.release if now is not None else None) or OWN_DIRECTORY
+
+        def publish(outcome: str, text: str, reason: str = "", **more: object) -> None:
             elapsed_ms = round((self._clock.seconds() - began) * 1000)
-            details = {"before": before, "release": release, "elapsedMs": elapsed_ms}
+            details = {"before": before, "release": release(), "elapsedMs": elapsed_ms}
             data = {"action": action, "outcome": outcome, "reason": reason, **details, **more}
-            self._events.publish("deploy", text.replace("RELEASE", release), name, **data)
+            self._events.publish("deploy", text, name, **data)
 
         try:
             yield
         except OodError as error:
-            text = f"the {noun} of {name} failed; RELEASE stays in use: {error.message}"
-            publish("failed", text, error.message, hint=error.hint)
+            text = f"the {noun} of {name} failed; {release()} stays in use: {error.message}"
+            error.name_app(name)
+            publish("failed", text, error.message, **error.advice_fields())
             raise
         except BaseException:
-            publish("cancelled", f"the {noun} of {name} was cancelled; RELEASE stays in use")
+            publish("cancelled", f"the {noun} of {name} was cancelled; {release()} stays in use")
             raise
         app = self._store.document.apps.get(name)
         if action == "deploy" and app is not None and app.release == before:
-            publish("succeeded", f"{name} is up to date; RELEASE stays in use")
+            publish("succeeded", f"{name} is up to date; {release()} stays in use")
             return
-        text = "runs RELEASE" if app is not None and app.running else "(stopped) is on RELEASE"
-        publish("succeeded", f"{name} {text} after a {noun}")
+        verb = "runs" if app is not None and app.running else "(stopped) is on"
+        publish("succeeded", f"{name} {verb} {release()} after a {noun}")
 
     def record(self, name: str, release: str) -> Release:
         """Return the record of a release.

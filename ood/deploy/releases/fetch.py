@@ -17,7 +17,7 @@ from ood.deploy.core import releases as core
 from ood.deploy.releases.deploykeys import DeployKey
 from ood.deploy.releases.files import RELEASE_MODE
 from ood.deploy.releases.steps import Steps
-from ood.errors import Fault, InvalidError, ReleaseError, without_logins
+from ood.errors import Fault, InvalidError, ReleaseError, Remedy, without_logins
 from ood.model.deployment.release import Commit
 from ood.system.accounts import SystemUser, describe, find, obstacle
 
@@ -56,7 +56,10 @@ def source_of(text: str, ref: str | None, account: SystemUser) -> core.Source:
             raise ReleaseError(
                 f"{os.path.basename(source.path)} was uploaded from a browser or another "
                 "computer, and uploads aren't kept",
-                "upload the next version the same way, or specify a source: ood deploy APP SOURCE",
+                Remedy(
+                    "upload the next version the same way, or specify a source",
+                    "ood deploy APP SOURCE",
+                ),
             )
         if not userfiles.is_directory(source.path):
             problem = "is not a file" if userfiles.exists(source.path) else "does not exist"

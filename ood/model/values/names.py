@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Any
 
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 from ood.model.values.hostnames import parse_host, parse_name, parse_url
 from ood.model.values.kinds import STRING, ValueType, as_text, list_of, show
 
@@ -49,11 +49,13 @@ def unknown_app(name: str, apps: Collection[str]) -> NotFoundError:
     """Return the error for a name that none of ``apps`` has."""
     near = difflib.get_close_matches(name, apps, n=1)
     if near:
-        hint = f"did you mean {near[0]}?"
+        hint = Remedy(f"did you mean {near[0]}?")
     elif len(apps) > APPS_NAMED_MAX:
-        hint = "to list the apps: ood status"
+        hint = Remedy("to list the apps", "ood status")
+    elif apps:
+        hint = Remedy(f"apps: {', '.join(sorted(apps))}")
     else:
-        hint = f"apps: {', '.join(sorted(apps)) or 'none yet; add one with: ood init APP'}"
+        hint = Remedy("apps: none yet; add one with", "ood init APP")
     return NotFoundError(f"there is no app {name}", hint)
 
 

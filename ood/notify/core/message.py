@@ -5,11 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
+from itertools import chain, repeat
 from shlex import quote
 from typing import Any
 
 import msgspec
 
+from ood.errors import Remedy
 from ood.model.death import DeathReport
 from ood.model.monitoring.notify import Event
 from ood.model.monitoring.problems import ENDED
@@ -79,9 +81,10 @@ def explained(
         if death is not None:
             error = "" if death.error in death.explanation else death.error
             cause = "".join(f": {safe(part)}" for part in (death.explanation, error) if part)
-    data |= {key: mask(data[key], secrets) for key in ("reason", "hint") if data.get(key)}
+    for key in data.keys() & {"reason", "hint", "details", "remedies"}:
+        data[key] = _map_strings(data[key], lambda string: mask(string, secrets))
     summary = mask(text, secrets)
-    cause += f"\nWhat to do: {data['hint']}" if data.get("hint") else ""
+    cause += _advice(data)
     return replace(
         batch,
         event=msgspec.structs.replace(event, text=summary + event.text[len(text) :], data=data),
@@ -91,11 +94,30 @@ def explained(
     )
 
 
+def _advice(data: Mapping[str, Any]) -> str:
+    """Return a failure's details and remedies, each after a line break."""
+    remedies = [str(Remedy(**remedy)) for remedy in data.get("remedies", ())]
+    if "remedies" not in data and data.get("hint"):  # an older version has published the event
+        remedies = [data["hint"]]
+    leads = chain(["What to do"], repeat("Or"))
+    steps = (f"{lead}: {remedy}" for lead, remedy in zip(leads, remedies, strict=False))
+    return "".join(f"\n{line}" for line in (*data.get("details", ()), *steps))
+
+
+def _map_strings(value: Any, change: Callable[[str], str]) -> Any:
+    """Apply ``change`` to each string in a JSON value."""
+    if isinstance(value, dict):
+        return {key: _map_strings(item, change) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_map_strings(item, change) for item in value]
+    return change(value) if isinstance(value, str) else value
+
+
 def _encodable(event: Event) -> Event:
     """Replace what UTF-8 can't hold, as in the name of a file that isn't UTF-8."""
 
     def clean(value: Any) -> Any:
-        return value.encode(errors="replace").decode() if isinstance(value, str) else value
+        return _map_strings(value, lambda string: string.encode(errors="replace").decode())
 
     data = {key: clean(value) for key, value in event.data.items()}
     return msgspec.structs.replace(event, text=clean(event.text), data=data)

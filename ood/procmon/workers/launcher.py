@@ -179,7 +179,7 @@ class Launcher:
         except OSError as error:
             raise WorkerError(f"can't create a process: {error}", "see: ulimit -a") from None
         except OodError as error:
-            error.hint = error.hint.replace("-a APP", f"-a {self.app.name}")
+            error.name_app(self.app.name)
             raise
         worker.begin()
         return worker
