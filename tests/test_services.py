@@ -32,6 +32,7 @@ from ood.procmon.monitor import ProcessMonitor
 from ood.proxy.external.loadbalancer import ExternalApps
 from ood.service import Options, makeService
 from ood.store.file import FileStore
+from ood.system.runner import Runner
 from ood.testing.controller import MemoryController
 from ood.testing.workerpool import FakeWorkerPool
 from tests.support.commands import run_command
@@ -119,7 +120,7 @@ class EveryService(TestCase):
                 Path(self.mktemp()),
                 self.clock,
                 events,
-                Sender(reactor, self.clock, run_command, "web1"),
+                Sender(reactor, self.clock, Runner(reactor, self.clock).run_as_service, "web1"),
                 pace=self.clock,
                 around=Surroundings(),
             )

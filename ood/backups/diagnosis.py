@@ -20,7 +20,7 @@ from ood.backups.errors import (
     WrongKeyError,
 )
 from ood.model.data.backups import is_elsewhere
-from ood.system.runner import TOO_SLOW, CommandResult
+from ood.system.command_result import CommandResult
 
 INSTALL = "install it: sudo apt install restic"
 NOISE = re.compile(r'\{"message_type":"status".*|\t\S+:\d+|[\w./-]+\.[\w.()*]+')
@@ -102,7 +102,7 @@ def _other_error(result: CommandResult, place: str, text: str) -> BackupError:
 
 
 def _reason(result: CommandResult) -> str:
-    if result.fault.startswith(TOO_SLOW):
+    if result.timed_out:
         return f"it {result.fault}"
     lines = [line for line in result.lines if line.strip() and not line.startswith("{")]
     fatal = [line for line in lines if line.startswith("Fatal: ")]

@@ -9,6 +9,7 @@ import shlex
 import shutil
 from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from ood.backups.diagnosis import INSTALL, NOISE, SILENT_HINT, error_of
@@ -19,7 +20,7 @@ from ood.model.data.backups import is_elsewhere
 from ood.system import accounts
 from ood.system.command import ResolvedCommand
 from ood.system.environment import INHERITED
-from ood.system.runner import LINES_KEPT, CommandResult, Runner
+from ood.system.runner import LINES_KEPT, Runner
 
 ALIVE_SECONDS = 30
 """Interval of ssh's keep-alive messages; it gives up after three without an answer."""
@@ -34,7 +35,8 @@ restoring files with their owners.
 _CAP_SETPCAP = 8
 _SFTP = re.compile(r"sftp:(?://)?(?:([^@/]+)@)?(\[[^]]+\]|[^:/]+)(?::([0-9]+)(?=/))?.*")
 _FILE_ERROR = '"message_type":"error"'
-_SOME_UNREADABLE = "exited with status 3"
+_SOME_UNREADABLE = 3
+"""restic's exit status for a backup that lacks some files."""
 
 
 class ResticProcesses:
@@ -115,8 +117,8 @@ class ResticProcesses:
             stdout=stdout,
         )
         result = await watched(self._clock, ACTIVITY_SECONDS, check_activity, work)
-        if result.fault and not (may_skip and result.fault == _SOME_UNREADABLE):
-            raise error_of(CommandResult(result.fault, tuple(said)), self._place)
+        if result.fault and not (may_skip and result.status == _SOME_UNREADABLE):
+            raise error_of(replace(result, lines=tuple(said)), self._place)
 
 
 def _ssh(place: str) -> str:

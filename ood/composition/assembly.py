@@ -176,7 +176,8 @@ class Parts:
             is_busy=lambda app: self.controller.is_locked(app),  # noqa: PLW0108 - created later
             obstacle=lambda: self.network.edges.obstacle(),  # noqa: PLW0108 - created later
         )
-        self._sender = Sender(self.reactor, self.clock, self.base.run_hook, socket.gethostname())
+        run = Runner(self.reactor, self.clock).run_as_service
+        self._sender = Sender(self.reactor, self.clock, run, socket.gethostname())
         self.notifier = Notifier(
             self.base.home.path / NOTIFY_DIRECTORY,
             self.clock,

@@ -7,7 +7,7 @@ import json
 import os
 import shutil
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
@@ -18,10 +18,11 @@ from twisted.internet.defer import CancelledError, Deferred, TimeoutError
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import cancellable
-from ood.interfaces import RunCommand
+from ood.errors import OodError
 from ood.model.monitoring.notify import NotifyTarget
 from ood.notify.core import message
 from ood.notify.core.coalesce import Notification
+from ood.system.command_result import CommandResult
 
 COMMAND_SECONDS = 10.0
 """Timeout of a program, which only has to forward a message."""
@@ -73,13 +74,13 @@ class Sender:
         self,
         reactor: Any,
         clock: IReactorTime,
-        run: RunCommand,
+        run: Callable[[tuple[str, ...], Mapping[str, str], bytes, float], Awaitable[CommandResult]],
         host: str,
         request: Request | None = None,
     ) -> None:
         self._reactor = reactor
         self._clock = clock
-        self._run = run
+        self._run_command = run
         self._host = host
         self._given_request = request
 
@@ -118,9 +119,17 @@ class Sender:
     async def _run_program(self, target: NotifyTarget, batch: Notification) -> None:
         body = json.dumps(message.fields(batch, self._host)).encode()
         env = message.environment(batch, self._host)
-        if fault := await self._run(target.command, env, body, COMMAND_SECONDS):
-            retryable = fault.startswith(_exit(target.command[0], os.EX_TEMPFAIL))
-            raise SendError(fault, retryable=retryable)
+        done = await self._run(target.command, env, body, COMMAND_SECONDS)
+        if fault := done.describe_failure(target.command[0]):
+            raise SendError(fault, retryable=done.status == os.EX_TEMPFAIL)
+
+    async def _run(
+        self, argv: tuple[str, ...], env: Mapping[str, str], stdin: bytes, seconds: float
+    ) -> CommandResult:
+        try:
+            return await self._run_command(argv, env, stdin, seconds)
+        except OodError as error:  # no process can be created at the moment
+            raise SendError(error.message, retryable=True) from None
 
     async def _run_courier(self, target: NotifyTarget, batch: Notification) -> None:
         event, host = batch.event, self._host
@@ -146,19 +155,15 @@ class Sender:
             "test": event.kind == "test",
         }
         argv = (sys.executable, "-I", "-S", "-B", "-X", "utf8", str(COURIER))
-        if fault := await self._run(argv, {}, msgspec.json.encode(job), COURIER_SECONDS):
-            rejected = f"{_exit(argv[0], os.EX_DATAERR)}: "
-            why = fault.removeprefix(rejected).removeprefix(f"{_exit(argv[0], os.EX_TEMPFAIL)}: ")
-            raise SendError(why, retryable=not fault.startswith(rejected))
+        done = await self._run(argv, {}, msgspec.json.encode(job), COURIER_SECONDS)
+        if done.status in {os.EX_DATAERR, os.EX_TEMPFAIL} and done.lines:
+            raise SendError(done.lines[-1], retryable=done.status == os.EX_TEMPFAIL)
+        if fault := done.describe_failure(argv[0]):
+            raise SendError(fault, retryable=True)
 
 
 def has_apprise() -> bool:
     return shutil.which("apprise") is not None
-
-
-def _exit(program: str, status: int) -> str:
-    """Return how :class:`~ood.interfaces.RunCommand` begins to describe an exit status."""
-    return f"{program} exited with status {status}"
 
 
 def _kind(error: BaseException) -> str:

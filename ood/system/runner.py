@@ -7,7 +7,6 @@ import signal
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 
@@ -20,6 +19,7 @@ from ood.common.system import SYSTEM_PATH
 from ood.errors import OodError
 from ood.system import accounts
 from ood.system.command import ResolvedCommand
+from ood.system.command_result import CommandResult
 from ood.system.environment import INHERITED
 from ood.system.process import RootProcess, spawn
 from ood.system.processtree import ProcessTree
@@ -33,8 +33,6 @@ PIECE_BYTES_MAX = 16_384
 
 A flood of output must not block the service.
 """
-TOO_SLOW = "took longer than"
-"""Prefix of the fault of a command that timed out."""
 STOP_SECONDS = 3.0
 """Time for a command to stop on SIGTERM: npm and git have little to clean up."""
 LAST_WORDS_SECONDS = 2.0
@@ -46,18 +44,6 @@ OUT_OF_MEMORY_SCORE = 500
 """If memory runs out, the kernel ends a command before it ends a site."""
 
 OnLine = Callable[[str], None]
-
-
-@dataclass(frozen=True)
-class CommandResult:
-    """How a command ended.
-
-    :ivar fault: the error, such as ``exited with status 1``; empty if it succeeded.
-    :ivar lines: its last lines of output.
-    """
-
-    fault: str
-    lines: tuple[str, ...]
 
 
 class _LineSplitter:
@@ -134,23 +120,34 @@ class Runner:
                 await to_the_end(self._end(family, process, changes))
         written.end()
         check_rights(rights)
-        return CommandResult(_fault(process, in_time, seconds), tuple(written.last))
+        return CommandResult(
+            status=process.code if in_time else None,
+            signal=process.signal if in_time else None,
+            timed_out=not in_time,
+            timeout_seconds=seconds,
+            lines=tuple(written.last),
+        )
+
+    async def run_as_service(
+        self, argv: tuple[str, ...], env: Mapping[str, str], stdin: bytes, seconds: float
+    ) -> CommandResult:
+        """Like :meth:`run`, as the service's user and with the system's variables."""
+        account = accounts.find(None, None)
+        own = {"HOME": account.home, "USER": account.name, "LOGNAME": account.name}
+        system = {name: text for name, text in os.environ.items() if INHERITED.fullmatch(name)}
+        env = {"PATH": SYSTEM_PATH, **system, **own, **env}
+        command = ResolvedCommand(argv, "/", account)
+        return await self.run(command, env, seconds=seconds, stdin=stdin)
 
     async def run_hook(
         self, argv: tuple[str, ...], env: Mapping[str, str], stdin: bytes, seconds: float
     ) -> str:
         """Run an administrator's command as the service's user; see :class:`~.RunCommand`."""
         try:
-            account = accounts.find(None, None)
-            own = {"HOME": account.home, "USER": account.name, "LOGNAME": account.name}
-            system = {name: text for name, text in os.environ.items() if INHERITED.fullmatch(name)}
-            env = {"PATH": SYSTEM_PATH, **system, **own, **env}
-            command = ResolvedCommand(argv, "/", account)
-            done = await self.run(command, env, seconds=seconds, stdin=stdin)
+            done = await self.run_as_service(argv, env, stdin, seconds)
         except OodError as error:
             return error.message
-        detail = f": {done.lines[-1]}" if done.lines else ""
-        return f"{argv[0]} {done.fault}{detail}" if done.fault else ""
+        return done.describe_failure(argv[0])
 
     async def _end(self, family: ProcessTree, process: RootProcess, changes: Condition) -> None:
         """End remaining processes, including detached children."""
@@ -166,12 +163,3 @@ def _stand_back(pid: int) -> None:
         os.setpriority(os.PRIO_PROCESS, pid, NICENESS)
         with open(f"/proc/{pid}/oom_score_adj", "w", encoding="ascii") as file:
             file.write(str(OUT_OF_MEMORY_SCORE))
-
-
-def _fault(process: RootProcess, in_time: bool, seconds: float) -> str:
-    if not in_time:
-        whole = f"{seconds:g} seconds" if seconds < 60 else f"{seconds / 60:g} minutes"
-        return f"{TOO_SLOW} {whole}"
-    if process.signal is not None:
-        return f"was killed by {signal.Signals(process.signal).name}"
-    return f"exited with status {process.code}" if process.code else ""

@@ -18,7 +18,8 @@ from ood.common.clock import MonotonicClock
 from ood.common.rights import RightLostError, check_rights, holding
 from ood.system import accounts
 from ood.system.command import ResolvedCommand
-from ood.system.runner import CommandResult, Runner
+from ood.system.command_result import CommandResult
+from ood.system.runner import Runner
 from tests.support.cluster import SharedValues
 
 

@@ -20,6 +20,7 @@ from ood.notify.channel import KEPT_FOR, LOG_AGAIN_SECONDS, QUEUE_MAX, RETRY_SEC
 from ood.notify.core.coalesce import WINDOW_SECONDS, Notification
 from ood.notify.senders import POST_SECONDS, Sender, SendError
 from ood.notify.service import FINISH_SECONDS, Notifier, Surroundings
+from ood.system.command_result import CommandResult
 from tests.notify.test_core import HOOK, event
 
 TARGET = NotifyTarget(webhook=HOOK)
@@ -173,7 +174,7 @@ class NotifierTests(SynchronousTestCase):
         self.posts: list[tuple[str, bytes]] = []
         self.answers: list[Deferred[int]] = []
         self.programs: list[tuple[str, ...]] = []
-        self.fault = ""
+        self.status = 0
         self.sender = Sender(None, self.clock, self.run_program, "h", self.post)
         self.notifier = Notifier(
             Path(self.mktemp()),
@@ -193,9 +194,9 @@ class NotifierTests(SynchronousTestCase):
         self.answers.append(answer)
         return answer
 
-    async def run_program(self, argv, env, stdin, seconds) -> str:  # type: ignore[no-untyped-def]
+    async def run_program(self, argv, env, stdin, seconds) -> CommandResult:  # type: ignore[no-untyped-def]
         self.programs.append(argv)
-        return self.fault
+        return CommandResult(status=self.status)
 
     def converge(self, *targets: NotifyTarget) -> None:
         self.notifier.converge(Document(settings=Settings(notify=targets)))
@@ -252,12 +253,12 @@ class NotifierTests(SynchronousTestCase):
 
     def test_trial_notifies_every_target_and_reports_without_secrets(self) -> None:
         """A test notifies every target immediately and reports the results without secrets."""
-        self.fault = "exited with status 1"
+        self.status = 1
         self.converge(TARGET, NotifyTarget(command=("/bin/page",), events=("errored",)))
         tested = self.notifier.test()
         self.answers[0].callback(204)
         results = self.successResultOf(tested)
-        self.assertEqual([one.error for one in results], ["", "exited with status 1"])
+        self.assertEqual([one.error for one in results], ["", "/bin/page exited with status 1"])
         self.assertNotIn("verysecret", results[0].target)
         self.stop()
 

@@ -30,7 +30,7 @@ from ood.model.logins import Login
 from ood.model.plan import Plan
 from ood.system.accounts import SystemUser
 from ood.system.command import ResolvedCommand
-from ood.system.runner import CommandResult
+from ood.system.command_result import CommandResult
 from tests.support.sources import write_sources
 
 T = TypeVar("T")
@@ -76,7 +76,7 @@ class FileRunner:
             manager = f"node_modules/.bin/{prefix.name.partition('@')[0]}"
             write_sources(prefix, {manager: ""})
             (prefix / manager).chmod(0o755)
-        return CommandResult("", ())
+        return CommandResult(status=0)
 
 
 @dataclass

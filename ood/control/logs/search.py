@@ -70,12 +70,12 @@ class LogSearch:
                     stdout=output.fileno(),
                 )
                 lines = content_of(output.fileno())
-        if done.fault.endswith(signal.SIGALRM.name):
+        if done.signal == signal.SIGALRM:
             raise SearchError(
                 f"the search took more than {wanted.seconds} s",
                 "search a shorter period with --since",
             )
-        if done.fault.endswith(f"status {INVALID_PATTERN}") and done.lines:
+        if done.status == INVALID_PATTERN and done.lines:
             raise InvalidError([Fault("query", done.lines[-1])])
         if done.fault:
             reason = done.lines[-1] if done.lines else f"the search {done.fault}"

@@ -14,7 +14,8 @@ from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.archives.entry import NO_ARCHIVE
 from ood.errors import ReleaseError
 from ood.system.accounts import SystemUser
-from ood.system.runner import CommandResult, Runner
+from ood.system.command_result import CommandResult
+from ood.system.runner import Runner
 from ood.system.subprograms import separate
 
 PROGRAM = "ood.deploy.archives.program"
@@ -74,7 +75,7 @@ async def unpack(
         )
     if not done.fault:
         return True
-    if not archive.certain and done.fault.endswith(f"status {NO_ARCHIVE}"):
+    if not archive.certain and done.status == NO_ARCHIVE:
         return False
     raise _explained(archive, done)
 

@@ -38,8 +38,8 @@ _PACK = (
     "--force-local",  # a colon in a name doesn't mean a remote host
 )
 _UNPACK = ("tar", "--extract", "--gzip", "--no-same-owner", "--same-permissions", "--file=-")
-_CHANGED = "exited with status 1"
-"""tar's error if files have changed meanwhile, as those of a running app do."""
+_CHANGED = 1
+"""tar's exit status if files have changed meanwhile, as those of a running app do."""
 FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 
 
@@ -171,7 +171,7 @@ async def unpack(runner: Runner, path: Path, directory: Path, account: SystemUse
 
 
 async def _run(
-    runner: Runner, command: ResolvedCommand, stdin: int | None, doing: str, *, allowed: str = ""
+    runner: Runner, command: ResolvedCommand, stdin: int | None, doing: str, *, allowed: int = 0
 ) -> None:
     """Run a command.
 
@@ -179,5 +179,5 @@ async def _run(
     :raises ReleaseError: it failed.
     """
     done = await runner.run(command, SYSTEM_ENVIRONMENT, seconds=SECONDS_MAX, stdin=stdin)
-    if done.fault not in {"", allowed}:
+    if done.status not in {0, allowed}:
         raise ReleaseError(f"{doing} failed: {command.argv[0]} {done.fault}", "", done.lines)

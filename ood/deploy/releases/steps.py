@@ -6,6 +6,7 @@ import math
 import os
 import re
 import shutil
+import signal
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
@@ -39,11 +40,11 @@ from ood.system.confinement.policy import Confinement
 from ood.system.machine import OomKills
 from ood.system.memoryguard import ADD_MEMORY, Consumer, MemoryGuard
 from ood.system.processtree import ProcessTree
-from ood.system.runner import TOO_SLOW, Runner
+from ood.system.runner import Runner
 from ood.system.usertree import Tree
 
-KILLED = ("SIGKILL", "status 137")
-"""Endings of the fault of a command that was killed, or whose shell saw its child killed."""
+CHILD_KILLED = 128 + signal.SIGKILL
+"""Exit status of a shell whose child was killed."""
 FULL_BYTES = 1 << 20
 """Free space below which a failure is blamed on the disk; git, for one, doesn't say so."""
 COMPILERS = {**dict.fromkeys(("make", "g++", "cc", "c++"), "build-essential"), "python3": "python3"}
@@ -249,13 +250,14 @@ class Steps:
             reason, hint = errors.explain("" if context.is_first else context.env["OOD_APP"])
             if not reason and shutil.disk_usage(context.target).free < FULL_BYTES:
                 reason, hint = DISK_FULL
-            if outcome.fault.endswith(KILLED) and kills.rose():
+            was_killed = outcome.signal == signal.SIGKILL or outcome.status == CHILD_KILLED
+            if was_killed and kills.rose():
                 reason, hint = "the server ran out of memory", ADD_MEMORY
-            if seconds is None and outcome.fault.startswith(TOO_SLOW):
+            if seconds is None and outcome.timed_out:
                 minutes = math.ceil(2 * context.build_seconds / 60)
                 reason, hint = "", f"to give it more time: ood config -s buildTimeout {minutes:d}m"
             may_be_refused = not reason or reason.startswith((UNSET, UNREACHABLE))
-            if may_be_refused and not outcome.fault.startswith(TOO_SLOW):
+            if may_be_refused and not outcome.timed_out:
                 reason, hint = self._refusal(errors.lines, installing) or (reason, hint)
             why = reason or f"it {outcome.fault}"
             message, path = f"{self._step} failed: {why}", base.get("PATH", SYSTEM_PATH)
