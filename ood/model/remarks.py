@@ -1,28 +1,82 @@
-"""Messages of the service that clients recognize. Imports nothing: the CLI avoids msgspec."""
+"""Codes for the remarks in an app's status, and how clients read them.
+
+Imports no other model, because the CLI avoids msgspec.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
 
 OLDER_SETTINGS = "runs with older settings: a restart is pending"
-"""Status reason for an online worker whose app is due for a restart."""
+"""Reason code of an online worker whose app is due for a restart."""
+HELD = "gets no requests yet: others serve"
+"""Reason code of a worker that is ready but unused: a spare, or one awaiting its turn."""
 OPEN_PORTS = "openPorts"
 """Key of the advice about ports, which is given only once because many are closed on purpose."""
 EXPOSED = "other machines can connect to its workers directly"
-"""Beginning of the advice about a program that listens on all addresses."""
-HELD = "gets no requests yet: others serve"
-"""Status reason for a worker that is ready but unused: a spare, or one awaiting its turn."""
+"""Advice code for a program that listens on all addresses."""
+NO_PASSWORD = "no_password"  # noqa: S105
+"""Advice code for an administration tool that anybody can use."""
 NOT_READY = "it is not ready"
-"""Begins the trouble of an app whose database or home page fails; other versions match it."""
+"""Trouble code of an app whose database or home page fails, which makes a command incomplete."""
 HOME_PAGE_FAILS = "its home page fails"
+"""Trouble code of an app whose home page fails in a way that may be intended."""
 HOME_PAGE_LOOPS = "its home page redirects to itself"
+"""Trouble code of an app whose home page redirects to itself."""
 NOT_SERVING = (NOT_READY, HOME_PAGE_FAILS, HOME_PAGE_LOOPS)
-"""Begin the troubles with which an app is called running, but not online."""
-UNREADY = "unready"
-"""Kind of the problem of such an app."""
+"""Trouble codes with which an app is called running, but not online."""
 MISSED = "; this applies there as soon as possible"
-"""End of the trouble that names the machines which a command on an app didn't reach."""
+"""Trouble code for cluster members that a command on an app didn't reach."""
+UNREADY = "unready"
+"""Kind of the problem of an app that is not ready."""
+
+_LEGACY_PREFIXES = {
+    "runs with older settings: a restart is pending": OLDER_SETTINGS,
+    "gets no requests yet: others serve": HELD,
+    "other machines can connect to its workers directly": EXPOSED,
+    "anyone who finds this app can use": NO_PASSWORD,
+    "it is not ready": NOT_READY,
+    "its home page fails": HOME_PAGE_FAILS,
+    "its home page redirects to itself": HOME_PAGE_LOOPS,
+}
+"""The wording of versions without codes. Their clients match it, so the service keeps it."""
 
 
-def about_app(name: str, remark: str) -> str:
-    """Prefix a remark with its app's name, which becomes the subject if the app is not ready."""
-    return name + remark.removeprefix("it") if remark.startswith(NOT_READY) else f"{name}: {remark}"
+def _legacy_code(text: str) -> str:
+    """Return the code for a remark from a service that is too old to send codes."""
+    if text.endswith("; this applies there as soon as possible"):
+        return MISSED
+    return next((code for start, code in _LEGACY_PREFIXES.items() if text.startswith(start)), "")
+
+
+def reason_code(worker: Mapping[str, Any]) -> str:
+    """Return the code of the reason in a worker's JSON status; empty if it has none."""
+    return str(worker["reasonCode"]) if "reasonCode" in worker else _legacy_code(worker["reason"])
+
+
+def advice_code(advice: Mapping[str, Any]) -> str:
+    """Return the code of a piece of advice in JSON; empty if it has none."""
+    return str(advice["code"]) if "code" in advice else _legacy_code(advice["text"])
+
+
+def trouble_with(app: Mapping[str, Any], *codes: str) -> list[str]:
+    """Return the entries of ``trouble`` in an app's JSON status that have one of ``codes``."""
+    if "codedTrouble" in app:
+        return [remark["text"] for remark in app["codedTrouble"] if remark["code"] in codes]
+    return [text for text in app["trouble"] if _legacy_code(text) in codes]
+
+
+def not_ready_text(cause: str, subject: str = "it") -> str:
+    """Return the sentence that says why an app is not ready."""
+    return f"{subject} is not ready: {cause}"
+
+
+def about_app(app: Mapping[str, Any], trouble: str) -> str:
+    """Prefix trouble with its app's name, which becomes the subject if the app is not ready."""
+    if trouble in trouble_with(app, NOT_READY):
+        return f"{app['name']}{trouble.removeprefix('it')}"
+    return f"{app['name']}: {trouble}"
 
 
 def about_component(name: str, remark: str) -> str:

@@ -21,7 +21,7 @@ from ood.cli.settings.config import note_readiness, set_config, show_problems
 from ood.cli.status.describe import Status, advice_line, closed_ports, one_line_status, with_parts
 from ood.errors import NotFoundError, OodError
 from ood.model.apps.types import SITES
-from ood.model.remarks import EXPOSED, OPEN_PORTS
+from ood.model.remarks import EXPOSED, OPEN_PORTS, advice_code
 
 ALL = "all"
 """Means every app, unless one has this name."""
@@ -137,10 +137,11 @@ def _show(session: CommandContext, status: Status) -> None:
     else:
         session.output.sentence(one_line_status(status))
         show_problems(session, status)
-        advice = (entry["text"] for entry in status.get("advice", ()))
+        advice = status.get("advice", ())
+        exposed = (entry["text"] for entry in advice if advice_code(entry) == EXPOSED)
         if status["running"] and status["pendingRestart"]:
             session.output.sentence(f"{status['name']}: {restart_line(status['name'])}")
-        for text in (*(text for text in advice if text.startswith(EXPOSED)), *closed_ports(status)):
+        for text in (*exposed, *closed_ports(status)):
             session.output.sentence(f"{status['name']}: {text}")
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from shlex import quote
 
 from ood.cli.doctor.facts import WARN, Finding, MachineFacts
-from ood.model.remarks import EXPOSED
+from ood.model.remarks import EXPOSED, advice_code
 
 
 def check_exposure(facts: MachineFacts) -> Iterator[Finding]:
@@ -14,7 +14,7 @@ def check_exposure(facts: MachineFacts) -> Iterator[Finding]:
     for status in facts.statuses:
         name = status["name"]
         for advice in status.get("advice", ()):
-            if advice["text"].startswith(EXPOSED):
+            if advice_code(advice) == EXPOSED:
                 yield Finding(
                     WARN, "app", f"{name}: {advice['text']}", f"then: ood restart {quote(name)}"
                 )

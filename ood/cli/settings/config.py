@@ -28,7 +28,7 @@ from ood.errors import NotFoundError, StoreError, UnavailableError
 from ood.model.apps.types import STATIC
 from ood.model.deployment.build_variables import is_built_in
 from ood.model.plan import PLAN_SETTINGS
-from ood.model.remarks import MISSED, NOT_READY, about_app
+from ood.model.remarks import MISSED, NOT_READY, about_app, trouble_with
 from ood.model.values.units import missing_unit_warning, with_unit
 
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
@@ -408,15 +408,15 @@ def _lookup(values: Mapping[str, Any], key: str, default: object = _REQUIRED) ->
 
 def note_readiness(session: CommandContext, status: Mapping[str, Any]) -> None:
     """Let the exit status say if an app's database or home page fails."""
-    if any(text.startswith(NOT_READY) for text in status["trouble"]):
+    if trouble_with(status, NOT_READY):
         session.invocation.is_incomplete = True
 
 
 def show_problems(session: CommandContext, status: Mapping[str, Any]) -> None:
     """Print the reasons why an app isn't fully reachable."""
     for text in status["trouble"]:
-        if not text.endswith(MISSED):  # every command ends by naming these machines
-            session.output.sentence(about_app(status["name"], text))
+        if text not in trouble_with(status, MISSED):  # every command ends by naming these machines
+            session.output.sentence(about_app(status, text))
 
 
 async def export_config(session: CommandContext, app: str, file: str) -> None:

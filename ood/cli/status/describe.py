@@ -10,7 +10,14 @@ from typing import Any, TypeAlias
 from ood.cli.console.text import count, duration, milliseconds, moment, restart_line, size
 from ood.cli.status.problems import Problem, is_listed
 from ood.model.apps.types import PROGRAMS
-from ood.model.remarks import HELD, NOT_SERVING, OLDER_SETTINGS, OPEN_PORTS
+from ood.model.remarks import (
+    HELD,
+    NOT_SERVING,
+    OLDER_SETTINGS,
+    OPEN_PORTS,
+    reason_code,
+    trouble_with,
+)
 
 Status: TypeAlias = Mapping[str, Any]
 """An app's or worker's state from the API."""
@@ -117,9 +124,9 @@ def one_line_status(app: Status) -> str:
     noun = "upstream" if app["upstreams"] else "worker"
     parts = app["upstreams"] or app["workers"]
     wanted = len(app["upstreams"]) or app["wanted"]
-    online = sum(part["state"] == "online" and part["reason"] != HELD for part in parts)
+    online = sum(part["state"] == "online" and reason_code(part) != HELD for part in parts)
     workers = count(online, noun) if online == wanted else f"{online} of {count(wanted, noun)}"
-    if app["state"] == "online" and any(text.startswith(NOT_SERVING) for text in app["trouble"]):
+    if app["state"] == "online" and trouble_with(app, *NOT_SERVING):
         return f"{name} is running, {workers}{where}"
     return f"{name} is {app['state']}, {workers}{where}"
 
@@ -165,9 +172,9 @@ def _remarks(app: Status, problems: Sequence[Problem]) -> Iterable[str]:
     if app["pendingRestart"]:
         yield restart_line(app["name"])
     for worker in app["workers"]:
-        if worker["reason"] == HELD:
+        if reason_code(worker) == HELD:
             yield f"{_named(worker)} is on standby: other workers serve the requests"
-        elif worker["reason"] and worker["reason"] != OLDER_SETTINGS:  # this was just shown
+        elif worker["reason"] and reason_code(worker) != OLDER_SETTINGS:  # this was just shown
             yield f"{_named(worker)} is {worker['state']}: {worker['reason']}"
     for worker in app["workers"]:
         if worker["state"] == "online" and _in_crash_loop(worker):

@@ -17,7 +17,7 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext
 from ood.cli.status.problems import Problem, ask_problems, concerning, show_problems
 from ood.cli.status.tables import warn_of_unreachable
-from ood.model.remarks import NOT_READY, UNREADY, about_app
+from ood.model.remarks import UNREADY, not_ready_text
 from ood.model.security.findings import INTRUSION
 
 Death: TypeAlias = Mapping[str, Any]
@@ -78,7 +78,7 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     _show_resizings(output, app, found.get("resizings", ())[:number])
     _show_refusals(output, app, found.get("refusals", ()))
     for text in found.get("needs", ()):
-        output.sentence(about_app(app, f"{NOT_READY}: {text}"))
+        output.sentence(not_ready_text(text, app))
     for text in found.get("symptoms", ()):
         output.sentence(f"{app}: {text}")
     _show_deaths(output, app, deaths, found)
