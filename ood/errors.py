@@ -195,6 +195,18 @@ class WorkerError(OodError):
         self.log = tuple(map(without_logins, log))
 
 
+class DataReplacedError(WorkerError):
+    """A rollback has replaced the data of an app, which then didn't start."""
+
+    def __init__(self, app: str, cause: OodError, undo: str) -> None:
+        message = f"the data of {app} is replaced, but {cause.message}"
+        super().__init__(message, Remedy("to undo that", undo))
+        self.app = app
+
+    def json_fields(self) -> dict[str, object]:
+        return {**super().json_fields(), "dataReplaced": self.app}
+
+
 class ReleaseError(WorkerError):
     """A release couldn't be created or found.
 

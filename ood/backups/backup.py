@@ -313,7 +313,8 @@ def _incomplete(errors: Mapping[str, OodError], saved: int) -> OodError:
             else f"; {saved} other apps were backed up"
         )
     first = next(iter(errors.values()))
-    return (NoRoomError if isinstance(first, NoRoomError) else IncompleteError)(text, first.hint)
+    kind = NoRoomError if isinstance(first, NoRoomError) else IncompleteError
+    return kind(text).with_advice_of(first)
 
 
 def _smallest_first(names: Sequence[str], earlier: Sequence[Snapshot]) -> list[str]:

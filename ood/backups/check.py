@@ -64,7 +64,7 @@ async def check_again(context: BackupContext, progress: Progress) -> None:
             await check_unattended(context, progress)
         except BackupError as error:
             message = f"the new backup also failed its test: {error.message}"
-            raise BackupError(message, error.hint) from None
+            raise BackupError(message).with_advice_of(error) from None
 
 
 async def _check_all(context: BackupContext, progress: Progress) -> None:

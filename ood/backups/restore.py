@@ -262,7 +262,7 @@ class _Restore:
             missing = context.missing_databases(name, directory)
             if missing and not overwrite:
                 error = UnsafeError(f"this backup of {name} lacks {missing[0].text}")
-                error.hint = f"{missing[0].hint}; to restore only the files, add --overwrite"
+                error.set_remedies(missing[0].hint, "to restore only the files, add --overwrite")
                 raise error
             missing += tuple(await context.files_elsewhere(name))
             self._results[name] = await context.data.load(

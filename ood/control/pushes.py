@@ -193,7 +193,7 @@ class PushHooks(Service):
                     action = self._actions.begin("deploy_app", f"Deploy {app}", [app], Actor(PUSH))
                     self._actions.end(action, *outcome_of(error))
                 if not isinstance(error, UnavailableError) or tries == BUSY_TRIES_MAX:
-                    raise OodError(error.message, error.hint) from None
+                    raise OodError(error.message).with_advice_of(error) from None
                 if tries == 1:
                     self._remark(app, f"the push has to wait: {error.message}")
             await deferLater(self._clock, BUSY_SECONDS, lambda: None)

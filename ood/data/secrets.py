@@ -119,7 +119,9 @@ class SiteSecrets:
             replace_file(directory / UNFINISHED, stamp(wall_time()).encode())
         except OSError as error:
             reason = f"can't write to {directory}: {error.strerror}"
-            raise StoreError(reason, "nothing was changed; is the disk full?") from None
+            raise StoreError(reason, "is the disk full?").with_details(
+                "nothing was changed"
+            ) from None
 
     def end_renewal(self, name: str) -> None:
         (self._directory / RENEWED / name / UNFINISHED).unlink(missing_ok=True)

@@ -44,7 +44,7 @@ from ood.deploy.releases.reuse import Reuse
 from ood.deploy.releases.steps import BuildContext, Progress, Steps
 from ood.deploy.releases.tools import Tools
 from ood.detect.core.plan import PackageManager
-from ood.errors import OodError, ReleaseError
+from ood.errors import OodError, ReleaseError, Remedy
 from ood.interfaces import IDraft, IReleases
 from ood.interfaces.data import IDatabases
 from ood.model.deployment.public_url import PublicUrl, public_url
@@ -256,10 +256,11 @@ class ReleaseStore(TaskService):
             with Tree(self._files.directory(name, app.release), account) as release:
                 await repair_manager_links(release, app.directory, cache, fetch)
         except (OodError, OSError) as error:
+            cause = error if isinstance(error, OodError) else OodError(str(error))
             raise ReleaseError(
-                f"the release may lack its package manager: {error}; if the app needs it, run: "
-                f"ood update {quote(name)} --fresh"
-            ) from None
+                f"the release may lack its package manager: {cause.message}",
+                Remedy("if the app needs it, run", f"ood update {quote(name)} --fresh"),
+            ).with_advice_of(cause) from None
 
     # -- building a release
 

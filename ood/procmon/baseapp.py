@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IDelayedCall
 
 from ood.common.clock import Condition, wall_time
 from ood.common.waiting import Obstacle, Waiters
-from ood.errors import OodError, WorkerError
+from ood.errors import OodError, Remedy, WorkerError
 from ood.interfaces import Backend
 from ood.model.death import DeathReport, Refusal
 from ood.model.document import App, Document
@@ -272,10 +272,21 @@ class BaseApp(ABC):
         facts = CrashFacts(release=self.settings.release or "", cwd=self.settings.cwd)
         error.name_app(self.name)
         reason = f"could not be started: {error}"
-        return Death(wall_time(), instance, None, reason, 0.0, evidence=facts)
+        return Death(
+            wall_time(),
+            instance,
+            None,
+            reason,
+            0.0,
+            evidence=facts,
+            spawn_failure=(error.message, error.remedies),
+        )
 
     def error_for(self, death: Death, *, was_online: bool) -> WorkerError:
         """Return the error to show to the user whose command waited for the worker."""
+        if death.spawn_failure is not None:
+            reason, advice = death.spawn_failure
+            return WorkerError(f"{self.name} could not be started: {reason}", advice)
         if death.pid is None:
             return WorkerError(f"{self.name} {death.reason}")
         worker = self.task or f"worker {death.instance}"
@@ -288,16 +299,18 @@ class BaseApp(ABC):
             if detail := cause_of(self.name, death).detail:
                 message += f": {detail}"
         # Only its own log lines: those of other workers or earlier releases would mislead.
-        hint = f"see: ood why {quote(self.name)}"
+        remedies = [Remedy("see", f"ood why {quote(self.name)}")]
         if death.code is None and death.signal is None and SILENT in death.reason:
             cause = cause_of(self.name, death)
             if cause.kind != NO_PORT:
                 message += f": {cause.detail}"
             elif ELSEWHERE not in death.reason and death.evidence.site.serves:
-                hint = f"{hint}; if it is just slow to start: {MORE_TIME.format(app=self.name)}"
+                command = MORE_TIME.format(app=self.name)
+                remedies.insert(0, Remedy("if it is just slow to start", command))
             elif ELSEWHERE not in death.reason:
-                hint = f"{hint}; if it doesn't need a port: {AS_WORKER.format(app=self.name)}"
-        return WorkerError(message, hint, death.evidence.log)
+                command = AS_WORKER.format(app=self.name)
+                remedies.insert(0, Remedy("if it doesn't need a port", command))
+        return WorkerError(message, remedies, death.evidence.log)
 
     # -- the guard
 

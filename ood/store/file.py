@@ -272,8 +272,8 @@ class FileStore:
             if denied
             else "free some space, and check the disk"
         )
-        hint = f"{remedy}; the configuration is unchanged"
-        return StoreError(f"can't write {self.path}: {error.strerror}", hint)
+        failure = StoreError(f"can't write {self.path}: {error.strerror}", remedy)
+        return failure.with_details("the configuration is unchanged")
 
     def _numbers(self) -> list[int]:
         matches = (_VERSION.fullmatch(name) for name in self._files.names(self._versions))

@@ -89,7 +89,9 @@ def check_foreground() -> None:
     """
     if not {"-n", "--nodaemon"} & {*sys.orig_argv}:
         reason = "ood runs as a twistd daemon, and can't be upgraded in place"
-        raise UnavailableError(reason, "restart it; only a systemd service is upgraded in place")
+        raise UnavailableError(reason, "restart it").with_details(
+            "only a systemd service is upgraded in place"
+        )
 
 
 def check_next(home: str) -> None:

@@ -4,7 +4,7 @@ import { KEY, lazy, logOut, postForm, request, rights, session, sessionKey, stor
 import { h, icon, keepFocus, show, text } from "./js/dom.js";
 import { apps, builds, cluster, connect, disconnect, link, live, problems } from "./js/live.js";
 import { overview } from "./js/overview.js";
-import { empty, field, loadError, showError, toast } from "./js/ui.js";
+import { empty, errorText, field, loadError, showError, toast } from "./js/ui.js";
 
 const NAV = [["", "Apps"], ["machines", "Cluster"], ["certificates", "Certificates"], ["services", "Load balancer"], ["backups", "Backups"], ["events", "History"], ["users", "Users"],
   ["settings", "Settings"], ["about", "About"]];
@@ -205,7 +205,7 @@ function showLogin(message) {
       storeKey((await postForm("login", new FormData(form))).key);
       await resumeSession();
     } catch (problem) {
-      if (IS_PUBLIC) code.fault([problem.message, problem.hint].filter(Boolean).join("; "));
+      if (IS_PUBLIC) code.fault(errorText(problem));
       else token.fault(problem.status !== 401 ? problem.message : name.control.value ? LOGIN_ERRORS.wrong : LOGIN_ERRORS.refused);
       (IS_PUBLIC ? code : token).control.focus();
     }

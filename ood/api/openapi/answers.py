@@ -152,18 +152,19 @@ def _steps(end: str, optional: Schema | None = None, **last: Schema) -> Schema:
 
 def _error() -> Schema:
     fault = object_of({"key": TEXT, "problem": TEXT, "allowed": TEXT})
-    command = text("A shell command, with capitals for values to fill in; may be empty.")
-    remedy = object_of({"text": TEXT, "command": command})
     packages = "Debian packages, one of which has to be installed first."
     choices = "With code question: suggested answers, the best one first."
     fields = {
         "code": text("A stable, machine-readable identifier."),
         "message": text("The cause."),
         "details": array_of(TEXT, description="Further facts."),
-        "remedies": array_of(remedy, description="What to do about it, the likeliest first."),
+        "remedies": array_of(
+            reference("Remedy"), description="What to do about it, the likeliest first."
+        ),
         "hint": text("Details and remedies in one line; may be empty."),
         "faults": array_of(fault, description="With code invalid: all errors."),
         "log": array_of(TEXT, description="With code worker: the app's last log lines."),
+        "dataReplaced": text("The app whose data a rollback replaced before it failed."),
         "packages": array_of(TEXT, description=packages),
         "option": text("With code question: name of the option for the answer."),
         "choices": array_of(object_of({"value": TEXT, "text": TEXT}), description=choices),

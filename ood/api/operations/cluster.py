@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 from ood.api.operation import Handlers, Place, Role, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, Parameter, json_body, parse_order, read_query
-from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, UnavailableError
+from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, Remedy, UnavailableError
 from ood.interfaces import IClusterAdmin, IClusterFounder, IFloatingAddresses
 from ood.model.cluster.members import Backup, ClusterStatus, NewCluster, Newcomer, NewMember
 
@@ -56,7 +56,10 @@ class ClusterHandlers(Handlers):
         if self._access.admin is None:
             raise NotFoundError(
                 "this server is not in a cluster",
-                "to create one: ood cluster create; to join one: ood cluster join",
+                (
+                    Remedy("to create one", "ood cluster create"),
+                    Remedy("to join one", "ood cluster join"),
+                ),
             )
         return self._access.admin
 

@@ -18,7 +18,7 @@ from ood.common.atomic import replace_file
 from ood.common.background import Background
 from ood.common.daemons import SYSTEM_PATH, RunningProcess, start_program
 from ood.common.waiting import Waiters
-from ood.errors import OodError, StartupError
+from ood.errors import OodError, Remedy, StartupError
 from ood.model.cluster.addresses import NO_KEEPALIVED
 
 PROGRAM = "keepalived"
@@ -56,7 +56,7 @@ def find_program() -> str:
     except OSError:
         raise StartupError(
             f"{PROGRAM} can't announce addresses: ood isn't permitted to open raw sockets",
-            "run ood as root; as a service, update its unit: sudo ood install",
+            ("run ood as root", Remedy("as a service, update its unit", "sudo ood install")),
         ) from None
     return program
 

@@ -324,7 +324,7 @@ class SharedDatabases(BackgroundService):
         if found is not None and found.machine in others:
             reason = f"the database of {app} is on {found.machine}"
             gone = f"if that server is gone for good: ood cluster remove {quote(found.machine)}"
-            raise ConflictError(reason, f"repeat the command there; {gone}")
+            raise ConflictError(reason, ("repeat the command there", f"{gone}"))
 
     async def announce(self, app: str, engine: str) -> None:
         me, found = self._members.me, self._known.get((app, engine))

@@ -161,7 +161,7 @@ class ClusterDispatcher(TaskService):
 
     def _named(self, machine: str, error: OodError) -> OodError:
         if isinstance(error, InvalidError):
-            error.hint = "; ".join(filter(None, (f"this was checked on {machine}", error.hint)))
+            error.with_details(f"this was checked on {machine}")
         elif error.code == "no_route":
             error.message = f"{machine} runs an older ood, which lacks this command"
             error.hint = f"upgrade ood on {machine}"

@@ -12,7 +12,7 @@ from shlex import quote
 from ood.cluster.features.deleted import DeletedApps
 from ood.cluster.features.local import LocalApps
 from ood.cluster.features.parts import Cluster, Parts
-from ood.errors import ConflictError, OodError, UnavailableError
+from ood.errors import ConflictError, OodError, Remedy, UnavailableError
 from ood.model.apps.types import PROXY
 from ood.model.cluster.members import runs_on
 from ood.model.document import App
@@ -137,7 +137,11 @@ class Placement:
         restore = f"ood restore {quote(name)} --machine {quote(machines[0])}"
         if not members:
             move = f"ood config -a {quote(name)} -s machines {quote(self._members.me)}"
-            hint = f"to restore it here: {restore}; to run it here without its data: {move}"
+            hint = (
+                Remedy("to restore it here", restore),
+                Remedy("to run it here without its data", move),
+            )
             return ConflictError(f"{where}, which is not in the cluster", hint)
-        hint = f"try again when it is back; if it is gone: ood cluster remove {quote(members[0])}"
+        remove = f"ood cluster remove {quote(members[0])}"
+        hint = (Remedy("try again when it is back"), Remedy("if it is gone", remove))
         return UnavailableError(f"{where}, which can't be reached now", hint)

@@ -25,7 +25,7 @@ from ood.cluster.membership.members import while_answering
 from ood.common import userfiles
 from ood.deploy.releases import archive
 from ood.deploy.releases.files import PACKED
-from ood.errors import ConflictError, OodError
+from ood.errors import ConflictError, OodError, Remedy
 from ood.system.accounts import find
 from ood.system.runner import Runner
 
@@ -92,8 +92,10 @@ class Shipping:
             me = self._members.me
             raise ConflictError(
                 f"{name} is deployed on {machine}, where {path} differs from that on {me}",
-                f"for the one on {me}: ood deploy {quote(name)} {quote(path)}; for the other, "
-                f"repeat the command on {machine}",
+                (
+                    Remedy(f"for the one on {me}", f"ood deploy {quote(name)} {quote(path)}"),
+                    f"for the other, repeat the command on {machine}",
+                ),
             )
 
     def _only_here(self, machine: str, what: str) -> ConflictError:

@@ -198,8 +198,8 @@ def _unreachable(machine: str, error: Exception) -> UnreachableError:
     if isinstance(error, ConnectError):
         reason = os.strerror(error.osError) if error.osError else "it doesn't respond"
         return UnreachableError(f"{machine} can't be reached: {reason}", "see: ood doctor")
-    return BrokenError(
-        f"the connection to {machine} was lost", "ood may be restarting there; try again"
+    return BrokenError(f"the connection to {machine} was lost", "try again").with_details(
+        "ood may be restarting there"
     )
 
 

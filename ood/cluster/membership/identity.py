@@ -296,5 +296,5 @@ def _read(path: Path, load: Callable[[bytes], T]) -> T:
         reason = getattr(error, "strerror", None) or "it is damaged"
         raise StartupError(
             f"can't use {path}: {reason}",
-            "restore the file; or remove this server from the cluster and have it join again",
+            ("restore the file", "remove this server from the cluster and have it join again"),
         ) from None

@@ -24,7 +24,7 @@ from ood.cluster.membership.identity import Identity
 from ood.common.atomic import replace_file
 from ood.common.background import Background
 from ood.common.clock import stamp, wall_time
-from ood.errors import ConflictError, NotFoundError, UnavailableError
+from ood.errors import ConflictError, NotFoundError, Remedy, UnavailableError
 from ood.interfaces import IShared, Lease
 from ood.model.cluster.members import Machine
 
@@ -135,8 +135,12 @@ class Roster:
             if entry.machine.name == machine.name:
                 raise ConflictError(
                     f"the cluster already has a server named {machine.name}",
-                    "choose another name with --name; or, if that server is gone: ood cluster "
-                    f"remove {quote(machine.name)}",
+                    (
+                        "choose another name with --name",
+                        Remedy(
+                            "if that server is gone", f"ood cluster remove {quote(machine.name)}"
+                        ),
+                    ),
                 )
             if (entry.machine.address, entry.machine.port) == (machine.address, machine.port):
                 raise ConflictError(

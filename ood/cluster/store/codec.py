@@ -118,8 +118,8 @@ class DocumentCodec:
         if len(content) > DOCUMENT_BYTES_MAX:
             raise StoreError(
                 f"the configuration is too large for a cluster: {len(content)} bytes, compressed",
-                f"at most {DOCUMENT_BYTES_MAX}; look for an app with a large env or many redirects",
-            )
+                "look for an app with a large env or many redirects",
+            ).with_details(f"at most {DOCUMENT_BYTES_MAX}")
         return content
 
     def decode(self, content: bytes, last: Document | None = None) -> tuple[Document, Unread]:

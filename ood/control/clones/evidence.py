@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from shlex import quote
 
-from ood.errors import WorkerError
+from ood.errors import Remedy, WorkerError
 from ood.interfaces.data import IActivityEngine, IDatabases
 from ood.model.deployment.clones import PRODUCTION_IS_CLOSED, InconclusiveError
 from ood.model.document import Document
@@ -21,7 +21,7 @@ def explain_refusal(error: WorkerError) -> None:
     is_refused = any(map(_REFUSED.search, (error.message, *error.log)))
     if is_refused and PRODUCTION_IS_CLOSED not in error.message + error.hint:
         advice = f"if it couldn't connect to its database: {PRODUCTION_IS_CLOSED}"
-        error.hint = "; ".join(filter(None, (advice, error.hint)))
+        error.set_remedies(advice, *error.remedies)
 
 
 async def activity(databases: IDatabases, names: Mapping[str, str]) -> dict[str, int]:
@@ -54,8 +54,13 @@ def unused_databases(
         raise InconclusiveError(
             f"the rehearsal proved nothing, because the clone never used its copy of "
             f"{' or '.join(unused)}",
-            f"{PRODUCTION_IS_CLOSED}. If the home page needs no database, name a page that does: "
-            f"ood config -a {quote(name)} -s healthPath PATH",
+            (
+                PRODUCTION_IS_CLOSED,
+                Remedy(
+                    "if the home page needs no database, name a page that does",
+                    f"ood config -a {quote(name)} -s healthPath PATH",
+                ),
+            ),
         )
     found = [f"{title}, whose copy the clone never used" for title in unused]
     if before and migrated and all(migrated[title] <= before[title] for title in before):

@@ -13,7 +13,7 @@ from ood.control.clones.evidence import activity, unstarted_tasks, unused_databa
 from ood.control.clones.lifecycle import Lifecycle
 from ood.control.deploying.progress import DeploymentProgress
 from ood.data.core.losses import ANY_ROW
-from ood.errors import ConflictError, OodError, WorkerError
+from ood.errors import ConflictError, OodError, Remedy, WorkerError
 from ood.interfaces import IController
 from ood.model.apps.types import NODE
 from ood.model.deployment.clones import CloneOrder, Rehearsal, RehearsalError, new_password
@@ -72,9 +72,9 @@ class Rehearser:
             except WorkerError as error:
                 raise RehearsalError(
                     f"the rehearsal failed, so {name} was not updated: {_of(names, error.message)}",
-                    "; ".join((*omitted, "fix the cause and try again; see: ood help staging")),
+                    Remedy("fix the cause and try again; see", "ood help staging"),
                     error.log or await self._log(clone.name),
-                ) from None
+                ).with_details(*omitted) from None
             progress.step("removing the clone")
         return replace(result, unchecked=(*omitted, *result.unchecked))
 

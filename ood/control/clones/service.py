@@ -16,7 +16,7 @@ from ood.control.clones.copying import Copier
 from ood.control.clones.lifecycle import USER, Lifecycle
 from ood.control.clones.rehearsal import Rehearser
 from ood.control.deploying.progress import DeploymentProgress
-from ood.errors import ConflictError, UnavailableError, WorkerError
+from ood.errors import ConflictError, Remedy, UnavailableError, WorkerError
 from ood.interfaces import IController
 from ood.interfaces.clones import IClones
 from ood.metering import reporting_tasks
@@ -69,12 +69,12 @@ class Clones(TaskService):
         except UnisolatedError as error:
             command = f"ood config -a {quote(name)} -s rehearse unisolated"
             error.suggest(
-                f"to give rehearsals the app's full network access, including email: {command}"
+                Remedy("to give rehearsals the app's full network access, including email", command)
             )
             raise
         except ConflictError as error:
-            unset = f"to update without a rehearsal: ood config -a {quote(name)} --unset rehearse"
-            error.hint = "; ".join(filter(None, (error.hint, unset)))
+            unset = f"ood config -a {quote(name)} --unset rehearse"
+            error.add_remedies(Remedy("to update without a rehearsal", unset))
             raise
         for line in result.lines():
             progress.note(f"rehearsal: {line}")
@@ -114,9 +114,10 @@ class Clones(TaskService):
         try:
             await self._controller.start(name)
         except WorkerError as error:
-            error.hint = (
-                "the clone was removed. If it needs other environment variables or outgoing "
-                "connections, add --no-start, and change its settings before you start it; see: "
-                "ood help staging"
+            error.details = ("the clone was removed",)
+            error.set_remedies(
+                "if it needs other environment variables or outgoing connections, add --no-start, "
+                "and change its settings before you start it",
+                Remedy("see", "ood help staging"),
             )
             raise

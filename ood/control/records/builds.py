@@ -82,10 +82,15 @@ class _Recording:
         if isinstance(error, WorkerError) and not isinstance(error, ReleaseError):
             for text in error.log:
                 self.take(Step(step=self.build.step, elapsed_ms=self.build.elapsed_ms, line=text))
-        reason, hint = ("", "") if error is None else (error.message, error.hint)
-        self.build = msgspec.structs.replace(
-            self.build, state=state, release=release, reason=reason, hint=hint
-        )
+        self.build = msgspec.structs.replace(self.build, state=state, release=release)
+        if error is not None:
+            self.build = msgspec.structs.replace(
+                self.build,
+                reason=error.message,
+                hint=error.hint,
+                details=error.details,
+                remedies=error.remedies,
+            )
         if self._log is not None:
             self._log.close()
         self._save()

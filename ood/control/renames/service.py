@@ -129,8 +129,8 @@ class Renames(TaskService):
         if self.files.has_data(new) or self.databases.of(new):
             raise ConflictError(
                 f"the data of a deleted app named {new} still exists",
-                "choose another name; ood delete keeps an app's data unless you add --purge",
-            )
+                "choose another name",
+            ).with_details("ood delete keeps an app's data unless you add --purge")
 
     def _renamed(self, document: Document, rename: Rename, redirect: bool) -> Document:
         if rename.new in document.apps:

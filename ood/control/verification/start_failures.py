@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from shlex import quote
 
 from ood.detect.databases.diagnosis import add_command, suspicion
-from ood.errors import InvalidError, OodError, ReleaseError, WorkerError
+from ood.errors import InvalidError, OodError, ReleaseError, Remedy, WorkerError
 from ood.model.deployment.verification import VerificationError
 from ood.model.plan import START, Plan
 
@@ -22,12 +22,12 @@ def naming_start_command(name: str, plan: Plan, *, is_new: bool = False) -> Iter
         yield
     except OodError as error:
         if _is_failed_start(error) and (start := plan.entry(START)):
-            how = "repeat the command with" if is_new else f"ood config -a {quote(name)}"
-            origin = (
-                f"if the start command from {start.evidence} is wrong, change it: "
-                f"{how} -s {start.setting} COMMAND"
-            )
-            error.hint = "; ".join(filter(None, (origin, error.hint)))
+            origin = f"if the start command from {start.evidence} is wrong, change it"
+            option = f"-s {start.setting} COMMAND"
+            if is_new:
+                error.add_remedies(f"{origin}: repeat the command with {option}")
+            else:
+                error.add_remedies(Remedy(origin, f"ood config -a {quote(name)} {option}"))
         raise
 
 
@@ -42,4 +42,4 @@ def _is_failed_start(error: OodError) -> bool:
 def suggest_databases(error: WorkerError, name: str, engines: Sequence[str]) -> None:
     """Name the databases that a failed app seems to lack, unless its error already does."""
     new = (engine for engine in engines if add_command(name, engine) not in str(error))
-    error.hint = "; ".join(filter(None, (error.hint, *(suspicion(name, one) for one in new))))
+    error.set_remedies(*(suspicion(name, engine) for engine in new), *error.remedies)

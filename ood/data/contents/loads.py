@@ -16,7 +16,7 @@ from ood.data.contents.journal import Replacement
 from ood.data.contents.saved import SavedDatabase
 from ood.data.core.external_data import LOCAL_HOSTS
 from ood.data.logins import includes, is_same
-from ood.errors import ConflictError, MissingPackagesError, NotFoundError, OodError
+from ood.errors import ConflictError, MissingPackagesError, NotFoundError, OodError, Remedy
 from ood.interfaces.data import IDatabases, IRetainingEngine, IStagingEngine
 from ood.model.copies import Gap, split_remarks
 from ood.model.logins import Login
@@ -181,8 +181,14 @@ class Loads:
                 raise ConflictError(
                     f"on the destination server, {_described(login)} already has tables, so "
                     f"{self.name} would use those instead of its own",
-                    "if they are outdated, as after a failed move, drop them there; if both "
-                    f"servers reach the same database at that address, detach it here: {command}",
+                    (
+                        "if they are outdated, as after a failed move, drop them there",
+                        Remedy(
+                            "if both servers reach the same database at that address, "
+                            "detach it here",
+                            f"{command}",
+                        ),
+                    ),
                 )
 
     def _staging(self, login: Login) -> IStagingEngine | None:

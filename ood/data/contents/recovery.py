@@ -22,7 +22,7 @@ from ood.common.background import Background, to_the_end
 from ood.data.contents.journal import ABANDONED, CLEANING, COMMITTED, REPLACING, Replacement
 from ood.data.contents.replacing import Replacer
 from ood.data.core.external_data import is_within
-from ood.errors import ConflictError, OodError
+from ood.errors import ConflictError, OodError, Remedy
 from ood.model.copies import rollback_command
 
 RETRY_SECONDS = (5.0, 15.0, 60.0, 300.0)
@@ -149,8 +149,13 @@ class Recovery:
                 snapshot = Path(work.copy).name if work else "SNAPSHOT"
                 raise ConflictError(
                     f"{app}: {reason}",
-                    "fix that, and repeat this command; or discard the replaced data permanently: "
-                    f"ood snapshots remove {quote(app)} {quote(snapshot)}",
+                    (
+                        "fix that, and repeat this command",
+                        Remedy(
+                            "discard the replaced data permanently",
+                            f"ood snapshots remove {quote(app)} {quote(snapshot)}",
+                        ),
+                    ),
                 )
 
     def _record(self, name: str, error: Exception) -> None:

@@ -167,7 +167,7 @@ class Replacer:
             if work.directories:
                 await self.releases.repair(name, settings_of(name, work.after))
         except OodError as error:
-            notes.append(error.message)
+            notes += (error.message, *map(str, error.remedies))
         notes += await self._resume_site(name, work, work.after)
         if work.trees is None:
             await self._clean(name, replace(work, staged=(), made=()))

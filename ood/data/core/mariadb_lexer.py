@@ -266,8 +266,8 @@ class Lexer:
         return DumpError(
             f"line {self._line_at(position)} of the dump has a command for the client program: "
             + shown(command),
-            "ood loads only SQL; remove the command",
-        )
+            "remove the command",
+        ).with_details("ood loads only SQL")
 
     def _follow_mode(self, statement: Statement) -> None:
         """Track ``sql_mode``, which dumps save in variables, change and restore."""

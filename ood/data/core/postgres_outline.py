@@ -189,8 +189,8 @@ class Outline:
             if database.has_rows:
                 raise DumpError(
                     "the dump has rows but no tables, as with pg_dump --data-only",
-                    "a load replaces everything; to add rows, pipe SQL into ood database shell",
-                )
+                    "to add rows, pipe SQL into ood database shell",
+                ).with_details("a load replaces everything")
             if not self._pg_dumps:
                 raise DumpError("the dump is empty: it has no statement that creates anything")
         return Summary(

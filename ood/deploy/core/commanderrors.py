@@ -6,8 +6,11 @@ import re
 import shlex
 from collections import deque
 from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import NamedTuple
 
-from ood.errors import without_logins
+from ood.errors import Hint, ReleaseError, Remedy, without_logins
 from ood.text.cutting import cut
 from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
@@ -15,103 +18,221 @@ from ood.text.phrases import UNSET_VARIABLE
 LINES_KEPT = 20
 """Last lines to include in an error."""
 
-DISK_FULL = ("the disk is full", "free some space, then deploy again")
-"""The reason, and what to do about it."""
-NO_COMPILER = "the app has native code to compile, and no compiler is installed"
-UNSET = "it requires an environment variable that is not set"
-UNREACHABLE = "the server can't be reached"
-UNEXPLAINED = "see the lines above"
-"""The hint for a failure without a known reason."""
-NPM_GAVE_UP = "npm exited without giving a reason, which happens when downloads keep failing"
+SEE_ABOVE = "see the lines above"
+
+
+class FailureKind(Enum):
+    """The causes of a failed command that ood investigates further."""
+
+    OTHER = auto()
+    UNEXPLAINED = auto()
+    UNSET_VARIABLE = auto()
+    NO_COMPILER = auto()
+    NO_CONNECTION = auto()
+    """To a host that the output doesn't name."""
+    NPM_GAVE_UP = auto()
+
+
+@dataclass(frozen=True)
+class Explanation:
+    """Why a command failed, and what to do about it.
+
+    :ivar cause: empty if it is unknown.
+    """
+
+    cause: str
+    hint: Hint = ""
+    kind: FailureKind = FailureKind.OTHER
+    detail: str = ""
+
+
+class CommandFailedError(ReleaseError):
+    """A command of a deployment has failed."""
+
+    def __init__(self, message: str, explanation: Explanation, log: tuple[str, ...]) -> None:
+        super().__init__(message, explanation.hint, log)
+        self.with_details(explanation.detail)
+        self.kind = explanation.kind
+
+
+def failure_kind(error: ReleaseError) -> FailureKind:
+    return error.kind if isinstance(error, CommandFailedError) else FailureKind.OTHER
+
+
+class _Rule(NamedTuple):
+    """A pattern in a command's output, with the fields of its :class:`Explanation`.
+
+    ``<key value>`` at the end of a hint stands for the way to give the app that setting.
+    """
+
+    pattern: str
+    cause: str
+    hint: Hint = ""
+    kind: FailureKind = FailureKind.OTHER
+    detail: str = ""
+
+
+DISK_FULL = Explanation("the disk is full", "free some space, then deploy again")
 _REASONS = (
-    (r"ENOSPC|No space left on device", *DISK_FULL),
-    (r"EDQUOT|[Dd]isk quota exceeded", "the user's disk quota is exceeded", "raise it"),
-    (r"JavaScript heap out of memory",
-     "it ran out of memory at the Node.js heap limit",
-     "if the server has enough memory or swap (ood help memory), "
-     "<env.NODE_OPTIONS --max-old-space-size=4096>"),
-    (r"[Ff]ailed to replace env in config|[Ee]nvironment variable not found"
-     r"|[Mm]issing (?:required )?env|[Ee]nvironment variables? (?:is|are) (?:not|missing|required)"
-     r"|environment variables are not defined|[Ii]nvalid environment variables"
-     rf"|Cannot resolve environment variable|{UNSET_VARIABLE}",
-     f"{UNSET}: NAME",
-     "<env.NAME VALUE>"),
-    (r"npm (error|ERR!) code E40[13]|ERR_PNPM_FETCH_40[13]|YN0041"
-     r"|Request failed \\?\"40[13]|: authentication required",
-     "a registry denied access to one of the app's packages",
-     "put a line such as //registry.example/:_authToken=${NPM_TOKEN} into the app's .npmrc; for "
-     "the token, <env.NPM_TOKEN VALUE>"),
+    _Rule(r"ENOSPC|No space left on device", DISK_FULL.cause, DISK_FULL.hint),
+    _Rule(r"EDQUOT|[Dd]isk quota exceeded", "the user's disk quota is exceeded", "raise it"),
+    _Rule(
+        r"JavaScript heap out of memory",
+        "it ran out of memory at the Node.js heap limit",
+        "if the server has enough memory or swap (ood help memory), "
+        "<env.NODE_OPTIONS --max-old-space-size=4096>",
+    ),
+    _Rule(
+        r"[Ff]ailed to replace env in config|[Ee]nvironment variable not found"
+        r"|[Mm]issing (?:required )?env"
+        r"|[Ee]nvironment variables? (?:is|are) (?:not|missing|required)"
+        r"|environment variables are not defined|[Ii]nvalid environment variables"
+        rf"|Cannot resolve environment variable|{UNSET_VARIABLE}",
+        "it requires an environment variable that is not set",
+        "<env.NAME VALUE>",
+        FailureKind.UNSET_VARIABLE,
+    ),
+    _Rule(
+        r"npm (error|ERR!) code E40[13]|ERR_PNPM_FETCH_40[13]|YN0041"
+        r"|Request failed \\?\"40[13]|: authentication required",
+        "a registry denied access to one of the app's packages",
+        "put a line such as //registry.example/:_authToken=${NPM_TOKEN} into the app's .npmrc; "
+        "for the token, <env.NPM_TOKEN VALUE>",
+    ),
     # Checked before network errors: packages are compiled if no binary could be downloaded.
-    (r"gyp ERR! .*(?:not found: make|any Python installation)"
-     r"|make: (?:g\+\+|c\+\+|gcc|cc): No such"
-     r"|cannot execute .(?:cc1|cc1plus|as).:|fatal error: (?:stdio|stdlib|features)\.h: No such",
-     NO_COMPILER,
-     "install one, then repeat the command: apt install build-essential python3"),
-    (r"Required configuration option 'client' is missing",
-     "knex finds no settings for production in its knexfile",
-     "in the source code, make the settings that file's default export, then repeat the command"),
-    (r"ENOENT[^\n]* scandir '[^'\n]*migrations?'",
-     "the source code lacks the migrations that create the app's tables",
-     "ask the app's developer for them"),
-    (r"because ensurepip is not",
-     "it creates a Python virtual environment, and the venv module is not installed",
-     "install it, then repeat the command: apt install python3-venv"),
-    (r"is not a member of .?v8::|error: [^\n]*\bv8::",
-     "one of the app's native modules doesn't support this Node.js version",
-     "to use an older version, <node OLDER>"),
-    (r"invalid mode: 'rU'|No module named '?distutils",
-     "the app has old native code that the system's Python is too new to compile",
-     "check that the download host for its prebuilt binary, shown above, is reachable; newer "
-     "versions of the package don't need these tools"),
-    (r'The engine "node" is incompatible|npm (error|ERR!) code EBADENGINE'
-     r"|ERR_PNPM_UNSUPPORTED_ENGINE",
-     "one of the app's packages requires another Node.js version",
-     "to use a matching version, <node VERSION>"),
-    (r"npm (error|ERR!) code ERESOLVE",
-     "the app's packages require conflicting versions of another package",
-     "another version of the app may not have this conflict; --ref chooses a tag or branch"),
-    (r"dubious ownership", "the repository belongs to another user",
-     "deploy it by its own path, or as an archive"),
-    (r"short (object ID|SHA1) \w+ is ambiguous",
-     "several commits begin with that ID", "use a longer commit ID"),
-    (r"couldn't find remote ref|not our ref|unadvertised object|Needed a single revision",
-     "the repository has no such branch, tag or commit",
-     "check its spelling, and that it was pushed"),
-    (r"Permission denied \(publickey|could not read Username|Authentication failed"
-     r"|terminal prompts disabled",
-     "the app's user has no access to the repository", "give that user a key or a token"),
-    (r"Host key verification failed",
-     "the server's SSH key has changed",
-     "if this is expected, remove the old one as described above, then deploy again"),
-    (r"Could not resolve host|EAI_AGAIN|ENOTFOUND|Connection refused|ECONNREFUSED"
-     r"|Couldn't connect to server|Connection timed out|ETIMEDOUT|ESOCKETTIMEDOUT"
-     r"|Network is unreachable",
-     UNREACHABLE, "check the network connection, and the firewall's rules"),
-    (r"does not appear to be a git repository", "the git repository doesn't exist",
-     "check the URL; a local repository must exist on every server that builds the app"),
-    (r"[Rr]epository .* not found|is this a git repository",
-     "the git repository doesn't exist", "check the URL"),
-    (r"npm (error|ERR!) code (E404|ETARGET)|ERR_PNPM_(FETCH_404|NO_MATCHING_VERSION)"
-     r"|Couldn't find (any versions for|package) ",
-     "a package, or this version of it, is not in the registry",
-     "its name is in the lines above; another version of the app may not need it"),
+    _Rule(
+        r"gyp ERR! .*(?:not found: make|any Python installation)"
+        r"|make: (?:g\+\+|c\+\+|gcc|cc): No such"
+        r"|cannot execute .(?:cc1|cc1plus|as).:|fatal error: (?:stdio|stdlib|features)\.h: No such",
+        "the app has native code to compile, and no compiler is installed",
+        Remedy("install one, then repeat the command", "apt install build-essential python3"),
+        FailureKind.NO_COMPILER,
+    ),
+    _Rule(
+        r"Required configuration option 'client' is missing",
+        "knex finds no settings for production in its knexfile",
+        "in the source code, make the settings that file's default export, then repeat the command",
+    ),
+    _Rule(
+        r"ENOENT[^\n]* scandir '[^'\n]*migrations?'",
+        "the source code lacks the migrations that create the app's tables",
+        "ask the app's developer for them",
+    ),
+    _Rule(
+        r"because ensurepip is not",
+        "it creates a Python virtual environment, and the venv module is not installed",
+        Remedy("install it, then repeat the command", "apt install python3-venv"),
+    ),
+    _Rule(
+        r"is not a member of .?v8::|error: [^\n]*\bv8::",
+        "one of the app's native modules doesn't support this Node.js version",
+        "to use an older version, <node OLDER>",
+    ),
+    _Rule(
+        r"invalid mode: 'rU'|No module named '?distutils",
+        "the app has old native code that the system's Python is too new to compile",
+        (
+            "check that the download host for its prebuilt binary, shown above, is reachable",
+            "update the package: newer versions don't need these tools",
+        ),
+    ),
+    _Rule(
+        r'The engine "node" is incompatible|npm (error|ERR!) code EBADENGINE'
+        r"|ERR_PNPM_UNSUPPORTED_ENGINE",
+        "one of the app's packages requires another Node.js version",
+        "to use a matching version, <node VERSION>",
+    ),
+    _Rule(
+        r"npm (error|ERR!) code ERESOLVE",
+        "the app's packages require conflicting versions of another package",
+        "another version of the app may not have this conflict; --ref chooses a tag or branch",
+    ),
+    _Rule(
+        r"dubious ownership",
+        "the repository belongs to another user",
+        "deploy it by its own path, or as an archive",
+    ),
+    _Rule(
+        r"short (object ID|SHA1) \w+ is ambiguous",
+        "several commits begin with that ID",
+        "use a longer commit ID",
+    ),
+    _Rule(
+        r"couldn't find remote ref|not our ref|unadvertised object|Needed a single revision",
+        "the repository has no such branch, tag or commit",
+        "check its spelling, and that it was pushed",
+    ),
+    _Rule(
+        r"Permission denied \(publickey|could not read Username|Authentication failed"
+        r"|terminal prompts disabled",
+        "the app's user has no access to the repository",
+        "give that user a key or a token",
+    ),
+    _Rule(
+        r"Host key verification failed",
+        "the server's SSH key has changed",
+        "if this is expected, remove the old one as described above, then deploy again",
+    ),
+    _Rule(
+        r"Could not resolve host|EAI_AGAIN|ENOTFOUND|Connection refused|ECONNREFUSED"
+        r"|Couldn't connect to server|Connection timed out|ETIMEDOUT|ESOCKETTIMEDOUT"
+        r"|Network is unreachable",
+        "the server can't be reached",
+        "check the network connection, and the firewall's rules",
+        FailureKind.NO_CONNECTION,
+    ),
+    _Rule(
+        r"does not appear to be a git repository",
+        "the git repository doesn't exist",
+        "check the URL",
+        detail="a local repository must exist on every server that builds the app",
+    ),
+    _Rule(
+        r"[Rr]epository .* not found|is this a git repository",
+        "the git repository doesn't exist",
+        "check the URL",
+    ),
+    _Rule(
+        r"npm (error|ERR!) code (E404|ETARGET)|ERR_PNPM_(FETCH_404|NO_MATCHING_VERSION)"
+        r"|Couldn't find (any versions for|package) ",
+        "a package, or this version of it, is not in the registry",
+        (
+            "correct its name or version in the source code, then repeat the command",
+            "deploy another version of the app, which may not need it",
+        ),
+        detail="its name is in the lines above",
+    ),
     # If the app's user can't enter a directory in PATH, the error is "permission denied".
-    (r"(?m)^(?:/bin/)?(?:ba|da)?sh: (?:line )?(?:\d+: )?"
-     r"(?:\S+: (?:command )?not found|[\w-]+: Permission denied)$",
-     "it runs a program that is not in package.json",
-     "add its package to devDependencies (for tsc, this is typescript), and deploy again"),
-    (r"Could not resolve \"\.{1,2}/|Can't resolve '\.{1,2}/|Cannot find module '\.{1,2}/",
-     "an imported file is missing, or its name differs in case",
-     "add or rename that file in the source code: on Linux, Page.js and page.js are two files"),
-    (r"EACCES|Permission denied", "the app's user doesn't have permission", "see the lines above"),
-    (r"npm (error|ERR!) code EUSAGE|ERR_PNPM_OUTDATED_LOCKFILE|error Your lockfile needs to be",
-     "package.json and the lock file don't match",
-     "remove the lock file from the source code, or replace it with an up-to-date one"),
-    (r"Exit handler never called|cb\(\) never called", NPM_GAVE_UP,
-     "check that this server can reach the registry and the hosts in the lock file"),
-)  # fmt: skip
-"""Pattern, reason and hint; ``<key value>`` stands for the way to give the app that setting."""
-_SETTING = re.compile(r"<(\S+) (.+)>$")
+    _Rule(
+        r"(?m)^(?:/bin/)?(?:ba|da)?sh: (?:line )?(?:\d+: )?"
+        r"(?:\S+: (?:command )?not found|[\w-]+: Permission denied)$",
+        "it runs a program that is not in package.json",
+        "add its package to devDependencies (for tsc, this is typescript), and deploy again",
+    ),
+    _Rule(
+        r"Could not resolve \"\.{1,2}/|Can't resolve '\.{1,2}/|Cannot find module '\.{1,2}/",
+        "an imported file is missing, or its name differs in case",
+        "add or rename that file in the source code: on Linux, Page.js and page.js are two files",
+    ),
+    _Rule(
+        r"EACCES|Permission denied",
+        "the app's user doesn't have permission",
+        kind=FailureKind.UNEXPLAINED,
+        detail=SEE_ABOVE,
+    ),
+    _Rule(
+        r"npm (error|ERR!) code EUSAGE|ERR_PNPM_OUTDATED_LOCKFILE|error Your lockfile needs to be",
+        "package.json and the lock file don't match",
+        "remove the lock file from the source code, or replace it with an up-to-date one",
+    ),
+    _Rule(
+        r"Exit handler never called|cb\(\) never called",
+        "npm exited without giving a reason, which happens when downloads keep failing",
+        "check that this server can reach the registry and the hosts in the lock file",
+        FailureKind.NPM_GAVE_UP,
+    ),
+)
+_SETTING = re.compile(r"(.*)<(\S+) (.+)>")
 _LOG_FILE = re.compile(
     r"A complete log of this run|For a full report see|/_logs/\S+(?:\.log|\.txt)$"
     r"|yarn-error\.log"
@@ -186,7 +307,7 @@ class CommandErrors:
             return tuple(self._last)
         return (self._explanatory[first], *self._last)
 
-    def explain(self, app: str = "") -> tuple[str, str]:
+    def explain(self, app: str = "") -> Explanation:
         """Return why the command failed, and what to do about it.
 
         :param app: the app's name; empty if it exists only once this build has succeeded.
@@ -195,23 +316,18 @@ class CommandErrors:
         found = min(self._explanatory, default=None) if found is None else found
         if found is None:
             thrown = next(filter(None, map(_THROWN.match, reversed(self._last))), None)
-            return thrown[1] if thrown else "", UNEXPLAINED
-        _, reason, hint = _REASONS[found]
+            return Explanation(thrown[1] if thrown else "", "", FailureKind.UNEXPLAINED, SEE_ABOVE)
+        _, cause, hint, kind, detail = _REASONS[found]
         text = "\n".join(self.lines)
-        if host := _HOST.search(text):
-            reason = reason.replace("the server", host[1])
-        if "NAME" in reason:
-            names = _VARIABLE.findall(text)
-            reason = reason.replace("NAME", names[0]) if names else reason.removesuffix(": NAME")
-            hint = hint.replace("NAME", names[0]) if names else hint
-        if "OLDER" in hint:
-            used = _IN_USE.search(text)
-            older = (int(used[1] or used[2]) - 1) // 2 * 2 if used else OLDER_USUAL
-            hint = hint.replace("OLDER", str(older))
-        if "VERSION>" in hint:
-            node = _NODE.search(text)
-            hint = hint.replace("VERSION>", f"{node[1].strip() if node else 'lts'}>")
-        return reason, _SETTING.sub(lambda found: _way_to_set(app, found[1], found[2]), hint)
+        if kind is FailureKind.NO_CONNECTION and (host := _HOST.search(text)):
+            cause, kind = f"{host[1]} can't be reached", FailureKind.OTHER
+        if kind is FailureKind.UNSET_VARIABLE and (variable := _VARIABLE.search(text)):
+            cause = f"{cause}: {variable[0]}"
+        if isinstance(hint, str) and (setting := _SETTING.fullmatch(hint)):
+            lead, key, value = setting.groups()
+            known = _placeholders(text)
+            hint = _way_to_set(lead, app, known.get(key, key), known.get(value, value))
+        return Explanation(cause, hint, kind, detail)
 
 
 class PrintedError:
@@ -242,17 +358,27 @@ def names_log_file(line: str) -> bool:
     return _LOG_FILE.search(line) is not None
 
 
-def _way_to_set(app: str, key: str, value: str) -> str:
+def _placeholders(output: str) -> dict[str, str]:
+    """Return what a command's output says about the keys and values in the rules' hints."""
+    variable, used, required = (each.search(output) for each in (_VARIABLE, _IN_USE, _NODE))
+    return {
+        "env.NAME": f"env.{variable[0] if variable else 'NAME'}",
+        "OLDER": str((int(used[1] or used[2]) - 1) // 2 * 2 if used else OLDER_USUAL),
+        "VERSION": required[1].strip() if required else "lts",
+    }
+
+
+def _way_to_set(lead: str, app: str, key: str, value: str) -> Remedy:
     if app:
         command = shlex.join(("ood", "config", "-a", app, "-s", key, value))
-        return f"run this, then try again: {command}"
+        return Remedy(f"{lead}run this, then try again", command)
     option, _, variable = key.partition(".")
     argument = f"{variable}={value}" if variable else value
-    return f"repeat the command with: --{option} {shlex.quote(argument)}"
+    return Remedy(f"{lead}repeat the command with: --{option} {shlex.quote(argument)}")
 
 
 def _reason(lines: Iterable[str]) -> int | None:
     """Return the index of the first reason in ``lines``."""
     text = "\n".join(lines)
-    found = (number for number, (pattern, _, _) in enumerate(_REASONS) if re.search(pattern, text))
+    found = (number for number, rule in enumerate(_REASONS) if re.search(rule.pattern, text))
     return next(found, None)

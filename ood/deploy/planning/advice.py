@@ -6,17 +6,16 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from shlex import join
 
-from ood.deploy.core.commanderrors import UNEXPLAINED
 from ood.deploy.planning.situation import Situation
-from ood.errors import ReleaseError
+from ood.errors import ReleaseError, Remedy
 from ood.model.plan import Entry
 
 
-def how_to_set(situation: Situation, key: str, value: str) -> str:
+def how_to_set(situation: Situation, purpose: str, key: str, value: str) -> Remedy:
     """Return the way to change a setting after a failure, when a new app doesn't exist."""
     if situation.is_first:
-        return f"repeat the command with {join(('-s', key, value))}"
-    return join(("ood", "config", "-a", situation.name, "-s", key, value))
+        return Remedy(f"{purpose}: repeat the command with {join(('-s', key, value))}")
+    return Remedy(purpose, join(("ood", "config", "-a", situation.name, "-s", key, value)))
 
 
 @contextmanager
@@ -25,11 +24,6 @@ def attributed(situation: Situation, step: Entry) -> Iterator[None]:
     try:
         yield
     except ReleaseError as error:
-        origin = (
-            f"if the {step.kind} command from {step.evidence} is wrong, change it: "
-            f"{how_to_set(situation, step.setting, 'COMMAND')}"
-        )
-        # The likeliest remedy comes last, where it is easy to copy.
-        hints = (error.hint, origin) if error.hint == UNEXPLAINED else (origin, error.hint)
-        error.hint = "; ".join(filter(None, hints))
+        origin = f"if the {step.kind} command from {step.evidence} is wrong, change it"
+        error.add_remedies(how_to_set(situation, origin, step.setting, "COMMAND"))
         raise

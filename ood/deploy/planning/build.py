@@ -82,7 +82,10 @@ def check_buildable(situation: Situation) -> None:
         and not facts.recipe.builds
         and BUILD_COMMAND not in situation.commands
     ):
-        hint = f"deploy without --build, or {how_to_set(situation, BUILD_COMMAND, 'COMMAND')}"
+        hint = (
+            "deploy without --build",
+            how_to_set(situation, "to set a build command", BUILD_COMMAND, "COMMAND"),
+        )
         raise ReleaseError("package.json has no build script", hint)
     check_inside(facts.directory, facts.base, facts.command_directory)
 

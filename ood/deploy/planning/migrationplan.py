@@ -12,7 +12,7 @@ from ood.deploy.planning.migration import LEFT_TO_SERVER, MAY_REPLACE, NOT_EMPTY
 from ood.deploy.planning.orms import unknown_version
 from ood.deploy.planning.situation import Situation
 from ood.detect.schema.facts import RELEASE_COMMAND, SETS_UP, Step
-from ood.errors import ReleaseError
+from ood.errors import ReleaseError, Remedy
 from ood.model.data.tables import listed
 from ood.model.plan import DECLARED, EDIT, NONE, RELEASE, SKIP, Entry, Plan, Suggestion
 from ood.system.command import OWN_PROGRAMS
@@ -97,9 +97,11 @@ def refusal(situation: Situation, decision: Decision) -> UndecidedMigrationError
     return UndecidedMigrationError(
         f'"{step.name}" has changed ({listed(decision.changes)}), and ood can\'t tell whether '
         f"it is safe to run on the app's data{caution}",
-        f"to run it at every deployment, after a snapshot: {_adopting(situation, step)}; "
-        f"to change the tables yourself: {_setting(situation, NONE)}; then update again",
-    )
+        (
+            Remedy("to run it at every deployment, after a snapshot", _adopting(situation, step)),
+            Remedy("to change the tables yourself", _setting(situation, NONE)),
+        ),
+    ).with_details("choose one of these, then update again")
 
 
 def guessed(situation: Situation, step: Step) -> str:

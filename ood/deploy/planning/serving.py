@@ -74,7 +74,7 @@ def built(situation: Situation, facts: ServingFacts) -> ServingFacts:
     if facts.server or facts.site:
         return facts
     if situation.app.type != STATIC:
-        hint = f"to set it: {how_to_set(situation, 'root', 'DIR')}"
+        hint = how_to_set(situation, "to set it", "root", "DIR")
         raise ReleaseError(
             "startCommand is none, but ood can't tell which directory to serve", hint
         )

@@ -27,7 +27,7 @@ from ood.detect.building.managers import LOCK_FILES, manager_of
 from ood.detect.core.plan import PackageManager
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
 from ood.detect.directory import TEXT_BYTES_MAX, Directory
-from ood.errors import ReleaseError
+from ood.errors import ReleaseError, Remedy
 from ood.model.security.vulnerabilities import Fix
 from ood.system.command import NodeRuntime
 
@@ -110,10 +110,8 @@ class Fixing:
         except ReleaseError as error:
             quoted = quote(self._steps.context.env["OOD_APP"])
             names = ",".join(sorted({name for fix in fixes for name in fix.advisories}))
-            waive = (
-                f"to deploy without the fix: ood config -a {quoted} -s acknowledged {quote(names)}"
-            )
-            error.hint = "; ".join(filter(None, (error.hint, waive)))
+            waive = f"ood config -a {quoted} -s acknowledged {quote(names)}"
+            error.add_remedies(Remedy("to deploy without the fix", waive))
             raise
 
     async def _apply(self, fixes: Sequence[Fix], earlier: Callable[[str], str]) -> Fixed:

@@ -11,7 +11,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from ood.common import userfiles
-from ood.deploy.core.commanderrors import NPM_GAVE_UP
+from ood.deploy.core.commanderrors import FailureKind, failure_kind
 from ood.deploy.core.installvariables import SETTINGS_FILES
 from ood.deploy.core.mirrors import YARN_REGISTRY, is_public, mirrors_in, without_mirrors
 from ood.deploy.core.pinning import LOCK_BYTES_MAX
@@ -112,8 +112,11 @@ class Mirrors:
             if (first := next(private, None)) and any(map(_ABSENT.search, error.log)):
                 lacks = f"the configured registry lacks a package of {self._path}"
                 log = (*first.log, *error.log)
-                raise ReleaseError(f"{lacks}, and {first.message}", first.hint, log) from None
-            for mirror, url in self._configured.items() if NPM_GAVE_UP in error.message else ():
+                raise ReleaseError(f"{lacks}, and {first.message}", log=log).with_advice_of(
+                    first
+                ) from None
+            gave_up = failure_kind(error) is FailureKind.NPM_GAVE_UP
+            for mirror, url in self._configured.items() if gave_up else ():
                 if failure := await self._try(mirror, url):
                     raise failure from None
             raise

@@ -16,10 +16,10 @@ from ood.common.cgroups import builds_group
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.deploy.core.commanderrors import (
     DISK_FULL,
-    NO_COMPILER,
-    UNREACHABLE,
-    UNSET,
     CommandErrors,
+    CommandFailedError,
+    Explanation,
+    FailureKind,
     names_log_file,
 )
 from ood.deploy.core.installvariables import (
@@ -31,7 +31,7 @@ from ood.deploy.core.installvariables import (
 from ood.deploy.core.reuse import is_refused_write
 from ood.deploy.releases.reuse import Reuse
 from ood.detect.directory import Directory
-from ood.errors import MissingProgramError, ReleaseError
+from ood.errors import MissingProgramError, ReleaseError, Remedy
 from ood.system.accounts import SystemUser
 from ood.system.command import ResolvedCommand
 from ood.system.confinement import messages, outgoing
@@ -247,24 +247,28 @@ class Steps:
                 on_start=on_start,
             )
         if outcome.fault:
-            reason, hint = errors.explain("" if context.is_first else context.env["OOD_APP"])
-            if not reason and shutil.disk_usage(context.target).free < FULL_BYTES:
-                reason, hint = DISK_FULL
+            why = errors.explain("" if context.is_first else context.env["OOD_APP"])
+            if not why.cause and shutil.disk_usage(context.target).free < FULL_BYTES:
+                why = DISK_FULL
             was_killed = outcome.signal == signal.SIGKILL or outcome.status == CHILD_KILLED
             if was_killed and kills.rose():
-                reason, hint = "the server ran out of memory", ADD_MEMORY
+                why = Explanation("the server ran out of memory", ADD_MEMORY)
             if seconds is None and outcome.timed_out:
                 minutes = math.ceil(2 * context.build_seconds / 60)
-                reason, hint = "", f"to give it more time: ood config -s buildTimeout {minutes:d}m"
-            may_be_refused = not reason or reason.startswith((UNSET, UNREACHABLE))
+                longer = f"ood config -s buildTimeout {minutes:d}m"
+                why = Explanation("", Remedy("to give it more time", longer))
+            may_be_refused = not why.cause or why.kind in {
+                FailureKind.UNSET_VARIABLE,
+                FailureKind.NO_CONNECTION,
+            }
             if may_be_refused and not outcome.timed_out:
-                reason, hint = self._refusal(errors.lines, installing) or (reason, hint)
-            why = reason or f"it {outcome.fault}"
-            message, path = f"{self._step} failed: {why}", base.get("PATH", SYSTEM_PATH)
-            for name, package in COMPILERS.items() if reason == NO_COMPILER else ():
+                why = self._refusal(errors.lines, installing) or why
+            cause = why.cause or f"it {outcome.fault}"
+            message, path = f"{self._step} failed: {cause}", base.get("PATH", SYSTEM_PATH)
+            for name, package in COMPILERS.items() if why.kind is FailureKind.NO_COMPILER else ():
                 if shutil.which(name, path=path) is None:
                     raise MissingProgramError(message, package, errors.lines)
-            raise ReleaseError(message, hint, errors.lines)
+            raise CommandFailedError(message, why, errors.lines)
         if was_refused and self.reuse.has_links and not self.has_migrated:
             # A script may go on after an error. The build is repeated with packages of its own.
             raise ReleaseError(f"{self._step} failed: it couldn't change a reused package")
@@ -318,8 +322,8 @@ class Steps:
             return stages.fetching
         return stages.installing if installing else stages.building
 
-    def _refusal(self, lines: Sequence[str], installing: bool) -> tuple[str, str] | None:
-        """Return reason and hint for a command that its confinement has stopped."""
+    def _refusal(self, lines: Sequence[str], installing: bool) -> Explanation | None:
+        """Explain the failure of a command that its confinement has stopped."""
         stages = self.context.confinement
         if stages is None or self._fetching:
             return None
@@ -329,7 +333,9 @@ class Steps:
             examiner = stages.examiner
             names = (*examiner.app.install_env, *named)
             advice = messages.advise(examiner.name, "installEnv", names, examiner.then)
-            return f"install scripts of dependencies don't get {', '.join(named)}", advice
+            return Explanation(
+                f"install scripts of dependencies don't get {', '.join(named)}", advice
+            )
         attempts = (attempt for line in lines for attempt in messages.attempts(line))
         refusal = next(filter(None, map(stages.examiner.refusal, attempts)), None)
-        return None if refusal is None else (refusal.explanation, refusal.advice)
+        return None if refusal is None else Explanation(refusal.explanation, refusal.advice)

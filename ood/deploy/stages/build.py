@@ -153,7 +153,8 @@ class Build:
         if may_have_frontend(self._situation):
             raise error
         self._frontend = None
-        self.notes.append(f"warning: deployed without its front end: {error.message}; {error.hint}")
+        self.notes.append(f"warning: deployed without its front end: {error.message}")
+        self.notes += (*error.details, *map(str, error.remedies))
 
     async def _carry_out(self, job: Job, runtime: NodeRuntime) -> Job:
         """Return the job that has succeeded."""
@@ -184,7 +185,7 @@ class Build:
             raise self._type_errors
         if frontend and facts.server and not (facts.pages or facts.handed_pages):
             reason = f"the build in {frontend.recipe.directory or '.'} produced no index.html"
-            hint = f"to build it another way: {how_to_set(situation, BUILD_COMMAND, 'COMMAND')}"
+            hint = how_to_set(situation, "to build it another way", BUILD_COMMAND, "COMMAND")
             self._drop_frontend(self._type_errors or ReleaseError(reason, hint))
         if facts.needs_md4:
             try:  # Node 16 and older still have that hash, and reject the option

@@ -13,7 +13,7 @@ from msgspec import structs
 
 from ood.common.rights import check_rights
 from ood.deploy.core import drizzle
-from ood.deploy.core.commanderrors import UNEXPLAINED, UNSET, PrintedError
+from ood.deploy.core.commanderrors import FailureKind, PrintedError, failure_kind
 from ood.deploy.core.migrationcommands import CLIENTS, at_each_start, at_first_start
 from ood.deploy.planning import migrationplan, pending
 from ood.deploy.planning.advice import attributed, how_to_set
@@ -40,7 +40,7 @@ from ood.detect.schema.facts import (
     StartupFacts,
     Step,
 )
-from ood.errors import ReleaseError
+from ood.errors import ReleaseError, Remedy
 from ood.model.data.engines import MONGODB, SQL, SQLITE
 from ood.model.data.tables import has_own_tables, is_journal, listed
 from ood.model.deployment.release import MIGRATING, Tables
@@ -281,8 +281,11 @@ class Migration:
             return
         error = ReleaseError(
             f"{step.name} did not apply the schema: it failed, or would drop data",
-            "to rename a table or column, change it by hand and update again; to accept the data "
-            f"loss, use drizzle-kit push --force as {RELEASE_COMMAND} for one update",
+            (
+                "to rename a table or column, change it by hand and update again",
+                f"to accept the data loss, use drizzle-kit push --force as {RELEASE_COMMAND} for"
+                " one update",
+            ),
             tuple(output),
         )
         if not self._decision.is_empty:
@@ -352,7 +355,7 @@ class Migration:
             hint = f"to create the app's database, add: --database {quote(','.join(missing))}"
             hint = hint if situation.is_first else advice(situation.name, missing[0])
             return ReleaseError(error.message, hint, error.log)
-        found = (
+        found: tuple[str, str | Remedy] | None = (
             self._provided.unreached
             or refused_login(situation.facts.databases, self._database.engine, "\n".join(error.log))
             or self._unset(error)
@@ -362,18 +365,23 @@ class Migration:
             found = cause, "change it to read the credentials from the app's environment variables"
         if found is None:
             return error
-        return ReleaseError("; ".join((error.message.rstrip("."), *found)), "", error.log)
+        cause, remedy = found
+        return _DiagnosedError(error.message, remedy, error.log).with_details(cause)
 
-    def _unset(self, error: ReleaseError) -> tuple[str, str] | None:
+    def _unset(self, error: ReleaseError) -> tuple[str, Remedy] | None:
         missing = self._situation.facts.variables.missing({*self._steps.context.env, *self._env})
-        if error.hint == UNEXPLAINED:
+        if failure_kind(error) is FailureKind.UNEXPLAINED:
             missing = tuple(one for one in missing if "migrat" in one.evidence.lower())
-        elif len(missing) < 2 or UNSET not in error.message:  # which names only the first
-            return None
+        elif len(missing) < 2 or failure_kind(error) is not FailureKind.UNSET_VARIABLE:
+            return None  # with a single one, the error already names it
         if not (names := [variable.name for variable in missing]):
             return None
-        remedy = f"to set one: {how_to_set(self._situation, f'env.{names[0]}', 'VALUE')}"
+        remedy = how_to_set(self._situation, "to set one", f"env.{names[0]}", "VALUE")
         return f"it reads environment variables that are not set: {listed(names)}", remedy
+
+
+class _DiagnosedError(ReleaseError):
+    """A failed migration whose detail and first remedy come from the facts about the app."""
 
 
 def _shows(error: ReleaseError, text: str) -> bool:
@@ -383,6 +391,8 @@ def _shows(error: ReleaseError, text: str) -> bool:
 def _summary(error: ReleaseError) -> str:
     """Return a failure's message, with the first line of output that names an error."""
     message = without_colours(error.message).rstrip(".")
+    if isinstance(error, _DiagnosedError):
+        message = "; ".join((message, *error.details, *map(str, error.remedies[:1])))
     lines = (without_colours(line).strip().rstrip(".") for line in error.log)
     errors = [line for line in lines if "error:" in line.lower() and line not in message]
     return ": ".join((message, *errors[:1]))

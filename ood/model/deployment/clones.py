@@ -8,14 +8,14 @@ from typing import Any
 
 import msgspec
 
-from ood.errors import ConflictError, WorkerError
+from ood.errors import ConflictError, Remedy, WorkerError
 from ood.model.security.sandbox import NO_MOUNTS
 from ood.model.status import AppStatus
 
 PASSWORD_BYTES = 12
 """Random bytes in a clone's password, which are 16 characters."""
 RESTART = "after an upgrade, run systemctl restart ood, which restarts all apps"
-ANYWAY = "to do it anyway, add --unisolated"
+ANYWAY = Remedy("to do it anyway, add --unisolated")
 PRODUCTION_IS_CLOSED = (
     "a clone is refused production's databases, so the app must take its database's address and "
     "credentials from environment variables such as DATABASE_URL, not from its files, and that "
@@ -32,9 +32,9 @@ class UnisolatedError(ConflictError):
 
     code = "unisolated"
 
-    def suggest(self, consent: str) -> None:
+    def suggest(self, consent: str | Remedy) -> None:
         """Name another way to consent than the option."""
-        self.hint = self.hint.replace(ANYWAY, consent)
+        self.set_remedies(*(consent if each == ANYWAY else each for each in self.remedies))
 
 
 def check_isolated(fault: str) -> None:
@@ -43,7 +43,7 @@ def check_isolated(fault: str) -> None:
         raise UnisolatedError(
             f"ood can't isolate a clone on this server ({fault}), so it could send email, make "
             "payments, or change production's databases",
-            f"{RESTART}; {ANYWAY}" if fault == NO_MOUNTS else ANYWAY,
+            (RESTART, ANYWAY) if fault == NO_MOUNTS else ANYWAY,
         )
 
 

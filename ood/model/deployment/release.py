@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from ood.errors import Remedy
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.plan import Plan, PlanChanges
 from ood.model.security.sandbox import SHARED_TEMPORARY
@@ -239,7 +240,9 @@ class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar elapsed_ms: milliseconds until that step's last message.
     :ivar release: the release that the app ran at the end; empty before, and after a failure.
     :ivar reason: why it failed, for people.
-    :ivar hint: what to do about that; may be empty.
+    :ivar hint: details and remedies in one line; builds by older versions have only this.
+    :ivar details: further facts about the failure.
+    :ivar remedies: what to do about it, the likeliest first.
     """
 
     name: str
@@ -253,6 +256,8 @@ class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     release: str = ""
     reason: str = ""
     hint: str = ""
+    details: tuple[str, ...] = ()
+    remedies: tuple[Remedy, ...] = ()
 
 
 def release_directory(apps: str, name: str, release: str) -> str:

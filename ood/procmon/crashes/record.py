@@ -6,6 +6,7 @@ import signal
 from dataclasses import dataclass
 from datetime import datetime
 
+from ood.errors import Remedy
 from ood.model.death import OutOfMemory, Refusal, RequestInFlight
 from ood.procmon.core.advice import UNKNOWN_SITE, UNSEEN, SiteFacts
 from ood.procmon.core.crashreport import Thrown
@@ -56,6 +57,7 @@ class Death:
     :ivar signal: the signal that killed it, if one did.
     :ivar refusal: the last thing that its confinement has refused, if its last lines show one.
     :ivar out_of_memory: set if ``memoryLimit`` or ``memoryReserve`` had it killed.
+    :ivar spawn_failure: the cause and the remedies, if no process could be started.
     """
 
     time: datetime
@@ -68,6 +70,7 @@ class Death:
     evidence: CrashFacts = NO_EVIDENCE
     refusal: Refusal | None = None
     out_of_memory: OutOfMemory | None = None
+    spawn_failure: tuple[str, tuple[Remedy, ...]] | None = None
 
 
 def signal_name(number: int) -> str:

@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred, DeferredList
 from twisted.python.failure import Failure
 
 from ood.common.speed import wait_seconds
-from ood.errors import OodError, WorkerError
+from ood.errors import OodError, Remedy, WorkerError
 from ood.model.deployment.release import VERIFYING
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
@@ -245,8 +245,8 @@ class Restart:
             await self._stop_first(slot, target, probation)
         except OodError as error:
             app.exclusive = False
-            tried = "It also fails once the old worker is stopped, so overlap false wouldn't help"
-            error.hint = ". ".join(filter(None, (error.hint, tried)))
+            tried = "it also fails once the old worker is stopped, so overlap false wouldn't help"
+            error.with_details(tried)
             app.log("stopping the old worker didn't help: the new one fails for another reason")
             raise
         app.log("this worked, so future restarts will do the same (overlap false)")
@@ -276,14 +276,14 @@ class Restart:
             return True
         if sum(other.is_online for other in self._slots.values()) > 1:
             return False
-        remedy = (
-            "If this is a single-instance app, run this and try again: ood config -a "
-            f"{quote(app.name)} -s overlap false"
+        remedy = Remedy(
+            "if this is a single-instance app, run this and try again",
+            f"ood config -a {quote(app.name)} -s overlap false",
         )
         # Turning confinement on seals the files that the old worker started with.
         is_changed = old.settings.confine != new.settings.confine or was_edited(old, self._clock)
         if is_changed or not overlap.is_unexplained(app.name, death):  # a trial would prove nothing
-            error.hint = ". ".join(filter(None, (error.hint, remedy)))
+            error.add_remedies(remedy)
             return False
         app.log("testing whether a second instance of the running version can start")
         trial = overlap.Trial(self._launcher, old)
@@ -296,10 +296,12 @@ class Restart:
         if obstacle:
             app.log(f"the second instance conflicts with the old worker: {obstacle}")
             return True
-        error.hint = (
-            "the running version can't start now either, so its worker was kept; something that "
-            f"it needs may be down or missing (see: ood why {quote(app.name)}). {remedy}"
+        error.with_details(
+            "the running version can't start now either, so its worker was kept",
+            "something that it needs may be down or missing",
         )
+        why = f"ood why {quote(app.name)}"
+        error.set_remedies(Remedy("see", why), remedy)
         return False
 
     async def _start_first(
@@ -491,7 +493,7 @@ class Restart:
                     return error
                 if slot.history.early_deaths:  # its next worker gets the previous settings
                     message = f"{self._app.name}: the new worker {slot.instance} keeps exiting"
-                    return WorkerError(message, f"see: ood why {quote(self._app.name)}")
+                    return WorkerError(message, Remedy("see", f"ood why {quote(self._app.name)}"))
         return None
 
     def _died_soon(self, worker: Worker, seconds: float) -> WorkerError | None:
@@ -501,7 +503,7 @@ class Restart:
         if death is None or death.uptime_ms > seconds * 1000:
             return None
         message = f"{name}: the new worker {death.instance} {death.reason} soon after it started"
-        return WorkerError(message, f"see: ood why {quote(name)}", death.log)
+        return WorkerError(message, Remedy("see", f"ood why {quote(name)}"), death.log)
 
     # -- timing and resources
 

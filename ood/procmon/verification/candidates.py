@@ -9,6 +9,7 @@ from itertools import groupby
 from shlex import quote
 
 from ood.common.background import Background
+from ood.errors import Remedy
 from ood.model.deployment.verification import Verification, VerificationError
 from ood.model.document import App
 from ood.procmon.baseapp import BaseApp
@@ -102,9 +103,11 @@ class Verifier:
         if (cause := explain_page(name, log)) is not None:
             message += f", because {cause.text}"
         self._app.log(message)
-        hint = (
-            "the previous version stays in use; if the new one needs longer to warm up: "
-            f"ood config -a {quote(name)} -s listenTimeout 5m; to switch anyway, add --no-verify"
+        longer = f"ood config -a {quote(name)} -s listenTimeout 5m"
+        remedies = (
+            Remedy("if the new one needs longer to warm up", longer),
+            "to switch anyway, add --no-verify",
         )
         once = [line for line, _ in groupby(log)]  # each request may have logged the same error
-        return VerificationError(message, hint, with_response(once, visit))
+        error = VerificationError(message, remedies, with_response(once, visit))
+        return error.with_details("the previous version stays in use")

@@ -6,7 +6,7 @@ import { List, attribute, h, show, text } from "./dom.js";
 import { dateTime, duration, stripAnsi, taskText } from "./format.js";
 import { apps, builds, live, redraw } from "./live.js";
 import { changeLines } from "./plan-text.js";
-import { badge, button, dialog, showError } from "./ui.js";
+import { badge, button, dialog, errorText, showError } from "./ui.js";
 
 const LINES_KEPT = 400;
 
@@ -23,7 +23,8 @@ export function applyMessages(job, values) {
     else if (value.plan) job.notes.push(...changeLines(value.plan));
     else if (value.state) {
       job.ended = value.state === "question" ? "failed" : value.state;
-      if (value.reason) job.failure = { message: value.reason, hint: value.state === "question" ? "Add it again and answer the question" : value.hint };
+      const { hint, details, remedies } = value.state === "question" ? { hint: "Add it again and answer the question" } : value;
+      if (value.reason) job.failure = { message: value.reason, hint, details, remedies };
     } else if (value.error) Object.assign(job, { failure: value.error, ended: value.error.code === "cancelled" ? "cancelled" : "failed" });
     else if (value.result) Object.assign(job, { ended: "succeeded", result: value.result });
     else if (value.app) Object.assign(job, { ended: "succeeded", app: value.app, notStarted: value.notStarted?.error });
@@ -122,8 +123,14 @@ export function outcome(job, now) {
   return job.app.running ? ["online", "succeeded"] : ["built", "built, but not started"];
 }
 
-/** Omit hints that name a command; the page has a link instead. */
-export const explanation = ({ code, message = "", hint }) => (hint && code !== "question" && !/^see( its log)?: ood/.test(hint) ? `${message}. ${hint}` : message);
+const runs = (remedy, subcommand) => remedy.command.startsWith(`ood ${subcommand} `);
+
+/** A failure's text, without the remedies for which the page has a link or a form. */
+export function explanation({ code, message = "", hint, details, remedies = [] }) {
+  if (code === "question") return message;
+  const shown = remedies.filter((remedy) => !runs(remedy, "why") && !runs(remedy, "log"));
+  return errorText({ message, details, remedies: shown, hint: remedies.length ? "" : hint });
+}
 
 function taskRow({ task: name }) {
   const label = h("span");
@@ -200,7 +207,7 @@ export function jobView(app) {
       text(time, duration(job.elapsed));
       body.draw(job);
       show(cancel, !job.ended);
-      show(why, job.failure?.hint?.startsWith("see: ood why"));
+      show(why, job.failure?.remedies?.some((remedy) => runs(remedy, "why")));
     },
   };
 }

@@ -2,7 +2,7 @@
 
 import { postForm, storeKey } from "./api.js";
 import { h, svg } from "./dom.js";
-import { button, field, showError, showFaults } from "./ui.js";
+import { button, errorText, field, showError, showFaults } from "./ui.js";
 
 function qrCode(rows) {
   const squares = rows.flatMap((row, y) => [...row].map((dark, x) => (dark === "1" ? `M${x} ${y}h1v1h-1z` : "")));
@@ -53,6 +53,6 @@ export async function invitationView(main, invitation) {
   try {
     showSetup(main, invitation, await postForm("login/invitation", { invitation }));
   } catch (problem) {
-    showCard(main, "Can't open the invitation", h("p", [problem.message, problem.hint].filter(Boolean).join("; ")), h("a", { href: "/ui/" }, "Log in"));
+    showCard(main, "Can't open the invitation", h("p.lines", errorText(problem)), h("a", { href: "/ui/" }, "Log in"));
   }
 }

@@ -4,7 +4,7 @@ import { request } from "./api.js";
 import { withChanges } from "./changes.js";
 import { List, h, show, text } from "./dom.js";
 import { apps, isSite } from "./live.js";
-import { button, customCell, dialog, empty, field, grid, heading, stateCell, textInput, toast } from "./ui.js";
+import { button, customCell, dialog, empty, errorText, field, grid, heading, stateCell, textInput, toast } from "./ui.js";
 
 const POLL_MS = 3000;
 const FORWARDERS = { g: "routed", i: "tunnel", m: "NAT", r: "relayed" };
@@ -162,7 +162,7 @@ export async function servicesView(root) {
       show(none, !services.length);
     } catch (problem) {
       // Keep showing the last known state.
-      text(none, [problem.message, problem.hint].filter(Boolean).join(". "));
+      text(none, errorText(problem));
       show(none, true);
     }
     clearTimeout(timer);

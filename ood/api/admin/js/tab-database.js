@@ -6,7 +6,7 @@ import { deploy, withUpload } from "./deploying.js";
 import { List, h, show, text } from "./dom.js";
 import { ENGINES, bytes, databaseName, percent } from "./format.js";
 import { redraw, reloadOn } from "./live.js";
-import { ariaDisable, button, dialog, empty, field, showError, textInput, toast } from "./ui.js";
+import { ariaDisable, button, dialog, empty, errorText, field, showError, textInput, toast } from "./ui.js";
 
 /** The result of the last load or removal for each app. It outlasts the tab, because it has the way back. */
 const outcomes = new Map();
@@ -22,7 +22,7 @@ function run(app, doing, failed, work) {
     } catch (problem) {
       if (problem.name === "AbortError") return;
       // Without an answer, ood may have finished the work.
-      outcomes.set(app, { title: problem.code === "away" ? "The result is unknown" : failed, tone: "bad", errors: [[problem.message, problem.hint].filter(Boolean).join(". ")] });
+      outcomes.set(app, { title: problem.code === "away" ? "The result is unknown" : failed, tone: "bad", errors: [errorText(problem)] });
     }
   });
 }

@@ -79,9 +79,18 @@ export function empty(...message) {
   return h("p.empty", message);
 }
 
+/** An error's details and remedies, one a line. Older builds and the page's own errors have only a hint. */
+function adviceLines({ details = [], remedies = [], hint = "" }) {
+  if (!details.length && !remedies.length) return hint ? [hint] : [];
+  return [...details, ...remedies.map((remedy) => `• ${[remedy.text, remedy.command].filter(Boolean).join(": ")}`)];
+}
+
+/** An error's cause, details and remedies, for an element with the class `error` or `lines`. */
+export const errorText = (problem) => [problem.message, ...adviceLines(problem)].join("\n");
+
 /** The placeholder for content that failed to load, with a retry button. */
 export function loadError(problem, retry) {
-  return h("div.empty", h("p", [problem.message, problem.hint].filter(Boolean).join(". ")), button("Try again", retry));
+  return h("div.empty", h("p.lines", errorText(problem)), button("Try again", retry));
 }
 
 /** A cell with more than text: `make(item)` returns `[nodes, update]`. */
@@ -167,7 +176,7 @@ const TOAST_MS = 6000;
 export function toast(message, tone = "ok", hint = "") {
   const container = document.getElementById(tone === "bad" ? "failed" : "said");
   const node = h("div", { class: `toast ${tone}` }, icon(tone === "bad" ? "errored" : "online"),
-    h("span", message, hint && h("small", hint)),
+    h("span", message, hint && h("small.lines", hint)),
     h("button", { type: "button", class: "btn quiet icon", "aria-label": "Dismiss", onclick: () => node.remove() }, icon("errored")));
   while (container.childElementCount > 3) container.firstElementChild.remove();
   container.append(node);
@@ -180,7 +189,7 @@ export const clearErrors = () => document.getElementById("failed").replaceChildr
 export function showError(problem) {
   if (problem.name === "AbortError" || problem.status === 401) return;
   const faults = (problem.faults ?? []).map((fault) => `${fault.key}: ${fault.problem}`).join("; ");
-  toast(faults || problem.message, "bad", faults ? "" : problem.hint);
+  toast(faults || problem.message, "bad", faults ? "" : adviceLines(problem).join("\n"));
 }
 
 let ids = 0;
@@ -258,7 +267,7 @@ export function dialog({ title, body, fields = [], ok = "OK", tone = "primary", 
       node.close();
     } catch (problem) {
       const unmatched = showFaults(fields, problem.faults ?? []);
-      const message = problem.faults?.length ? unmatched.join("; ") : [problem.message, problem.hint].filter(Boolean).join(". ");
+      const message = problem.faults?.length ? unmatched.join("; ") : errorText(problem);
       error.textContent = message;
       error.hidden = !message || problem.name === "AbortError";
     }

@@ -41,7 +41,7 @@ from ood.common.background import deferred
 from ood.common.clock import stamp, wall_time
 from ood.common.home import Home
 from ood.common.paths import CERTS_DIRECTORY, CLUSTER_DIRECTORY, DOCUMENT_FILE, MEMBER_FILE
-from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
+from ood.errors import ConflictError, NotFoundError, OodError, Remedy, UnavailableError
 from ood.interfaces import IClusterAdmin
 from ood.model.cluster.members import (
     MEMBERS_PORT,
@@ -214,9 +214,9 @@ class Admin:
                 await self._remove_member(machine)
             except OodError as error:
                 self.leaving = False
-                error.hint = (
-                    "try again in a minute; if another server is gone for good, remove that "
-                    "first: ood cluster"
+                error.set_remedies(
+                    "try again in a minute",
+                    Remedy("if another server is gone for good, remove that first", "ood cluster"),
                 )
                 raise
         return await become_standalone(

@@ -88,7 +88,9 @@ class DamagedCluster:
         self._home = home
         self._renew = renew
         self.admin: IClusterAdmin = self
-        self._error = DamagedError(f"nothing can be changed here: {fault.message}", fault.hint)
+        self._error = DamagedError(f"nothing can be changed here: {fault.message}").with_advice_of(
+            fault
+        )
         self._directory = home.path / CLUSTER_DIRECTORY
         machine = _this_machine(self._directory)
         self.machine_name = machine.name if machine else ""

@@ -33,8 +33,11 @@ def etcd_failure(reason: str) -> OodError:
         return ConflictError(
             "the version of this server's etcd is incompatible with the cluster's, which rejects "
             "older versions: Debian 12 has 3.4, Debian 13 has 3.5",
-            "compare etcd --version on both servers, and put the cluster's version from etcd.io "
-            "into /usr/local/bin here; or create the cluster on the server with the oldest etcd",
+            (
+                "compare etcd --version on both servers, and put the cluster's version from "
+                "etcd.io into /usr/local/bin here",
+                "create the cluster on the server with the oldest etcd",
+            ),
         )
     return UnavailableError(
         f"etcd can't be used: {reason}",
