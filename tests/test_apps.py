@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from ood.control.machines import Apps
+from ood.control.apps.registry import Apps
 from ood.edgesupervisor.apps import ProxyApps, StaticApps
 from ood.errors import NotFoundError
 from ood.interfaces import IApp, IApps, IBackends

@@ -21,8 +21,8 @@ from ood.composition.network import Network
 from ood.composition.notify import Masking
 from ood.composition.records import Records
 from ood.composition.runtime import Runtime
+from ood.control.apps.registry import Apps, AppSource
 from ood.control.controller import Controller
-from ood.control.machines import Apps, AppSource
 from ood.control.records.builds import Builds
 from ood.control.settings.provenance import on_release
 from ood.data.contents.sitedata import SiteData

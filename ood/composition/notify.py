@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import parse_qsl
 
-from ood.control.machines import Apps
+from ood.control.apps.registry import Apps
 from ood.data.databases import Databases
 from ood.errors import NotFoundError
 from ood.interfaces import IStore

@@ -15,9 +15,9 @@ from ood.common.registry import plugins
 from ood.composition.effective_document import EffectiveDocument
 from ood.composition.foundation import Foundation
 from ood.composition.records import Records
+from ood.control.apps.registry import Apps
 from ood.control.controller import Controller
 from ood.control.deploying.handover import Handover
-from ood.control.machines import Apps
 from ood.data.appdata.store import AppData, rescue
 from ood.data.databases import Databases
 from ood.deploy.nodes.versions import NodeVersions

@@ -24,7 +24,6 @@ from ood.control.clones.copying import Copier
 from ood.control.databases.health import Verdicts
 from ood.control.dependencies import Parts
 from ood.control.deploying.deployments import Deployments
-from ood.control.deploying.snapshots import DataCopies
 from ood.control.housekeeping.disk_cleanup import Freeing
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.housekeeping.service_upgrade import upgrade_if_idle
@@ -51,28 +50,20 @@ class Controller:
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
         self.machines = machines = Machines(parts)
-        self.data_copies = copies = DataCopies(parts.store, parts.sites)
-        self.deployments = deployments = Deployments(parts, machines, copies)
+        self.is_switching = parts.sites.is_switching
+        self.deployments = deployments = Deployments(parts, machines)
         self.locked, self.is_locked = deployments.locked, deployments.is_locked
-        self.snapshots = SnapshotAdmin(parts.store, machines, deployments, copies)
+        self.snapshots = SnapshotAdmin(parts, machines, deployments)
         self.nodes = nodes = NodejsVersions(parts, machines, deployments)
         self.verdicts = verdicts = Verdicts(parts, machines)
         self.settings = Configuration(parts, machines, deployments)
         self._statuses = statuses = AppStatuses(parts, machines, verdicts)
         self._lifecycle = AppLifecycle(
-            parts,
-            machines,
-            deployments,
-            copies=copies,
-            nodes=nodes,
-            verdicts=verdicts,
-            statuses=statuses,
+            parts, machines, deployments, nodes=nodes, verdicts=verdicts, statuses=statuses
         )
-        self.workers = WorkerCommands(
-            parts, machines, deployments, copies=copies, nodes=nodes, statuses=statuses
-        )
+        self.workers = WorkerCommands(parts, machines, deployments, nodes=nodes, statuses=statuses)
         self.deletion = Deletion(
-            parts, machines, deployments, copies=copies, nodes=nodes, lifecycle=self._lifecycle
+            parts, machines, deployments, nodes=nodes, lifecycle=self._lifecycle
         )
         self.release_commands = ReleaseCommands(
             parts,

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
-from dataclasses import dataclass, field
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 import msgspec
-from twisted.internet.defer import Deferred, maybeDeferred, succeed
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import InThread
@@ -32,7 +32,7 @@ from ood.interfaces import (
     IStore,
 )
 from ood.interfaces.data import IDatabases, ISiteCopies
-from ood.model.deployment.pushes import PushSecret, derived_secret
+from ood.model.deployment.pushes import PushSecret
 from ood.model.document import App, Document
 from ood.model.monitoring.problems import Problem
 from ood.model.security.findings import Finding
@@ -42,9 +42,9 @@ from ood.model.status import AppCertificate
 
 @dataclass(frozen=True, kw_only=True)
 class Parts:
-    """The parts of an ood that commands use.
+    """The dependencies of commands. None has a default, which could turn a safeguard off.
 
-    :ivar access: the access logs; None if ``logs`` contains them.
+    :ivar access: the access logs.
     :ivar nodes: provides versions of Node.
     :ivar clock: measures the duration of deployments.
     :ivar overrides: the service's options, which replace stored settings.
@@ -73,41 +73,39 @@ class Parts:
     store: IStore
     apps: IApps
     logs: ILogs
-    access: ILogs | None = None
+    access: ILogs
     releases: IReleases
     nodes: INodeVersions
     data: IAppData
     clock: IReactorTime
-    in_thread: InThread = field(default_factory=lambda: maybeDeferred)
-    overrides: Mapping[str, int] = field(default_factory=dict)
-    port_is_free: Callable[[int], bool] = lambda _: True
-    trouble: Callable[[str], tuple[str, ...]] = lambda _: ()
-    obstacle: Callable[[], str] = str
-    events: EventBus = field(default_factory=EventBus)
-    notifier: INotifier | None = None
-    first_start: FirstStart | None = None
-    builds: Builds | None = None
-    databases: IDatabases | None = None
-    certificate: Callable[[str], AppCertificate | None] = lambda _: None
-    caches: ICaches | None = None
-    push_secret: Callable[[str], PushSecret] = lambda name: derived_secret(b"", name)
-    renew: Callable[[], Deferred[None]] = lambda: succeed(None)
-    confinement: Callable[[], ConfinementStatus] = ConfinementStatus
-    isolation_fault: Callable[[], str] = str
-    sites: ISiteCopies | None = None
-    commands: ICommands | None = None
-    run_job: Callable[[str, str], Awaitable[None]] = lambda *_: succeed(None)
-    store_evidence: Callable[[str], str] = lambda _: ""
-    overlap_objection: Callable[[str, App], str] = lambda *_: ""
-    audits: IAudits | None = None
-    findings: Sequence[Callable[[str], Iterable[Finding]]] = ()
-    problems: Callable[[str], tuple[Problem, ...]] = lambda _: ()
-    facts: Callable[[str, App], Awaitable[Facts]] = lambda *_: succeed(Facts())
-    watch: Callable[[str, App, bool], Awaitable[Watch]] = lambda *_: succeed(Watch())
-    interruptions: Interruptions | None = None
-    building: Callable[[str, Callable[[str], None]], AbstractAsyncContextManager[None]] = (
-        lambda *_: nullcontext()
-    )
+    in_thread: InThread
+    overrides: Mapping[str, int]
+    port_is_free: Callable[[int], bool]
+    trouble: Callable[[str], tuple[str, ...]]
+    obstacle: Callable[[], str]
+    events: EventBus
+    notifier: INotifier
+    first_start: FirstStart
+    builds: Builds
+    databases: IDatabases
+    certificate: Callable[[str], AppCertificate | None]
+    caches: ICaches
+    push_secret: Callable[[str], PushSecret]
+    renew: Callable[[], Deferred[None]]
+    confinement: Callable[[], ConfinementStatus]
+    isolation_fault: Callable[[], str]
+    sites: ISiteCopies
+    commands: ICommands
+    run_job: Callable[[str, str], Awaitable[None]]
+    store_evidence: Callable[[str], str]
+    overlap_objection: Callable[[str, App], str]
+    audits: IAudits
+    findings: Sequence[Callable[[str], Iterable[Finding]]]
+    problems: Callable[[str], tuple[Problem, ...]]
+    facts: Callable[[str, App], Awaitable[Facts]]
+    watch: Callable[[str, App, bool], Awaitable[Watch]]
+    interruptions: Interruptions
+    building: Callable[[str, Callable[[str], None]], AbstractAsyncContextManager[None]]
 
     async def change_app(self, name: str, *, must_last: bool = True, **values: Any) -> None:
         """Commit new values for attributes of an app; see :meth:`IStore.update`."""

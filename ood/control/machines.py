@@ -2,127 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
-from dataclasses import dataclass
 from shlex import quote
 from signal import Signals
-from typing import Any, Protocol, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
-from zope.interface import implementer
 
-from ood.common.rights import Right, check_rights, holding
+from ood.common.rights import check_rights, holding
+from ood.control.cluster import Cluster, RemoteRequest
 from ood.control.dependencies import Parts, changed
-from ood.errors import NotFoundError, OodError
-from ood.interfaces import IApp, IApps
+from ood.errors import OodError
 from ood.model.copies import Gap
 from ood.model.deployment.verification import Verification
-from ood.model.document import App, Document
+from ood.model.document import App
 from ood.model.status import WorkerStatus
-from ood.model.values.names import unknown_app
 from ood.model.values.node_versions import SYSTEM, NodeChoice
 
 T = TypeVar("T")
-
-
-@dataclass(frozen=True)
-class RemoteRequest:
-    """A request to another machine's API.
-
-    :ivar path: without the API's prefix.
-    """
-
-    method: str
-    path: str
-    body: Mapping[str, Any] | None = None
-
-
-class Placement(Protocol):
-    """Decides which machine of a cluster executes a command for a site."""
-
-    def of_site(self, name: str) -> str | None:
-        """Return a machine that runs an app; None if this one does.
-
-        :raises UnavailableError: none of them responds.
-        """
-
-    def of_data(self, name: str) -> str | None:
-        """Like :meth:`of_site`, for the machine on which a site has to be deployed."""
-
-    def check_here(self, name: str) -> None:
-        """:raises OodError: an app doesn't run on this machine; names those that run it."""
-
-    def updates_here(self, name: str) -> bool:
-        """Whether this is the one machine that updates an app automatically."""
-
-
-class Relocation(Protocol):
-    """Checks changes of the setting ``machines``."""
-
-    def check_names(self, before: Sequence[str], after: Sequence[str]) -> None:
-        """:raises InvalidError: a new name is not that of a machine."""
-
-    async def check(self, name: str, before: App, after: App, *, overwrite: bool) -> list[str]:
-        """Return warnings about the data that stays behind.
-
-        :raises UnsafeError: the app would start on a machine without its data.
-        """
-
-    async def files_elsewhere(self, name: str, app: App) -> Mapping[str, Sequence[str]]:
-        """Return some of the files that an app has of its own on other machines, by machine."""
-
-    def is_orphan(self, app: App) -> bool:
-        """Whether all machines of an app have left the cluster."""
-
-    def adopted(self, app: App, *, is_new: bool) -> App:
-        """Return an app whose data is being restored on this machine, so that it runs here."""
-
-
-class DeletedApps(Protocol):
-    """Knows where deleted apps have left their data."""
-
-    async def record(self, name: str, machines: Sequence[str]) -> None: ...
-    def machines(self, name: str) -> Sequence[str]: ...
-
-
-class Cluster(Protocol):
-    """Performs the operations of :class:`Machines` on all reachable machines of a cluster."""
-
-    @property
-    def placement(self) -> Placement: ...
-    @property
-    def relocation(self) -> Relocation: ...
-    @property
-    def deleted(self) -> DeletedApps: ...
-
-    async def lock(self, name: str) -> Right:
-        """Acquire the right to change an app's releases and data."""
-
-    async def until_member(self) -> None:
-        """Wait until this machine is known to be in the cluster."""
-
-    async def restart(self, name: str, candidate: App | None, verification: Verification) -> None:
-        """Restart one machine at a time, so that either all or none are restarted."""
-
-    def check_purged(self, name: str) -> None:
-        """:raises ConflictError: a machine still has the data of a purged app with this name."""
-
-    def pinned(self, app: App) -> App: ...
-    def has_release(self, name: str, release: str) -> bool: ...
-    def runs_here(self, app: App) -> bool: ...
-    def others(self) -> Sequence[str]: ...
-    def outdated(self) -> Sequence[str]: ...
-    def leads(self, app: App) -> bool: ...
-    def trouble(self, name: str) -> Sequence[str]: ...
-    def missed(self, name: str) -> Sequence[str]: ...
-    async def take_over(self, name: str, app: App) -> None: ...
-    async def ask(self, machine: str, request: RemoteRequest) -> Any: ...
-    async def prepare(self, name: str, app: App, warn: Callable[[str], None]) -> Sequence[str]: ...
-    async def settled(self, name: str, *, again: bool, now: bool) -> None: ...
-    async def send_signal(self, name: str, signal: str) -> None: ...
-    async def clear_cache(self, name: str, path: str) -> None: ...
-    async def purge(self, name: str) -> None: ...
 
 
 def keeps_node(app: App) -> bool:
@@ -321,8 +219,7 @@ class Machines:
             raise
         if has_new_owner:
             await self._data.settle(name, app)
-        if self._caches is not None:  # a sleeping app announces no restart
-            await self._caches.clear(name, "")
+        await self._caches.clear(name, "")  # a sleeping app announces no restart
 
     def _with_former_user(self, name: str, app: App) -> Sequence[WorkerStatus]:
         """Return the workers that would lose their files to the user of ``app``."""
@@ -450,64 +347,3 @@ class Machines:
             )
             for machine, paths in found.items()
         ]
-
-
-class AppSource(Protocol):
-    """Provides the apps of certain types.
-
-    :ivar apps: by name; may include others that are being stopped.
-    """
-
-    @property
-    def apps(self) -> Mapping[str, IApp]: ...
-
-    def converge(self, document: Document) -> None:
-        """Apply ``document`` to its apps."""
-
-
-AppHere = Callable[[str, App], App]
-"""``here(name, app)`` returns a configured app, adapted to what this machine can run now."""
-
-
-@implementer(IApps)
-class Apps:
-    """:param sources: the apps of each type."""
-
-    def __init__(self, sources: Mapping[str, AppSource]) -> None:
-        self._sources = sources
-        self._having: dict[str, AppSource] = {}
-        self._document = Document()
-        self._here: AppHere | None = None
-
-    def adapt(self, here: AppHere) -> None:
-        """Use ``here`` to adapt each configured app before running it."""
-        self._here = here
-        self.converge(self._document)
-
-    def reconverge(self) -> None:
-        """Check again which apps this machine can run."""
-        self.converge(self._document)
-
-    def converge(self, document: Document) -> None:
-        self._document = document
-        if self._here is not None:
-            apps = {name: self._here(name, app) for name, app in document.apps.items()}
-            document = msgspec.structs.replace(document, apps=apps)
-        for source in dict.fromkeys(self._sources.values()):
-            source.converge(document)
-        self._having = {name: self._sources[app.type] for name, app in document.apps.items()}
-
-    def find(self, name: str) -> IApp:
-        """:raises NotFoundError: there is no such app."""
-        source = self._having.get(name)
-        if source is None:
-            raise unknown_app(name, self._having)
-        return source.apps[name]
-
-    def usage(self, name: str) -> tuple[float, int]:
-        """Return processor use and memory of an app's workers."""
-        try:
-            workers = self.find(name).status().all_workers
-        except NotFoundError:
-            return 0.0, 0
-        return sum(one.cpu_percent for one in workers), sum(one.memory_bytes for one in workers)

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 from msgspec.structs import replace
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred
 
 from ood.common.background import deferred
 from ood.control.dependencies import Parts
@@ -17,7 +17,6 @@ from ood.errors import (
     MissingPackagesError,
     NotFoundError,
     OodError,
-    UnavailableError,
 )
 from ood.interfaces import Notified
 from ood.model.document import Document
@@ -38,16 +37,14 @@ class NotificationChannels:
         self._store, self._notifier = parts.store, parts.notifier
 
     def listed(self) -> list[TargetStatus]:
-        return [] if self._notifier is None else self._notifier.statuses()
+        return self._notifier.statuses()
 
     def test(self) -> Deferred[list[Notified]]:
-        return succeed([]) if self._notifier is None else self._notifier.test()
+        return self._notifier.test()
 
     @deferred
     async def add(self, values: Mapping[str, Any]) -> TargetStatus:
         """Test a target, then save it in place of one with the same address and apps."""
-        if self._notifier is None:
-            raise UnavailableError("this service doesn't support notifications")
         document = self._store.document
         try:
             (target,) = changed_settings(document.settings, {"notify": [dict(values)]}).notify

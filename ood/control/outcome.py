@@ -42,7 +42,7 @@ class Switch(Enum):
 async def baseline(parts: Parts, name: str) -> Verification:
     """Return what to demand of an app's next release, given how the current one does."""
     app, checks = parts.store.document.app(name), parts.first_start
-    if checks is None or not (app.running and is_verified(app)):
+    if not (app.running and is_verified(app)):
         return Verification.COMPARE
     running = parts.apps.find(name)
     if running.status().state == "asleep":
@@ -54,8 +54,7 @@ async def baseline(parts: Parts, name: str) -> Verification:
 
 async def has_failed(parts: Parts, name: str) -> bool:
     """Whether an app's home page keeps giving an error other than that of a start."""
-    if (checks := parts.first_start) is None:
-        return False
+    checks = parts.first_start
     visitor = checks.visitor(name, parts.store.document.app(name), parts.apps.find(name).connect)
     visit = await check_home_page(visitor, settling_seconds)
     return visit.is_error and visit.status != UNAVAILABLE
@@ -70,7 +69,7 @@ async def observe(parts: Parts, name: str, switch: Switch) -> Verdict:
 
 async def _home_page(parts: Parts, name: str, switch: Switch) -> Verdict:
     app, running, checks = parts.store.document.app(name), parts.apps.find(name), parts.first_start
-    if checks is None or not is_verified(app) or running.status().state != "online":
+    if not is_verified(app) or running.status().state != "online":
         return Verdict([], [])
     has_worked = checks.home_pages.has_worked(name)
 

@@ -12,7 +12,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from ood.control.controller import Controller
-from ood.control.dependencies import Parts
 from ood.errors import (
     ConflictError,
     InvalidError,
@@ -35,6 +34,7 @@ from ood.testing.appdata import OLD_USER, MemoryAppData
 from ood.testing.monitor import MemoryMonitor
 from ood.testing.nodes import MemoryNodeVersions
 from ood.testing.releases import MemoryReleases
+from tests.support.control import make_dependencies
 from tests.support.facts import facts_of
 
 
@@ -58,14 +58,14 @@ class ControllerCase(SynchronousTestCase):
         self.controller = self.make_controller()
 
     def make_controller(self, **options):
-        parts = Parts(
-            store=self.store,
+        parts = make_dependencies(
+            self.directory,
+            self.store,
             apps=self.monitor,
             logs=self.logs,
             releases=self.releases,
             nodes=self.nodes,
             data=self.data,
-            clock=Clock(),
             **options,
         )
         return Controller(parts)

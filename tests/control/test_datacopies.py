@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from contextlib import nullcontext
-from itertools import count
-
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
-from zope.interface import implementer
 
 from ood.control.deploying import deployments
 from ood.control.deploying.startup_guard import Starts
@@ -18,124 +13,28 @@ from ood.errors import (
     ConflictError,
     NotFoundError,
     SnapshotFailedError,
-    UnavailableError,
     UnsafeError,
     WorkerError,
 )
-from ood.interfaces.data import ISiteCopies
-from ood.model.copies import REPLACED, UPDATE, Gap, KeptCopy, Occasion, Replaced
+from ood.model.copies import UPDATE, Gap, KeptCopy
 from ood.model.deployment.release import Order, Step
-from ood.model.document import App
 from tests.control.test_controller import ControllerCase
+from tests.support.memory_snapshots import MemoryCopies
 
 SITE, PART = "example.com", "api"
-
-
-@implementer(ISiteCopies)
-class MemoryCopies:
-    """A fake copy store that records only names.
-
-    :ivar full: whether there is no room for more copies.
-    :ivar gaps: what new copies lack.
-    :ivar inside: the apps whose directories are among any site's files.
-    :ivar kept: each app's copies, newest first.
-    :ivar taken_back: the apps and copies that were restored.
-    """
-
-    def __init__(self, case: ControllerCase) -> None:
-        self._case = case
-        self._names = map(str, count(1))
-        self.full = False
-        self.waits: list[bool] = []
-        self.gaps: tuple[Gap, ...] = ()
-        self._doubted: set[str] = set()
-        self.inside: list[str] = []
-        self.kept: defaultdict[str, list[KeptCopy]] = defaultdict(list)
-        self.taken_back: list[tuple[str, str]] = []
-
-    def occasion(self, reason, *, apps=(), kind=REPLACED) -> Occasion:
-        return Occasion(name=next(self._names), reason=reason, kind=kind)
-
-    def keep(
-        self, app: str, occasion: Occasion, deleted: object = None, *, whole=True, wait=True
-    ) -> Deferred[KeptCopy]:
-        self.waits.append(wait)
-        if self.full:
-            raise UnavailableError("there is no room")
-        name, release = occasion.name, self._case.app(app).release or ""
-        copy = KeptCopy(name=name, order=name, time="", release=release, size=1, apps=(app,))
-        copy = replace(copy, gaps=self.gaps, failures=self.gaps, doubtful=app in self._doubted)
-        self._doubted.discard(app)
-        self.kept[app].insert(0, copy)
-        _ = self.conclude(app, occasion)
-        return succeed(copy)
-
-    def conclude(self, app: str, occasion: Occasion) -> Deferred[None]:
-        self.kept[app][0] = replace(self.kept[app][0], kind=occasion.kind, reason=occasion.reason)
-        return succeed(None)
-
-    def copying_ahead(self, app: str):
-        return nullcontext()
-
-    def dumped(self, app: str) -> Deferred[None]:
-        return succeed(None)
-
-    def doubt_next(self, app: str) -> None:
-        self._doubted.add(app)
-
-    def copies(self, app: str) -> list[KeptCopy]:
-        return list(self.kept[app])
-
-    def take_back(self, site, copies, *, overwrite=False) -> Deferred[Replaced]:
-        self.taken_back += copies
-        occasion = self.occasion("the rollback")
-        for app, _ in copies:
-            _ = self.keep(app, occasion)
-        return succeed(Replaced(copy=occasion.name))
-
-    def resumed(self, app: str) -> Deferred[None]:
-        return succeed(None)
-
-    def releases_in_use(self, name: str) -> list[str]:
-        return []
-
-    def trouble(self, app: str) -> tuple[str, ...]:
-        return ()
-
-    def former(self, name: str) -> App | None:
-        return None
-
-    def has_traces(self, app: str) -> bool:
-        return False
-
-    def tenants(self, name: str) -> list[str]:
-        return self.inside
-
-    def mounts(self, name: str) -> list[str]:
-        return []
-
-    def users(self, name: str) -> Deferred[dict[str, str]]:
-        return succeed({})
-
-    def remember(self, name: str, app: App) -> None:
-        """Do nothing: no site is restored here."""
-
-    def purge(self, app: str) -> Deferred[None]:
-        self.kept[app].clear()
-        return succeed(None)
 
 
 class CopiesTests(ControllerCase):
     """A running site that is updated."""
 
     def setUp(self) -> None:
-        self.copies = MemoryCopies(self)
         super().setUp()
         self.successResultOf(self.init())
         self.successResultOf(self.controller.start("example.com"))
         self.notes: list[str] = []
 
     def make_controller(self, **options):
+        self.copies = MemoryCopies(self.store)
         facts = Facts(startup=StartupFacts(may_erase=False, may_reshape=False))
         return super().make_controller(
             sites=self.copies, facts=lambda *_: succeed(facts), **options
@@ -300,8 +199,6 @@ class CopiesTests(ControllerCase):
         )
 
     def test_data_rollback_fails_without_copies(self) -> None:
-        """A data rollback fails with NotFoundError if the service keeps no copies."""
-        self.controller = super().make_controller()
         self.failureResultOf(self.controller.rollback("example.com", None, "0"), NotFoundError)
 
     def test_site_that_contains_the_directory_of_another_is_not_purged(self) -> None:

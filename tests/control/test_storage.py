@@ -14,12 +14,12 @@ from twisted.trial.unittest import TestCase
 from ood.common.background import deferred
 from ood.common.clock import MonotonicClock
 from ood.common.home import Home
-from ood.control.dependencies import Parts
 from ood.control.housekeeping.storage import FRESH_SECONDS, WAIT_SECONDS, StorageReports
 from ood.model.data.backups import BackupStatus
 from ood.model.data.storage import AppStorage
 from ood.system.runner import Runner
 from tests.data.support import OLD, Machine
+from tests.support.control import make_dependencies
 
 MB = 1 << 20
 
@@ -36,10 +36,9 @@ class StorageTests(TestCase):
         self.machine = machine = Machine(home)
         machine.make()
         self.clock, self.locked = Clock(), set()
-        unused = dict.fromkeys(("apps", "logs", "releases", "nodes", "data"))
         self.reports = StorageReports(
             Home(machine.home),
-            Parts(store=machine.store, clock=self.clock, **unused),
+            make_dependencies(home, machine.store, clock=self.clock),
             Runner(reactor, MonotonicClock(reactor)),
             is_locked=self.locked.__contains__,
             backups=lambda: BackupStatus(state="off", place=""),

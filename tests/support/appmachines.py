@@ -20,9 +20,8 @@ from zope.interface import implementer
 from ood.analyzer.service import Analyzer
 from ood.cluster.features.apps import connect
 from ood.cluster.features.parts import Cluster, Parts
+from ood.control.apps.registry import Apps
 from ood.control.controller import Controller
-from ood.control.dependencies import Parts as ControlParts
-from ood.control.machines import Apps
 from ood.data.appdata.store import rescue
 from ood.data.databases import Databases
 from ood.deploy.releases.files import ReleaseFiles
@@ -44,6 +43,7 @@ from ood.testing.nodes import MemoryNodeVersions
 from tests.cluster.support import ChannelCase, Member, until
 from tests.support.caches import MemoryCaches
 from tests.support.cluster import SharedValues
+from tests.support.control import make_dependencies
 
 
 @implementer(IApp)
@@ -85,6 +85,8 @@ class Program:
     def retry(self) -> None: ...
 
     def run_now(self) -> None: ...
+
+    def connect(self) -> None: ...
 
     async def send_signal(self, number: Signals) -> None:
         self.signals.append(number.name)
@@ -156,8 +158,9 @@ class AppMachine:
         self.caches = MemoryCaches()
         self.releases.setServiceParent(member.service)
         self.controller = Controller(
-            ControlParts(
-                store=store,
+            make_dependencies(
+                home,
+                store,
                 apps=self.apps,
                 logs=self.logs,
                 releases=self.releases,

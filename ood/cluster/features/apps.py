@@ -39,7 +39,7 @@ from ood.cluster.versions import first_series
 from ood.common.background import BackgroundService
 from ood.common.clock import stamp, wall_time
 from ood.common.rights import Right
-from ood.control.machines import RemoteRequest
+from ood.control.cluster import RemoteRequest
 from ood.errors import ConflictError, InvalidError, OodError, ReleaseError, UnavailableError
 from ood.model.cluster.members import runs_on
 from ood.model.deployment.verification import Verification
@@ -65,7 +65,7 @@ electing a leader after a failure.
 
 
 class ClusterApps(BackgroundService):
-    """Executes commands on all machines; see :class:`~ood.control.machines.Cluster`.
+    """Executes commands on all machines; see :class:`~ood.control.cluster.Cluster`.
 
     :param local: executes commands on this machine.
     :ivar placement: decides which machine executes a command for a site.

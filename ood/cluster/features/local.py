@@ -73,7 +73,7 @@ class LocalApps(BackgroundService):
         self._apps = parts.apps
         self._data = parts.data
         self._purge_here = parts.controller.deletion.purge_here
-        self._is_switching = parts.controller.data_copies.is_switching
+        self._is_switching = parts.controller.is_switching
         self._machines = machines
         self._caches = parts.edges.caches
         self.releases = SharedReleases(

@@ -15,8 +15,8 @@ from ood.balancer.part import BalancerPart
 from ood.certs.part import CertificatesPart
 from ood.cluster.membership.standing import Standing
 from ood.common.home import Home
+from ood.control.apps.registry import Apps
 from ood.control.controller import Controller
-from ood.control.machines import Apps
 from ood.control.previews.lifecycle import Previews
 from ood.control.previews.queue import PreviewQueue
 from ood.control.pushes import PushHooks

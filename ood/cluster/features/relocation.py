@@ -45,7 +45,7 @@ PATHS_MAX = 3
 
 
 class Relocation(BackgroundService):
-    """See :class:`~ood.control.machines.Relocation`."""
+    """See :class:`~ood.control.cluster.Relocation`."""
 
     def __init__(self, cluster: Cluster, parts: Parts) -> None:
         super().__init__()

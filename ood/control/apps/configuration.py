@@ -77,7 +77,7 @@ class Configuration:
             return normalize_new(app)
 
         user = await choose_user(self._parts.data, name, planned(self._store.document))
-        former = self._parts.sites.former(name) if self._parts.sites else None
+        former = self._parts.sites.former(name)
 
         def change(document: Document) -> Document:
             if name in document.apps:

@@ -126,7 +126,7 @@ class Creation:
     async def _undo(self, name: str, earlier: _Remains, error: BaseException) -> None:
         app = self._store.document.app(name)
         await self._store.update(lambda document: document.without_app(name))
-        if earlier.exist and self._sites is not None:
+        if earlier.exist:
             with added_to(error, f"can't record which release has the data of {name}"):
                 self._sites.remember(name, app)  # its release has the data now
         with added_to(error, _CLEANUP_FAILED.format(name)):
@@ -209,7 +209,7 @@ class Creation:
                         app = self._confined(name, app, progress)
                 if "snapshotRequired" not in values and not self._machines.outdated():
                     app = msgspec.structs.replace(app, snapshot_required=True)
-                yield with_renewed_secrets(app, self._sites.former(name) if self._sites else None)
+                yield with_renewed_secrets(app, self._sites.former(name))
             finally:
                 if name not in self._store.document.apps:
                     with reported(_CLEANUP_FAILED.format(name), progress.note):
@@ -232,8 +232,6 @@ class Creation:
 
         :raises ConflictError: one is missing.
         """
-        if self._databases is None:
-            return
         apps = (name, *self._store.document.parts(name))
         present = {engine for app in apps for engine in self._databases.engines(app)}
         for engine in order.answers.get(DATABASE, "").split(","):
@@ -260,19 +258,16 @@ class Creation:
         return normalize_new(app)
 
     def _remains(self, name: str) -> _Remains:
-        has_traces = self._sites is not None and self._sites.has_traces(name)
+        has_traces = self._sites.has_traces(name)
         return _Remains(has_traces or bool(self._releases.listed(name, None)), self._engines(name))
 
     def _engines(self, name: str) -> set[str]:
         """Return the engines of an app's databases: a deleted app may have left some."""
-        return (
-            set() if self._databases is None else {one.engine for one in self._databases.of(name)}
-        )
+        return {login.engine for login in self._databases.of(name)}
 
     async def _remove(self, name: str, user: str, earlier: _Remains) -> None:
         """Remove what a failed attempt has created, but nothing that a deleted app has left."""
         for engine in self._engines(name) - earlier.engines:
-            assert self._databases is not None
             await self._databases.remove(name, engine)
         if earlier.exist:
             return

@@ -9,7 +9,6 @@ from ood.common.background import deferred
 from ood.control.apps.lifecycle import AppLifecycle
 from ood.control.dependencies import Parts
 from ood.control.deploying.deployments import Deployments
-from ood.control.deploying.snapshots import DataCopies
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.machines import Machines
 from ood.control.settings.checks import check_unused
@@ -24,14 +23,12 @@ class Deletion:
         machines: Machines,
         deployments: Deployments,
         *,
-        copies: DataCopies,
         nodes: NodejsVersions,
         lifecycle: AppLifecycle,
     ) -> None:
         self._parts, self._store = parts, parts.store
         self._machines = machines
         self._deployments = deployments
-        self._copies = copies
         self._nodes = nodes
         self._lifecycle = lifecycle
 
@@ -53,11 +50,7 @@ class Deletion:
     def _check_parts_have_moved(self, name: str) -> None:
         """Refuse to purge a moved app while one of its components is still on this server."""
         sites, document = self._parts.sites, self._store.document
-        if (
-            sites is None
-            or self._store.document.app(name).type != PROXY
-            or sites.former(name) is None
-        ):
+        if document.app(name).type != PROXY or sites.former(name) is None:
             return
         for part in (part for part in document.parts(name) if document.apps[part].type != PROXY):
             raise ConflictError(
@@ -68,8 +61,6 @@ class Deletion:
 
     async def _check_directories_unshared(self, names: Sequence[str]) -> None:
         sites = self._parts.sites
-        if sites is None:
-            return
         for name in names:
             for other in (app for app in sites.tenants(name) if app not in names):
                 directory = self._store.document.app(other).cwd
@@ -92,8 +83,6 @@ class Deletion:
 
     async def _check_databases_unshared(self, names: Sequence[str]) -> None:
         databases, sites = self._parts.databases, self._parts.sites
-        if databases is None or sites is None:
-            return
         for name in names:
             for login in databases.of(name):
                 others = [app for app in await sites.sharing(name, login) if app not in names]
@@ -108,7 +97,7 @@ class Deletion:
         async with self._deployments.locked(name):
             check_unused(self._store.document, name)
             try:
-                self._copies.remember(name, self._store.document.app(name))
+                self._parts.sites.remember(name, self._store.document.app(name))
             except OodError:
                 if not purge:  # else its data goes, too
                     raise
@@ -121,8 +110,7 @@ class Deletion:
             user = self._store.document.app(name).user
             await self._machines.record_deletion(name, self._store.document.app(name), purge=purge)
             await self._store.update(lambda document: document.without_app(name))
-            if self._parts.commands is not None:
-                await self._parts.commands.end(name, f"{name} was deleted")
+            await self._parts.commands.end(name, f"{name} was deleted")
             if purge:
                 await self._purge(name, user)
         await self._nodes.prune()
@@ -135,13 +123,10 @@ class Deletion:
         """Remove everything that a deleted app has left on this server."""
         parts = self._parts
         await parts.releases.purge(name)
-        await self._copies.purge(name)
+        await parts.sites.purge(name)
         if user is not None and all(app.user != user for app in self._store.document.apps.values()):
             await parts.data.remove_user(name, user)
         for logs in (parts.access, parts.logs):
-            if logs is not None:
-                await logs.purge(name)
-        if parts.databases is not None:
-            await parts.databases.remove(name)
-        if parts.builds is not None:
-            parts.builds.purge(name)
+            await logs.purge(name)
+        await parts.databases.remove(name)
+        parts.builds.purge(name)

@@ -8,13 +8,13 @@ from functools import partial
 
 from ood.common.background import deferred
 from ood.control.apps.statuses import AppStatuses
+from ood.control.cluster import RemoteRequest
 from ood.control.databases.checks import missing_databases
 from ood.control.databases.health import Verdicts
 from ood.control.dependencies import Parts
 from ood.control.deploying.deployments import Deployments
-from ood.control.deploying.snapshots import DataCopies
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
-from ood.control.machines import Machines, RemoteRequest, keeps_node
+from ood.control.machines import Machines, keeps_node
 from ood.control.outcome import Switch, observe
 from ood.control.verification.background_workers import background_warnings
 from ood.control.verification.start_failures import naming_start_command, suggest_databases
@@ -31,7 +31,6 @@ class AppLifecycle:
         machines: Machines,
         deployments: Deployments,
         *,
-        copies: DataCopies,
         nodes: NodejsVersions,
         verdicts: Verdicts,
         statuses: AppStatuses,
@@ -39,7 +38,6 @@ class AppLifecycle:
         self._parts, self._store = parts, parts.store
         self._machines = machines
         self._deployments = deployments
-        self._copies = copies
         self._nodes = nodes
         self._verdicts = verdicts
         self._statuses = statuses
@@ -66,7 +64,7 @@ class AppLifecycle:
 
     async def _start(self, name: str, warnings: list[str], *, now: bool = True) -> None:
         """:param now: whether a job also runs at once."""
-        await self._copies.resumed(name)
+        await self._parts.sites.resumed(name)
         again = self._store.document.app(
             name
         ).running  # an explicit start is a reason to retry failed workers
@@ -74,14 +72,14 @@ class AppLifecycle:
         await self._nodes.settle(name)
         guard = self._deployments.restarting(name, self._store.document.app(name), warnings.append)
         async with nullcontext() if online else guard:
-            await self._copies.resumed(name)  # a restore may have begun meanwhile
+            await self._parts.sites.resumed(name)  # a restore may have begun meanwhile
             await self._parts.change_app(name, running=True)
             with naming_start_command(
                 name, self._parts.releases.plan(name, self._store.document.app(name))
             ):
                 await self._machines.settled(name, again=again, now=now)
             app, first_start = self._store.document.app(name), self._parts.first_start
-            if not online and app.type == NODE and first_start is not None:
+            if not online and app.type == NODE:
                 running, placed = (
                     self._parts.apps.find(name),
                     self._parts.releases.placed(name, app),
@@ -104,7 +102,7 @@ class AppLifecycle:
     async def stop_alone(self, name: str) -> None:
         """Stop an app without its components."""
         with suppress(ConflictError):  # it is paused
-            await self._copies.resumed(name)
+            await self._parts.sites.resumed(name)
         # An app that fills the disk must be stoppable.
         await self._parts.change_app(name, must_last=False, running=False)
         await self._machines.settled(name)

@@ -84,7 +84,7 @@ class NewApp:
 
     async def _take_snapshot(self) -> None:
         name, sites = self.name, self._sites
-        if sites is None or self._snapshot is not None:
+        if self._snapshot is not None:
             return
         deleted = await self._inherited(name, self.app) or sites.former(name)
         if deleted is None or not self._machines.has_files(name, deleted):
@@ -113,7 +113,7 @@ class NewApp:
     @asynccontextmanager
     async def cleaning_up(self, _: Release) -> AsyncIterator[None]:
         yield
-        if self._snapshot is not None and self._sites is not None:
+        if self._snapshot is not None:
             done = msgspec.structs.replace(self._snapshot, kind=UPDATE, reason="the update")
             with reported("the snapshot is still labelled as unfinished", self._progress.note):
                 await self._sites.conclude(self.name, done)
@@ -132,7 +132,7 @@ class NewApp:
             progress.note(note)
         final = msgspec.structs.replace(final, node_choice=release.node)
         runtime = (await self._facts(name, final)).runtime if final.is_program else RuntimeFacts()
-        has_database = self._databases is not None and self._databases.of(name)
+        has_database = bool(self._databases.of(name))
         why = "its database is here" if has_database else single_machine_reason(final, runtime)
         earlier = self._machines.of_deleted(name)
         if earlier and not why:
@@ -185,7 +185,7 @@ class NewApp:
         If the last app of that name had no release or was static, as a placeholder is, an earlier
         one may have left some.
         """
-        former = None if self._sites is None else self._sites.former(name)
+        former = self._sites.former(name)
         is_program = former is not None and former.release is not None and former.is_program
         if former is not None and is_program and self._machines.has_files(name, former):
             return former

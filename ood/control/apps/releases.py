@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -62,7 +62,7 @@ class ReleaseCommands:
             )
             return self._statuses.of(name)
 
-        return self._recorded(name, order, report, work)
+        return self._parts.builds.record(name, order, report, work)
 
     def deploy(self, name: str, order: Order, report: OnStep) -> Deferred[AppStatus]:
         async def work(report: OnStep) -> AppStatus:
@@ -74,17 +74,6 @@ class ReleaseCommands:
                 self._statuses.after_command(name), switch
             )
 
-        return self._recorded(name, order, report, work)
-
-    def _recorded(
-        self,
-        name: str,
-        order: Order,
-        report: OnStep,
-        work: Callable[[OnStep], Coroutine[Any, Any, AppStatus]],
-    ) -> Deferred[AppStatus]:
-        if self._parts.builds is None:
-            return Deferred.fromCoroutine(work(report))
         return self._parts.builds.record(name, order, report, work)
 
     def plan(self, name: str) -> Plan:

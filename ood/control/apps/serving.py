@@ -30,7 +30,6 @@ class Serving:
             raise ConflictError(
                 f"{name} has no cache", f"to enable it: ood config -a {quote(name)} -s cache true"
             )
-        if self._parts.caches is not None:
-            await self._parts.caches.clear(name, path)
+        await self._parts.caches.clear(name, path)
         await self._machines.clear_cache(name, path)
         return self._statuses.of(name)

@@ -70,12 +70,12 @@ class AppStatuses:
                 *status.trouble,
                 *self._machines.trouble(name),
                 *self._parts.trouble(name),
-                *(self._parts.sites.trouble(name) if self._parts.sites else ()),
+                *self._parts.sites.trouble(name),
                 *([f"it runs on {node}"] if node is not None and node.lacking else []),
             ),
             certificate=certificate,
             maintenance=app.maintenance is not None,
-            cache=self._parts.caches.status(name) if self._parts.caches and app.cache else None,
+            cache=self._parts.caches.status(name) if app.cache else None,
             advice=(*status.advice, *open_tool(name, app), *cached_nextjs(name, placed)),
             urls=(*self._secure_urls(app, certificate), *status.urls),
             parts=self._store.document.parts(name),
@@ -89,7 +89,7 @@ class AppStatuses:
         )
 
     def _unisolated(self, name: str) -> Iterator[str]:
-        if self._parts.databases and self._parts.databases.misplaced(name):
+        if self._parts.databases.misplaced(name):
             others = "production" if self._store.document.app(name).clone_of else "clones"
             yield (
                 f"it is not isolated from {others} until its database has moved to another "

@@ -11,7 +11,6 @@ from ood.common.background import deferred
 from ood.control.apps.statuses import AppStatuses
 from ood.control.dependencies import Parts, changed
 from ood.control.deploying.deployments import Deployments
-from ood.control.deploying.snapshots import DataCopies
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.machines import Machines
 from ood.control.settings.checks import (
@@ -35,14 +34,12 @@ class WorkerCommands:
         machines: Machines,
         deployments: Deployments,
         *,
-        copies: DataCopies,
         nodes: NodejsVersions,
         statuses: AppStatuses,
     ) -> None:
         self._parts, self._store = parts, parts.store
         self._machines = machines
         self._deployments = deployments
-        self._copies = copies
         self._nodes = nodes
         self._statuses = statuses
 
@@ -94,11 +91,11 @@ class WorkerCommands:
             )
             raise ConflictError(reason)
         self._machines.check_here(name)
-        await self._copies.resumed(name)
+        await self._parts.sites.resumed(name)
         if not app.running:
             await self._nodes.settle(name)
             await self._parts.data.settle(name, self._store.document.app(name))
-            await self._copies.resumed(name)  # a restore may have begun meanwhile
+            await self._parts.sites.resumed(name)  # a restore may have begun meanwhile
 
     def found_exclusive(self, name: str) -> None:
         """Record that an app's workers can't overlap, unless a user has set that explicitly."""

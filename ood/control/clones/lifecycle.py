@@ -271,14 +271,13 @@ class Lifecycle:
         return is_done
 
     async def _remove(self, name: str) -> None:
-        copies = self._copier.parts.sites
         await self._copier.sites.settled(name)  # an interrupted restore may still add the app
         present = self._store.document.apps.get(name)
         if name in self._unfinished and present is not None and present.clone_of:
             await self._deletion.delete_alone(name, purge=True)
         async with self._deployments.tidying(name):
             await self._unfinished.remove_saved_data(name)
-            former = copies.former(name) if copies else None
+            former = self._copier.parts.sites.former(name)
             is_other = name in self._store.document.apps or (former and not former.clone_of)
             if name in self._unfinished and not is_other:
                 await self._deletion.purge_here(name, None)

@@ -30,7 +30,7 @@ def _current(parts: Parts, name: str) -> Release | None:
 async def missing_databases(parts: Parts, name: str) -> list[Need]:
     """Return the databases that an app's release has lacked or has lost, and still needs."""
     record, databases = _current(parts, name), parts.databases
-    if record is None or databases is None:
+    if record is None:
         return []
     app, present = parts.store.document.app(name), databases.engines(name)
     absent = {*record.missing_databases, *(record.tables or Tables()).engines} - {*present}
@@ -75,18 +75,16 @@ async def _has_tables(parts: Parts, name: str) -> bool:
 async def row_counts(parts: Parts, name: str, engines: Collection[str]) -> list[Mapping[str, int]]:
     """Return the rows by table, for each of an app's databases in ``engines`` that answers."""
     databases, found = parts.databases, []
-    if databases is not None:
-        for login in (login for login in databases.of(name) if login.engine in engines):
-            with suppress(OodError):
-                found.append(await count_rows(databases, login))
+    for login in (login for login in databases.of(name) if login.engine in engines):
+        with suppress(OodError):
+            found.append(await count_rows(databases, login))
     return found
 
 
 async def unusable_databases(parts: Parts, name: str) -> list[str]:
     """Return a warning for each database of an app that refuses its login, or doesn't answer."""
     found = []
-    for login in parts.databases.of(name) if parts.databases else ():
-        assert parts.databases is not None, "it has a login"
+    for login in parts.databases.of(name):
         engine = parts.databases.engine_of(login)
         try:
             await engine.check(login)

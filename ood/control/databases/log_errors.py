@@ -34,7 +34,7 @@ async def logged_faults(parts: Parts, name: str, *, with_any: bool = False) -> l
     :param with_any: whether to return their last error otherwise, whatever it is.
     """
     placed, first_start = _running(parts, name), parts.first_start
-    if placed is None or first_start is None:
+    if placed is None:
         return []
     log = await first_start.workers_log(name, parts.apps.find(name))
     cause = first_start.logged_cause(name, placed, log)
@@ -51,7 +51,7 @@ async def missed_in_log(parts: Parts, name: str, since: str) -> list[str]:
     :param since: the first time to read of; if empty, the start of the app's youngest worker.
     """
     placed, first_start = _running(parts, name), parts.first_start
-    if placed is None or first_start is None:
+    if placed is None:
         return []
     app = parts.apps.find(name)
     log = await first_start.workers_log(name, app, since)
@@ -101,13 +101,12 @@ def _running(parts: Parts, name: str) -> App | None:
 
 def _sql_login(parts: Parts, name: str) -> Login | None:
     """Return that of a site's SQL database, if it has exactly one."""
-    logins = parts.databases.of(name) if parts.databases else ()
+    logins = parts.databases.of(name)
     found = [login for login in logins if login.engine in SQL]
     return found[0] if len(found) == 1 else None
 
 
 async def _columns(parts: Parts, login: Login) -> Collection[tuple[str, str]] | None:
-    assert parts.databases is not None, "it has a login"
     engine = parts.databases.engine_of(login)
     if IDescribingEngine.providedBy(engine):
         with suppress(OodError):

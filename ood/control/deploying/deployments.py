@@ -22,7 +22,10 @@ from ood.control.deploying.overlap import with_overlap
 from ood.control.deploying.pipeline import Pipeline, dry_run
 from ood.control.deploying.progress import DeploymentProgress, of_part
 from ood.control.deploying.rollback_target import earlier_release, matching_release, release_hint
-from ood.control.deploying.snapshots import DataCopies
+from ood.control.deploying.snapshots import (
+    apps_in_snapshot,
+    list_snapshots,
+)
 from ood.control.deploying.startup_guard import Starts
 from ood.control.deploying.switching import Switching
 from ood.control.deploying.update_guard import Rehearse, UpdateGuard
@@ -65,20 +68,19 @@ class Deployments:
 
     rehearse: Rehearse | None = None
 
-    def __init__(self, parts: Parts, machines: Machines, copies: DataCopies) -> None:
+    def __init__(self, parts: Parts, machines: Machines) -> None:
         self._store, self._releases = parts.store, parts.releases
         self._data, self._commands = parts.data, parts.commands
         self._parts, self._interruptions = parts, parts.interruptions
         self._clock, self._events = parts.clock, parts.events
         self._machines = machines
-        self._copies = copies
-        self._starts = Starts(parts, copies)
+        self._starts = Starts(parts)
         self.restarting = self._starts.restarting
         self._busy: set[str] = set()
         self._tidying: set[str] = set()
         self._unlocked = Waiters()
         self.guards = ReleaseGuards(parts, machines, self.record)
-        self._switching = Switching(parts, machines, copies, self.guards)
+        self._switching = Switching(parts, machines, self.guards)
 
     @property
     def busy(self) -> bool:
@@ -87,11 +89,11 @@ class Deployments:
 
     def commanded(self, name: str) -> Sequence[str]:
         """Return the releases in which an administrator's commands run."""
-        return () if self._commands is None else self._commands.releases(name)
+        return self._commands.releases(name)
 
     def in_use(self, name: str) -> set[str]:
         """Return the releases that must stay, although they may not be current."""
-        unsaved = self._parts.sites.releases_in_use(name) if self._parts.sites else ()
+        unsaved = self._parts.sites.releases_in_use(name)
         return {*self._data.ungathered(name), *self.commanded(name), *unsaved}
 
     async def wait_until_unlocked(self, name: str) -> None:
@@ -110,7 +112,7 @@ class Deployments:
         :return: the seconds that each stage has taken which may have migrated.
         """
         before: dict[str, str | None] = {}
-        if self._interruptions is not None and self._interruptions.has_migrated(name):
+        if self._interruptions.has_migrated(name):
             order = msgspec.structs.replace(order, if_new=order.if_new and order.security)
         part_order = Order(source=order.source, ref=order.ref, if_new=order.if_new)
         if isinstance(order, FixOrder):
@@ -124,7 +126,7 @@ class Deployments:
         async with self.locked(name, *parts), self._recording(name, order) as record:
             note = DeploymentProgress(report, self._clock).note
             apps = {app: self._app(app) for app in (name, *parts)}
-            guard = UpdateGuard(self._copies, apps, order, note, record, rehearse=self.rehearse)
+            guard = UpdateGuard(self._parts, apps, order, note, record, rehearse=self.rehearse)
             guarded = self._store.document
             try:
                 for part in parts:
@@ -175,11 +177,8 @@ class Deployments:
 
     @asynccontextmanager
     async def _recording(self, name: str, order: Order) -> AsyncIterator[Note]:
-        if self._interruptions is None:
-            yield lambda **_: None
-        else:
-            with self._interruptions.recording(name, order) as record:
-                yield record
+        with self._interruptions.recording(name, order) as record:
+            yield record
 
     def _opened(self, before: Document, *names: str) -> list[str]:
         """Describe what a switch of releases has opened."""
@@ -231,7 +230,7 @@ class Deployments:
 
     async def take_back(self, name: str, copy: str, *, overwrite: bool) -> Replaced:
         """Return a site and its parts to a copy, with its releases and data."""
-        apps = [app for app, _ in self._copies.contents(name, copy)]
+        apps = [app for app, _ in apps_in_snapshot(self._parts, name, copy)]
         async with self.locked(name, *apps):
             with self._publishing(name, "rollback", "rollback"):
                 return await to_the_end(self._take_back(name, apps, copy, overwrite), final=True)
@@ -244,9 +243,10 @@ class Deployments:
             gaps += await self._machines.files_elsewhere(app)
         if gaps and not overwrite:
             raise UnsafeError(f"this snapshot of {gaps[0].app} lacks {gaps[0].text}")
-        whole = {kept.name for kept in self._copies.listed(name) if not kept.partial}
-        replaced = await self._copies.take_back(name, copy, overwrite=overwrite)
-        if self._interruptions is not None and name in apps and copy in whole:
+        whole = {kept.name for kept in list_snapshots(self._parts, name) if not kept.partial}
+        contents = apps_in_snapshot(self._parts, name, copy)
+        replaced = await self._parts.sites.take_back(name, contents, overwrite=overwrite)
+        if name in apps and copy in whole:
             self._interruptions.forget(name)
         try:
             for app in apps:
@@ -273,7 +273,7 @@ class Deployments:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
 
         with self._publishing(name, "deploy", "deployment"):
-            await self._copies.resumed(name)
+            await self._parts.sites.resumed(name)
             await self._ensure_user(name)
             await self._machines.apply_user(name)
             target = ExistingApp(
@@ -311,7 +311,7 @@ class Deployments:
     async def _rollback(self, name: str, release: str | None, *, overwrite: bool) -> list[str]:
         """Activate an earlier release; return remarks."""
         check_has_files(name, self._app(name))
-        await self._copies.resumed(name)
+        await self._parts.sites.resumed(name)
         names = [record.name for record in self.listed(name)]
         wanted = earlier_release(name, self._app(name), names, release)
         with self._publishing(name, "rollback", "rollback"):

@@ -1,4 +1,4 @@
-"""Takes, lists and restores the snapshots of an app and its components."""
+"""Lists the snapshots of an app and its components as one, and takes snapshots for commands."""
 
 from __future__ import annotations
 
@@ -8,113 +8,82 @@ from shlex import quote
 from msgspec.structs import replace
 
 from ood.common.reporting import reported
+from ood.control.dependencies import Parts
 from ood.data.core.snapshot_retention import before_last_update, fuller_retry
 from ood.errors import NotFoundError
-from ood.interfaces import IStore
-from ood.interfaces.data import ISiteCopies
-from ood.model.copies import KeptCopy, Occasion, Replaced
-from ood.model.document import App
+from ood.model.copies import KeptCopy, Occasion
 
 NO_SNAPSHOT = "no snapshot has the previous data; a backup may have it: ood backup list"
 
 
-class DataCopies:
-    """:param copies: None disables snapshots."""
+def list_snapshots(parts: Parts, app: str) -> list[KeptCopy]:
+    """Return the snapshots of an app and its components, newest first, marking the default."""
+    document, by_name = parts.store.document, _by_name(parts, app)
+    release = document.app(app).release or ""
+    merged = [_merged(app, release, name, by_app) for name, by_app in by_name.items()]
+    merged.sort(key=lambda snapshot: snapshot.order, reverse=True)
 
-    def __init__(self, store: IStore, copies: ISiteCopies | None) -> None:
-        self._store = store
-        self.copies = copies
+    def is_past(snapshot: KeptCopy) -> bool:
+        by_app = by_name[snapshot.name].items()
+        return all(kept.release <= (document.apps[owner].release or "") for owner, kept in by_app)
 
-    def is_switching(self, name: str) -> bool:
-        """Whether this server is switching an app to a restored release and data."""
-        return self.copies is not None and self.copies.is_switching(name)
+    default = before_last_update(merged, is_past)
+    retries = (fuller_retry(merged, snapshot) for snapshot in merged)
+    return [
+        replace(snapshot, previous=snapshot is default, fuller=retry.name if retry else "")
+        for snapshot, retry in zip(merged, retries, strict=True)
+    ]
 
-    def _by_name(self, site: str) -> dict[str, dict[str, KeptCopy]]:
-        """Return the copies of a site and its parts by name, and then by app."""
-        found: dict[str, dict[str, KeptCopy]] = {}
-        if self.copies is None:
-            return found
-        own = self.copies.copies(site)
-        for app in (site, *self._store.document.parts(site)):
-            for copy in own if app == site else self.copies.copies(app):
-                found.setdefault(_shared_name(copy, own), {}).setdefault(app, copy)
-        return found
 
-    def listed(self, site: str) -> list[KeptCopy]:
-        """Return a site's copies with its parts', newest first, marking the default one."""
-        document, by_name = self._store.document, self._by_name(site)
-        release = document.app(site).release or ""
-        merged = [_merged(site, release, name, by_app) for name, by_app in by_name.items()]
-        merged.sort(key=lambda copy: copy.order, reverse=True)
+def apps_in_snapshot(parts: Parts, app: str, name: str) -> list[tuple[str, str]]:
+    """Return the app and components that a snapshot covers, each with its own snapshot's name.
 
-        def is_past(copy: KeptCopy) -> bool:
-            by_app = by_name[copy.name].items()
-            return all(kept.release <= (document.apps[app].release or "") for app, kept in by_app)
+    :raises NotFoundError: there is no such snapshot.
+    """
+    by_app = _by_name(parts, app).get(name)
+    if by_app is None:
+        hint = f"to list its snapshots: ood snapshots {quote(app)}"
+        raise NotFoundError(f"{app} has no snapshot {name}", hint)
+    return [(owner, snapshot.name) for owner, snapshot in by_app.items()]
 
-        default = before_last_update(merged, is_past)
-        retries = (fuller_retry(merged, copy) for copy in merged)
-        return [
-            replace(copy, previous=copy is default, fuller=retry.name if retry else "")
-            for copy, retry in zip(merged, retries, strict=True)
-        ]
 
-    def contents(self, site: str, name: str) -> list[tuple[str, str]]:
-        """Return the apps that a site's copy contains, each with the name of its own copy.
+async def take_snapshot(
+    parts: Parts, app: str, occasion: Occasion, note: Callable[[str], None], *, wait: bool = True
+) -> None:
+    """Take a snapshot, and say what it lacks; :func:`conclude_snapshot` must follow.
 
-        :raises NotFoundError: there is no such copy.
-        """
-        by_app = self._by_name(site).get(name)
-        if by_app is None:
-            hint = f"to list its snapshots: ood snapshots {quote(site)}"
-            raise NotFoundError(f"{site} has no snapshot {name}", hint)
-        return [(app, copy.name) for app, copy in by_app.items()]
+    :raises OodError: the snapshot failed.
+    """
+    snapshot = await parts.sites.keep(app, occasion, whole=False, wait=wait)
+    for gap in snapshot.gaps:
+        hint = f" ({gap.hint})" if gap.hint else ""
+        note(f"not in the snapshot of {app}: {gap.text}{hint}")
 
-    async def take_back(self, site: str, name: str, *, overwrite: bool) -> Replaced:
-        """Restore a copy.
 
-        :raises OodError: there is no such copy, or the attempt failed.
-        """
-        contents = self.contents(site, name)
-        assert self.copies is not None, "it has copies"
-        return await self.copies.take_back(site, contents, overwrite=overwrite)
+async def conclude_snapshot(
+    parts: Parts,
+    app: str,
+    occasion: Occasion,
+    note: Callable[[str], None],
+    *,
+    is_needed: bool = True,
+) -> None:
+    """Give a snapshot its final label, or remove it if unneeded. A failure only causes a note."""
+    with reported(f"can't clean up the snapshots of {app}", note):
+        if is_needed:
+            await parts.sites.conclude(app, occasion)
+        else:
+            await parts.sites.forget(app, occasion.name)
 
-    async def keep(
-        self, name: str, occasion: Occasion, note: Callable[[str], None], *, wait: bool = True
-    ) -> KeptCopy:
-        """Take a snapshot, and say what it lacks; :meth:`conclude` must follow.
 
-        :raises OodError: there is no snapshot.
-        """
-        assert self.copies is not None, "it has made the occasion"
-        copy = await self.copies.keep(name, occasion, whole=False, wait=wait)
-        for gap in copy.gaps:
-            hint = f" ({gap.hint})" if gap.hint else ""
-            note(f"not in the snapshot of {name}: {gap.text}{hint}")
-        return copy
-
-    async def conclude(
-        self, name: str, occasion: Occasion, note: Callable[[str], None], *, is_needed: bool = True
-    ) -> None:
-        assert self.copies is not None, "it has taken the snapshot"
-        with reported(f"can't clean up the snapshots of {name}", note):
-            if is_needed:
-                await self.copies.conclude(name, occasion)
-            else:
-                await self.copies.forget(name, occasion.name)
-
-    async def resumed(self, name: str) -> None:
-        """Wait until no replacement of its data keeps an app paused."""
-        if self.copies is not None:
-            await self.copies.resumed(name)
-
-    def remember(self, name: str, app: App) -> None:
-        if self.copies is not None:
-            self.copies.remember(name, app)
-
-    async def purge(self, name: str) -> None:
-        """Remove all copies of a site that was deleted."""
-        if self.copies is not None:
-            await self.copies.purge(name)
+def _by_name(parts: Parts, app: str) -> dict[str, dict[str, KeptCopy]]:
+    """Return the snapshots of an app and its components by name, and then by app."""
+    found: dict[str, dict[str, KeptCopy]] = {}
+    own = parts.sites.copies(app)
+    for owner in (app, *parts.store.document.parts(app)):
+        for snapshot in own if owner == app else parts.sites.copies(owner):
+            found.setdefault(_shared_name(snapshot, own), {}).setdefault(owner, snapshot)
+    return found
 
 
 def _shared_name(copy: KeptCopy, of_site: Sequence[KeptCopy]) -> str:

@@ -13,7 +13,12 @@ from shlex import join, quote
 from ood.common.reporting import reported
 from ood.control.dependencies import Parts, changed
 from ood.control.deploying.risks import START, Risk
-from ood.control.deploying.snapshots import NO_SNAPSHOT, DataCopies
+from ood.control.deploying.snapshots import (
+    NO_SNAPSHOT,
+    conclude_snapshot,
+    list_snapshots,
+    take_snapshot,
+)
 from ood.control.records.interruptions import BEFORE_START
 from ood.data.contents.guard.restored import erasing_start, may_erase, recovery
 from ood.data.contents.guard.watch import Watch
@@ -29,8 +34,8 @@ from ood.model.settings.snapshots import NEVER
 
 
 class Starts:
-    def __init__(self, parts: Parts, copies: DataCopies) -> None:
-        self._copies, self._store = copies, parts.store
+    def __init__(self, parts: Parts) -> None:
+        self._parts, self._store = parts, parts.store
         self._watch, self._facts = parts.watch, parts.facts
 
     async def may_lose_data(self, name: str, app: App) -> bool:
@@ -63,7 +68,7 @@ class Starts:
         back = ("rollback", name, current.release or OWN_DIRECTORY)
         undo = join(("ood", *(("update", current.part_of) if current.part_of else back)))
         ways = [f"undo the rollback: {undo}"]
-        copies = self._copies.listed(name)
+        copies = list_snapshots(self._parts, name)
         if any(copy.release == (earlier.release or "") and not copy.partial for copy in copies):
             command = join(("ood", "rollback", name, earlier.release or OWN_DIRECTORY, "--data"))
             ways.append(f"restore the data from that time, too: {command}")
@@ -86,7 +91,7 @@ class Starts:
             copy = None
         way_back = "there is no snapshot"
         if copy is not None:
-            await self._copies.conclude(name, copy, remarks.append)
+            await conclude_snapshot(self._parts, name, copy, remarks.append)
             way_back = (
                 f"to restore the data from before the rollback: {rollback_command(name, copy.name)}"
             )
@@ -148,7 +153,7 @@ class Starts:
         finally:
             if copy is not None:
                 is_needed = bool(erasing) or is_unseen or not watch.is_intact
-                await self._copies.conclude(name, copy, warn, is_needed=is_needed)
+                await conclude_snapshot(self._parts, name, copy, warn, is_needed=is_needed)
             if erasing or watch.losses:
                 advice = recovery(name, rollback_command(name, copy.name)) if copy else NO_SNAPSHOT
                 for text in (*erasing, *gaps, advice):
@@ -168,13 +173,9 @@ class Starts:
                     f"was intended: ood config -a {quote(name)} -s snapshotAtStart false"
                 )
 
-    async def _snapshot(
-        self, reason: str, name: str, note: Callable[[str], None]
-    ) -> Occasion | None:
-        if self._copies.copies is None:
-            return None
-        occasion = self._copies.copies.occasion(reason, apps=(name,))
-        await self._copies.keep(name, occasion, note)
+    async def _snapshot(self, reason: str, name: str, note: Callable[[str], None]) -> Occasion:
+        occasion = self._parts.sites.occasion(reason, apps=(name,))
+        await take_snapshot(self._parts, name, occasion, note)
         return occasion
 
 

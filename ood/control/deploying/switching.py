@@ -19,7 +19,6 @@ from ood.common.background import to_the_end
 from ood.common.reporting import added_to
 from ood.control.dependencies import Parts, changed
 from ood.control.deploying.access_rules import ReleaseGuards
-from ood.control.deploying.snapshots import DataCopies
 from ood.control.machines import Machines
 from ood.control.settings.checks import check_files, check_index
 from ood.control.settings.provenance import (
@@ -44,11 +43,9 @@ from ood.model.values.node_versions import NodeChoice
 
 
 class Switching:
-    def __init__(
-        self, parts: Parts, machines: Machines, copies: DataCopies, guards: ReleaseGuards
-    ) -> None:
+    def __init__(self, parts: Parts, machines: Machines, guards: ReleaseGuards) -> None:
         self._store, self._releases, self._data = parts.store, parts.releases, parts.data
-        self._machines, self._copies, self._guards = machines, copies, guards
+        self._machines, self._sites, self._guards = machines, parts.sites, guards
         # Apps that were stopped to leave their own directory, with their settings until then.
         self._stopped: dict[str, App] = {}
 
@@ -78,19 +75,19 @@ class Switching:
 
         A release gets a copy of those paths, and writes to two copies can't be merged.
         """
-        app, copies = self._app(name), self._copies.copies
+        app = self._app(name)
         writes = app.release is None and app.is_program and app.running
-        if copies is None or not writes or not self._machines.runs_here(app):
+        if not writes or not self._machines.runs_here(app):
             return
         if name not in self._stopped and any(
             userfiles.exists(f"{app.cwd}/{path}") for path in shared
         ):
-            await copies.pause(name)
+            await self._sites.pause(name)
             self._stopped[name] = app
 
     async def resume(self, name: str) -> None:
-        if self._stopped.pop(name, None) is not None and self._copies.copies is not None:
-            await self._copies.copies.release(name, None)
+        if self._stopped.pop(name, None) is not None:
+            await self._sites.release(name, None)
 
     async def activate_earlier(self, name: str, record: Release | None) -> list[str]:
         remarks: list[str] = []

@@ -11,9 +11,16 @@ from contextlib import AsyncExitStack
 
 from msgspec.structs import replace
 
+from ood.control.dependencies import Parts
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.deploying.risks import Risk
-from ood.control.deploying.snapshots import NO_SNAPSHOT, DataCopies, caveat
+from ood.control.deploying.snapshots import (
+    NO_SNAPSHOT,
+    caveat,
+    conclude_snapshot,
+    list_snapshots,
+    take_snapshot,
+)
 from ood.control.records.interruptions import Note
 from ood.data.contents.guard.watch import Watch
 from ood.data.core.snapshot_retention import before_failures
@@ -41,7 +48,7 @@ class UpdateGuard:
 
     def __init__(
         self,
-        copies: DataCopies,
+        parts: Parts,
         apps: Mapping[str, App],
         order: Order,
         note: Callable[[str], None],
@@ -49,8 +56,9 @@ class UpdateGuard:
         *,
         rehearse: Rehearse | None,
     ) -> None:
-        self._copies, self._note, self._record = copies, note, record
-        self._site, *self._parts = apps
+        self._parts, self._sites = parts, parts.sites
+        self._note, self._record = note, record
+        self._site, *self._components = apps
         self._has_data = any(app.is_program for app in apps.values())
         is_wanted = self._has_data and order.snapshot != NO_SNAPSHOT_WANTED
         wanted = {name: app for name, app in apps.items() if is_wanted and app.snapshots != NEVER}
@@ -80,10 +88,10 @@ class UpdateGuard:
         return is_wanted and self._occasion is None
 
     async def copy_ahead(self, risk: Risk) -> None:
-        if (sites := self._copies.copies) and self._is_due(risk) and not self._is_ahead:
+        if self._is_due(risk) and not self._is_ahead:
             self._is_ahead = True
             for app in self._wanted:
-                await self._ahead.enter_async_context(sites.copying_ahead(app))
+                await self._ahead.enter_async_context(self._sites.copying_ahead(app))
 
     async def rehearse(self, risk: Risk, progress: DeploymentProgress) -> None:
         """Try the whole update on a clone before its first migration, if a setting says so."""
@@ -96,22 +104,22 @@ class UpdateGuard:
 
         :raises SnapshotFailedError: a migration must not run without it.
         """
-        if (sites := self._copies.copies) is None:
-            return
         if self._is_due(risk):
             announce()
             # Until its end is known, as after a power failure, the update counts as failed.
-            self._occasion = sites.occasion("the unfinished update", apps=self._wanted, kind=FAILED)
+            self._occasion = self._sites.occasion(
+                "the unfinished update", apps=self._wanted, kind=FAILED
+            )
             for app in self._wanted:
                 await self._keep(app, self._occasion, wait=risk is not Risk.NONE)
-        for app in (self._site, *self._parts) if risk is not Risk.NONE else ():
-            await sites.dumped(app)  # even an earlier dump's locks would block the migration
+        for app in (self._site, *self._components) if risk is not Risk.NONE else ():
+            await self._sites.dumped(app)  # even an earlier dump's locks would block the migration
         if risk is Risk.MIGRATION and self._wanted:
             self._check_complete()
 
     async def _keep(self, app: str, occasion: Occasion, *, wait: bool) -> None:
         try:
-            await self._copies.keep(app, occasion, self._note, wait=wait)
+            await take_snapshot(self._parts, app, occasion, self._note, wait=wait)
         except OodError as error:
             self._errors.append(error.message)
             self._note(f"warning: the snapshot of {app} failed: {error.message}")
@@ -135,7 +143,7 @@ class UpdateGuard:
 
     def _own(self, app: str) -> KeptCopy | None:
         name = self._occasion.name if self._occasion else None
-        return next((copy for copy in self._copies.listed(app) if copy.name == name), None)
+        return next((copy for copy in list_snapshots(self._parts, app) if copy.name == name), None)
 
     def begin_migration(self) -> None:
         self._has_migrated = True
@@ -168,11 +176,11 @@ class UpdateGuard:
         has_migrated = self._has_migrated
         has_run = self._has_data and (has_migrated or self._has_started)
         await self._conclude(FAILED if has_migrated else UNSTARTED, "the failed update")
-        if (sites := self._copies.copies) is None or not has_run:
+        if not has_run:
             return
-        for app in (self._site, *self._parts) if has_migrated or self.has_losses else ():
+        for app in (self._site, *self._components) if has_migrated or self.has_losses else ():
             if app not in self._kept:
-                sites.doubt_next(app)
+                self._sites.doubt_next(app)
                 self._note(f"the update may have changed the data of {app}, and {NO_SNAPSHOT}")
         if own := self._own(self._site):
             actor = "the update" if has_migrated else "the new release"
@@ -181,7 +189,7 @@ class UpdateGuard:
 
     def _offer_first(self, lead: str, own: KeptCopy) -> None:
         """Name the snapshot from before the first of a series of failed updates."""
-        first = before_failures(self._copies.listed(self._site), own)
+        first = before_failures(list_snapshots(self._parts, self._site), own)
         what = "the data from before the first failed update"
         if first.doubtful:
             what = "the data as it was after an earlier failed update, which had no snapshot"
@@ -192,16 +200,16 @@ class UpdateGuard:
         if first.fuller:
             command = rollback_command(self._site, first.fuller)
             self._note(f"to restore the next, more complete snapshot: {command}")
-        for part in self._parts:
+        for part in self._components:
             same = self._own(part)
-            oldest = before_failures(self._copies.listed(part), same) if same else first
+            oldest = before_failures(list_snapshots(self._parts, part), same) if same else first
             if oldest.name < first.name:
                 command = rollback_command(part, oldest.name)
                 self._note(f"an earlier update of {part} also failed; to undo that next: {command}")
 
     def _offer(self, lead: str, copy: KeptCopy) -> None:
         self._note(f"{lead}: {rollback_command(self._site, copy.name)}")
-        if lacking := [app for app in (self._site, *self._parts) if app not in copy.apps]:
+        if lacking := [app for app in (self._site, *self._components) if app not in copy.apps]:
             self._note(f"that snapshot lacks the data of {listed(lacking)}")
         if text := caveat(copy):
             self._note(text)
@@ -210,4 +218,4 @@ class UpdateGuard:
         if self._occasion is not None:
             done = replace(self._occasion, kind=kind, reason=reason, has_losses=self.has_losses)
             for app in self._kept:
-                await self._copies.conclude(app, done, self._note)
+                await conclude_snapshot(self._parts, app, done, self._note)

@@ -5,9 +5,10 @@ from __future__ import annotations
 from functools import partial
 
 from ood.common.background import deferred
+from ood.control.cluster import RemoteRequest
 from ood.control.dependencies import Parts
 from ood.control.deploying.deployments import Deployments
-from ood.control.machines import Machines, RemoteRequest
+from ood.control.machines import Machines
 from ood.model.values.node_versions import SYSTEM, NodeUpdate, NodeUse
 
 

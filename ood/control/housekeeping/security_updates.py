@@ -16,7 +16,6 @@ from ood.control.deploying.progress import DeploymentProgress
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.machines import Machines
 from ood.errors import ConflictError, NotFoundError, OodError, ReleaseError, UnavailableError
-from ood.interfaces import IAudits
 from ood.model.deployment.release import FixOrder, OnStep, Order
 from ood.model.security.vulnerabilities import AuditReport, Fix, Hole, after_malware, fixed_version
 
@@ -42,12 +41,7 @@ class SecurityUpdates:
     ) -> None:
         self._parts, self._machines, self._deployments = parts, machines, deployments
         self._nodes, self._deploy = nodes, deploy
-
-    @property
-    def _audits(self) -> IAudits:
-        if self._parts.audits is None:
-            raise UnavailableError("vulnerability scans are not available in this service")
-        return self._parts.audits
+        self._audits = parts.audits
 
     @deferred
     async def audit(self, name: str, *, now: bool) -> AuditReport:

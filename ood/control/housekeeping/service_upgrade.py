@@ -12,7 +12,7 @@ from ood.errors import ConflictError
 def upgrade_if_idle(parts: Parts, deployments: Deployments) -> Deferred[None]:
     if deployments.busy:
         return fail(ConflictError("an app is being deployed", "try again when that is done"))
-    for name in parts.commands.apps() if parts.commands else ():
+    for name in parts.commands.apps():
         hint = "try again when it has exited"
         return fail(ConflictError(f"a command or a shell is running as {name}", hint))
     return parts.renew()

@@ -11,12 +11,14 @@ from zope.interface import implementer
 
 from ood.common.background import deferred
 from ood.common.reporting import added_to
+from ood.control.dependencies import Parts
 from ood.control.deploying.deployments import Deployments
-from ood.control.deploying.snapshots import DataCopies
+from ood.control.deploying.snapshots import (
+    apps_in_snapshot,
+    list_snapshots,
+)
 from ood.control.machines import Machines
-from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
-from ood.interfaces import IStore
-from ood.interfaces.data import ISiteCopies
+from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces.storage import ISnapshotAdmin
 from ood.model.apps.types import PROXY
 from ood.model.copies import MANUAL, Gap, KeptCopy, Occasion
@@ -27,17 +29,11 @@ REASON = "the changes since this manual snapshot"
 
 @implementer(ISnapshotAdmin)
 class SnapshotAdmin:
-    def __init__(
-        self, store: IStore, machines: Machines, deployments: Deployments, copies: DataCopies
-    ) -> None:
-        self._store, self._machines = store, machines
-        self._deployments, self._copies = deployments, copies
+    """Implements ``ood snapshots`` for an app and its components, under their deployment locks."""
 
-    @property
-    def _sites(self) -> ISiteCopies:
-        if self._copies.copies is None:
-            raise UnavailableError("this service doesn't support snapshots")
-        return self._copies.copies
+    def __init__(self, parts: Parts, machines: Machines, deployments: Deployments) -> None:
+        self._parts, self._store, self._sites = parts, parts.store, parts.sites
+        self._machines, self._deployments = machines, deployments
 
     @deferred
     async def take(self, name: str) -> KeptCopy:
@@ -57,7 +53,9 @@ class SnapshotAdmin:
         async with self._locked(apps):
             occasion = self._sites.occasion(REASON, apps=apps, kind=MANUAL)
             gaps += await self._take_all(apps, occasion)
-            (taken,) = (copy for copy in self._copies.listed(name) if copy.name == occasion.name)
+            (taken,) = (
+                copy for copy in list_snapshots(self._parts, name) if copy.name == occasion.name
+            )
         return replace(taken, gaps=tuple(gaps))
 
     async def _take_all(self, apps: Sequence[str], occasion: Occasion) -> list[Gap]:
@@ -77,13 +75,13 @@ class SnapshotAdmin:
 
     @deferred
     async def listed(self, name: str) -> list[KeptCopy]:
-        return self._copies.listed(name)
+        return list_snapshots(self._parts, name)
 
     @deferred
     async def remove(self, name: str, snapshot: str) -> None:
-        async with self._locked(app for app, _ in self._copies.contents(name, snapshot)):
+        async with self._locked(app for app, _ in apps_in_snapshot(self._parts, name, snapshot)):
             # The app's own goes last, so that an interrupted removal can be repeated by its name.
-            for app, copy in reversed(self._copies.contents(name, snapshot)):
+            for app, copy in reversed(apps_in_snapshot(self._parts, name, snapshot)):
                 await self._sites.forget(app, copy)
 
     @asynccontextmanager

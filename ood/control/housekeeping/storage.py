@@ -84,7 +84,7 @@ class StorageReports(BackgroundService):
         document, now = self._parts.store.document, self._clock.seconds()
         self._cache = {app: cached for app, cached in self._cache.items() if app in document.apps}
         app, sites = document.app(name), self._parts.sites
-        basis = app.release, app.cwd, sites and sites.copies(name)
+        basis = app.release, app.cwd, sites.copies(name)
         cached = self._cache.setdefault(name, _Cached())
         is_due = basis != cached.basis or now >= cached.expires_at
         if is_due and self.running and not (cached.storage.measuring or self._is_locked(name)):
@@ -119,8 +119,6 @@ class StorageReports(BackgroundService):
     async def _databases(self, name: str) -> tuple[list[SpaceUse], str]:
         """Return the sizes of the databases that ood has created here, and what is missing."""
         databases = self._parts.databases
-        if databases is None:
-            return [], ""
         uses, missing = [], []
         for login in (login for login in databases.of(name) if not login.external):
             engine = databases.engine_of(login)

@@ -8,8 +8,9 @@ import msgspec
 from zope.interface import implementer
 
 from ood.common.background import deferred
+from ood.control.cluster import RemoteRequest
 from ood.control.incidents.secret_rotation import SecretRenewal
-from ood.control.machines import Machines, RemoteRequest
+from ood.control.machines import Machines
 from ood.interfaces.breakins import IBreakIns
 from ood.intrusions.service import Intrusions
 from ood.model.security.incidents import Dismissed, Renewal

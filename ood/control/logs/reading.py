@@ -25,5 +25,4 @@ class LogReader:
 
     def _log_of(self, name: str, stream: str | None) -> ILogs:
         self._store.document.app(name)
-        access = self._parts.access if stream == ACCESS_STREAM else None
-        return access or self._parts.logs
+        return self._parts.access if stream == ACCESS_STREAM else self._parts.logs

@@ -1,0 +1,110 @@
+"""The protocols through which commands use a cluster, which a higher layer implements."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from ood.common.rights import Right
+from ood.model.deployment.verification import Verification
+from ood.model.document import App
+
+
+@dataclass(frozen=True)
+class RemoteRequest:
+    """A request to another machine's API.
+
+    :ivar path: without the API's prefix.
+    """
+
+    method: str
+    path: str
+    body: Mapping[str, Any] | None = None
+
+
+class Placement(Protocol):
+    """Decides which machine of a cluster executes a command for a site."""
+
+    def of_site(self, name: str) -> str | None:
+        """Return a machine that runs an app; None if this one does.
+
+        :raises UnavailableError: none of them responds.
+        """
+
+    def of_data(self, name: str) -> str | None:
+        """Like :meth:`of_site`, for the machine on which a site has to be deployed."""
+
+    def check_here(self, name: str) -> None:
+        """:raises OodError: an app doesn't run on this machine; names those that run it."""
+
+    def updates_here(self, name: str) -> bool:
+        """Whether this is the one machine that updates an app automatically."""
+
+
+class Relocation(Protocol):
+    """Checks changes of the setting ``machines``."""
+
+    def check_names(self, before: Sequence[str], after: Sequence[str]) -> None:
+        """:raises InvalidError: a new name is not that of a machine."""
+
+    async def check(self, name: str, before: App, after: App, *, overwrite: bool) -> list[str]:
+        """Return warnings about the data that stays behind.
+
+        :raises UnsafeError: the app would start on a machine without its data.
+        """
+
+    async def files_elsewhere(self, name: str, app: App) -> Mapping[str, Sequence[str]]:
+        """Return some of the files that an app has of its own on other machines, by machine."""
+
+    def is_orphan(self, app: App) -> bool:
+        """Whether all machines of an app have left the cluster."""
+
+    def adopted(self, app: App, *, is_new: bool) -> App:
+        """Return an app whose data is being restored on this machine, so that it runs here."""
+
+
+class DeletedApps(Protocol):
+    """Knows where deleted apps have left their data."""
+
+    async def record(self, name: str, machines: Sequence[str]) -> None: ...
+    def machines(self, name: str) -> Sequence[str]: ...
+
+
+class Cluster(Protocol):
+    """Performs the operations of ``Machines`` on all reachable machines of a cluster."""
+
+    @property
+    def placement(self) -> Placement: ...
+    @property
+    def relocation(self) -> Relocation: ...
+    @property
+    def deleted(self) -> DeletedApps: ...
+
+    async def lock(self, name: str) -> Right:
+        """Acquire the right to change an app's releases and data."""
+
+    async def until_member(self) -> None:
+        """Wait until this machine is known to be in the cluster."""
+
+    async def restart(self, name: str, candidate: App | None, verification: Verification) -> None:
+        """Restart one machine at a time, so that either all or none are restarted."""
+
+    def check_purged(self, name: str) -> None:
+        """:raises ConflictError: a machine still has the data of a purged app with this name."""
+
+    def pinned(self, app: App) -> App: ...
+    def has_release(self, name: str, release: str) -> bool: ...
+    def runs_here(self, app: App) -> bool: ...
+    def others(self) -> Sequence[str]: ...
+    def outdated(self) -> Sequence[str]: ...
+    def leads(self, app: App) -> bool: ...
+    def trouble(self, name: str) -> Sequence[str]: ...
+    def missed(self, name: str) -> Sequence[str]: ...
+    async def take_over(self, name: str, app: App) -> None: ...
+    async def ask(self, machine: str, request: RemoteRequest) -> Any: ...
+    async def prepare(self, name: str, app: App, warn: Callable[[str], None]) -> Sequence[str]: ...
+    async def settled(self, name: str, *, again: bool, now: bool) -> None: ...
+    async def send_signal(self, name: str, signal: str) -> None: ...
+    async def clear_cache(self, name: str, path: str) -> None: ...
+    async def purge(self, name: str) -> None: ...
