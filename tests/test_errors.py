@@ -1,10 +1,44 @@
-"""Masking of logins in messages."""
+"""The structure of errors, and the masking of logins in them."""
 
 from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.errors import without_logins
+from ood.cli.connection.access import ApiError
+from ood.errors import Fault, InvalidError, OodError, Remedy, without_logins
+
+
+class RemedyTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        remedies = (Remedy("start it", "ood start APP"), "wait; then try again")
+        self.error = OodError("it failed", remedies).with_details("nothing was changed")
+
+    def test_hint_has_details_and_remedies_for_older_clients(self) -> None:
+        hint = "nothing was changed; start it: ood start APP; wait; then try again"
+        self.assertEqual(self.error.json_fields()["hint"], hint)
+
+    def test_client_gets_the_same_details_and_remedies(self) -> None:
+        fields = self.error.json_fields()
+        self.assertEqual(ApiError(fields).json_fields(), fields)
+
+    def test_hint_of_an_older_service_is_one_remedy(self) -> None:
+        error = ApiError({"code": "failed", "message": "it failed", "hint": "this; or that"})
+        self.assertEqual(error.remedies, (Remedy("this; or that"),))
+
+    def test_added_details_and_remedies_are_masked(self) -> None:
+        url = "https://ann:secret@host/x"
+        self.error.with_details(url).add_remedies(Remedy(url, f"curl {url}"))
+        self.assertNotIn("secret", str(self.error.json_fields()))
+
+    def test_app_is_named_in_commands_but_not_in_quoted_text(self) -> None:
+        quoted = "'ood start APP'"
+        faults = [Fault("users", f"{quoted} is invalid", "ood password APP USER")]
+        error = InvalidError(faults, Remedy(quoted, f"ood config -a APP -s x {quoted}"))
+        error.name_app("shop")
+        self.assertEqual(
+            error.message, f"users: {quoted} is invalid; allowed: ood password shop USER"
+        )
+        self.assertEqual(error.remedies, (Remedy(quoted, f"ood config -a shop -s x {quoted}"),))
 
 
 class LoginTests(SynchronousTestCase):

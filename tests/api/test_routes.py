@@ -172,7 +172,14 @@ class CommandTests(ApiCase):
         self.assertEqual(answer.status, 502)
         self.assertEqual(
             answer.error,
-            {"code": "worker", "message": "it died", "hint": "look", "log": ["SyntaxError: x"]},
+            {
+                "code": "worker",
+                "message": "it died",
+                "hint": "look",
+                "details": [],
+                "remedies": [{"text": "look", "command": ""}],
+                "log": ["SyntaxError: x"],
+            },
         )
 
     def test_unavailable_error_becomes_503(self) -> None:

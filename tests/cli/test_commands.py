@@ -190,8 +190,7 @@ class InitTests(CliCase):
         """If nothing runnable is found, the error suggests ``--script``."""
         result = self.ood("init", "blog", "--cwd", self.app())
         self.assertEqual(result.status, 1)
-        self.assertIn("--script FILE", result.err)
-        self.assertEqual(result.err.count("\n"), 1)
+        self.assertIn("--script FILE", result.err.splitlines()[1])
 
     def test_missing_directory_is_named_in_the_error(self) -> None:
         result = self.ood("init", "blog", "--cwd", "/nowhere/at/all")
@@ -382,7 +381,7 @@ class StatusTests(CliCase):
         self.assertEqual([one["name"] for one in value["apps"]], ["api", "blog"])
         result = self.ood("status", "api", "blgo")
         self.assertEqual((result.status, result.out), (1, ""))
-        self.assertIn("there is no app blgo (did you mean blog?)", result.err)
+        self.assertIn("there is no app blgo\n  - did you mean blog?", result.err)
 
     def test_empty_list_shows_how_to_add_an_app(self) -> None:
         """Without apps, the output shows how to add one."""
@@ -566,7 +565,7 @@ class ErrorTests(CliCase):
     def test_message_and_hint_of_the_api_are_printed(self) -> None:
         result = self.ood("start", "nobody")
         self.assertEqual((result.status, result.out), (1, ""))
-        self.assertEqual(result.err, "ood: there is no app nobody (apps: shop.example)\n")
+        self.assertEqual(result.err, "ood: there is no app nobody\n  - apps: shop.example\n")
 
     def test_complete_error_is_printed_as_json(self) -> None:
         result = self.ood("start", "nobody", "--json")
@@ -578,7 +577,7 @@ class ErrorTests(CliCase):
         """The app's last log lines are printed, escaped, before the error."""
         self.controller.failure = WorkerError("it died", "mend it", ("Syntax\x1b[2JError",))
         result = self.ood("start", "shop.example")
-        self.assertEqual(result.err, "  | Syntax\\x1b[2JError\nood: it died (mend it)\n")
+        self.assertEqual(result.err, "  | Syntax\\x1b[2JError\nood: it died\n  - mend it\n")
         self.assertEqual(result.status, 1)
 
     def test_rejected_token_is_reported_as_another_home(self) -> None:

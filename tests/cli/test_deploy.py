@@ -9,7 +9,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, fail
 
-from ood.errors import MissingProgramError, ReleaseError
+from ood.errors import MissingProgramError, ReleaseError, Remedy
 from ood.model.copies import KeptCopy
 from ood.model.deployment.release import MIGRATING, Order, Step
 from ood.model.status import AppStatus
@@ -69,12 +69,18 @@ class DeployTests(CliCase):
         blog = self.controller.document.apps["blog"]
         self.assertEqual((blog.cwd, blog.script), ("/usr", "x.js"))
 
+    def test_failure_has_a_line_for_each_detail_and_remedy(self) -> None:
+        error = ReleaseError("npm failed", ("look", Remedy("or list it", "ls -l")))
+        self.controller.failure = error.with_details("nothing was changed")
+        lines = ["ood: npm failed", "  nothing was changed", "  - look", "  - or list it: ls -l"]
+        self.assertEqual(self.ood("deploy", "shop.example").err.splitlines()[2:], lines)
+
     def test_failure_prints_the_last_lines_and_the_reason(self) -> None:
         """A failure prints the build command's last lines and the reason, with exit status 1."""
         self.controller.failure = ReleaseError("npm failed", "look", ("npm error x",))
         result = self.ood("deploy", "shop.example")
         self.assertEqual((result.status, result.out), (1, ""))
-        last = ["  | npm error x", "ood: npm failed (look)"]
+        last = ["  | npm error x", "ood: npm failed", "  - look"]
         self.assertEqual(result.err.splitlines()[2:], last)
         self.assertEqual(self.ood("deploy", "none").status, 1)
 

@@ -86,19 +86,19 @@ class HelpTests(CliCase):
 
 
 class MisuseTests(CliCase):
-    def test_usage_error_is_one_line_that_points_to_the_help(self) -> None:
+    def test_usage_error_points_to_the_help(self) -> None:
         for words, text in (
-            ("strat", "there is no command 'strat'; did you mean: ood start (see: ood help)"),
-            ("start", "missing argument 'APP...' (see: ood help start)"),
-            ("config -s a", "option '-s' requires 2 arguments (see: ood help config)"),
-            ("cert add", "missing argument 'CERTIFICATE' (see: ood help cert add)"),
+            ("strat", "there is no command 'strat'; did you mean: ood start\n  - see: ood help\n"),
+            ("start", "missing argument 'APP...'\n  - see: ood help start\n"),
+            ("config -s a", "option '-s' requires 2 arguments\n  - see: ood help config\n"),
+            ("cert add", "missing argument 'CERTIFICATE'\n  - see: ood help cert add\n"),
             ("cert lost x y", "there is no command 'lost'; did you mean: ood cert list"),
             ("cert xyz", "there is no command 'xyz'; commands: list, show, add,"),
         ):
             result = self.ood(*words.split())
             self.assertEqual((result.status, result.out), (2, ""))
             self.assertTrue(result.err.startswith(f"ood: {text}"), result.err)
-            self.assertEqual(result.err.count("\n"), 1)
+            self.assertEqual(result.err.count("\n"), 2)
 
     def test_words_of_others(self) -> None:
         """PM2 and systemd command names either work or produce a suggestion."""
@@ -120,10 +120,10 @@ class MisuseTests(CliCase):
     def test_words_with_an_app(self) -> None:
         """A suggested command includes the app name that was typed, quoted for the shell."""
         for words, text in (
-            (("kill", "shop"), "; use: ood stop shop ("),
+            (("kill", "shop"), "; use: ood stop shop\n"),
             (("get", "a b"), "; use: ood config -a 'a b' -g KEY"),
             (("domains:add", "shop", "x"), "; use: ood config -a shop -s domains "),
-            (("ps:scale", "web=2"), "; use: ood status ("),
+            (("ps:scale", "web=2"), "; use: ood status\n"),
         ):
             self.assertIn(text, self.ood(*words).err)
 

@@ -487,4 +487,4 @@ class CommandTests(CliCase):
         if os.geteuid() == 0 and Path("/run/systemd/system").is_dir():
             raise SkipTest("it could be done here")
         result = self.ood("install")
-        self.assertEqual((result.status, result.err.count("\n")), (1, 1))
+        self.assertEqual((result.status, result.err.count("\n")), (1, 2))

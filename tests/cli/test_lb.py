@@ -247,7 +247,9 @@ class FailureTests(LbCase):
     def test_allowed_values_are_appended_to_the_message(self) -> None:
         """The CLI appends the allowed values to the API's generic message."""
         error = self.lb("add-service", *WHERE, "-s", "best", status=1).err
-        self.assertTrue(error.startswith("ood: Invalid Service Scheduler (allowed: rr, wrr"), error)
+        self.assertTrue(
+            error.startswith("ood: Invalid Service Scheduler\n  - allowed: rr, wrr"), error
+        )
 
     def test_wrong_token_is_explained(self) -> None:
         """A wrong token is explained even though the routes respond without a body."""

@@ -71,11 +71,10 @@ class ProcessTests(ProcessCase):
             self.assertIn(text, out)
             self.assertNotIn("\x1b", out)
 
-    async def test_api_error_is_one_line_with_exit_status_1(self) -> None:
-        """An API error is one line on stderr, with exit status 1."""
+    async def test_api_error_goes_to_stderr_with_exit_status_1(self) -> None:
         self.assertEqual(
             await self.ood("start", "nobody"),
-            (1, "", "ood: there is no app nobody (apps: shop.example)\n"),
+            (1, "", "ood: there is no app nobody\n  - apps: shop.example\n"),
         )
 
     async def test_usage_error_has_exit_status_2(self) -> None:
@@ -87,7 +86,7 @@ class ProcessTests(ProcessCase):
         """Without a service, the error names the home and the command to start one."""
         await self.service.stopService()
         status, _, err = await self.ood("status")
-        self.assertEqual((status, err.count("\n")), (1, 1))
+        self.assertEqual((status, err.count("\n")), (1, 2))
         self.assertIn(f"not running (state directory: {self.home}", err)
         self.assertIn(f"twistd -n ood --home {self.home}", err)
 
@@ -146,7 +145,7 @@ class ProcessTests(ProcessCase):
         sock.close()
         status, _, err = await self.ood("status")
         await port.stopListening()
-        self.assertEqual((status, err.count("\n")), (1, 1))
+        self.assertEqual((status, err.count("\n")), (1, 2))
         self.assertIn("is not ood", err)
 
     async def test_lines_are_printed_as_they_are_logged(self) -> None:

@@ -117,14 +117,14 @@ class RemoteTests(ProcessCase):
         self.assertEqual(taken[0], 1)
         self.assertIn("can't open a tunnel to other", taken[2])
 
-    async def test_connection_and_login_failures_are_explained_in_one_line(self) -> None:
+    async def test_connection_and_login_failures_are_explained_with_a_remedy(self) -> None:
         for host, words in (
             ("locked", "access denied"),
             ("silent", "no SSH server responds"),
             ("-oProxyCommand=touch /tmp/x", "is not a valid host"),
         ):
             status, _, err = await self.remote("status", host=host)
-            self.assertEqual((status, err.count("\n")), (1, 1), err)
+            self.assertEqual((status, err.count("\n")), (1, 2), err)
             self.assertIn(words, err)
 
     async def test_no_ood_there(self) -> None:

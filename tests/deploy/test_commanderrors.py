@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.deploy.core.commanderrors import LINES_KEPT, CommandErrors, PrintedError
+from ood.deploy.core.commanderrors import LINES_KEPT, CommandErrors, FailureKind, PrintedError
 
 
 def heard(lines: Iterable[str]) -> CommandErrors:
@@ -52,8 +52,8 @@ class CommandErrorsTests(SynchronousTestCase):
             ),
             ("Error: SHOP_KEY is required", "variable that is not set: SHOP_KEY"),
         ):
-            self.assertIn(reason, heard(["first", line]).explain()[0])
-        self.assertEqual(heard(["first", "boom"]).explain(), ("", "see the lines above"))
+            self.assertIn(reason, heard(["first", line]).explain().cause)
+        self.assertEqual(heard(["first", "boom"]).explain().kind, FailureKind.UNEXPLAINED)
 
     def test_error_is_found_in_the_output_of_a_command_that_ends_well(self) -> None:
         for lines, wanted in (
@@ -73,18 +73,18 @@ class CommandErrorsTests(SynchronousTestCase):
         told = heard(
             ["Error: no fonts", *["    at async load (a.js:1:2)"] * 2 * LINES_KEPT, "done"]
         )
-        self.assertEqual((told.lines[0], told.explain()[0]), ("Error: no fonts",) * 2)
+        self.assertEqual((told.lines[0], told.explain().cause), ("Error: no fonts",) * 2)
 
     def test_failed_addon_suggests_the_previous_node_version(self) -> None:
         """When an addon doesn't compile, the hint suggests the previous Node version."""
         error = "npm error a.cc:1: error: 'X' is not a member of 'v8::Isolate'"
         for line, older in (("gyp ERR! node -v v18.20.8", 16), ("gyp info using node@23.1.0", 22)):
-            self.assertIn(f"with: --node {older}", heard([error, line]).explain()[1])
+            self.assertIn(f"with: --node {older}", str(heard([error, line]).explain().hint))
 
     def test_error_of_a_compiler_is_found_above_pages_of_warnings(self) -> None:
         error = "./src/a.lzz:38:7: error: no match for 'v8::Object::SetAccessor'"
         told = heard([error, *["./src/a.lzz:73:92: warning: this may fall through"] * LINES_KEPT])
-        self.assertIn("doesn't support this Node.js version", told.explain()[0])
+        self.assertIn("doesn't support this Node.js version", told.explain().cause)
 
     def test_hint_has_the_node_version_that_a_package_requires(self) -> None:
         """The hint has the Node version that a package requires, for npm, yarn and pnpm."""
@@ -96,8 +96,14 @@ class CommandErrorsTests(SynchronousTestCase):
             ("npm error code EBADENGINE", 'npm error notsup Required: {"npm":">=9","node":">=22"}'),
             (" ERR_PNPM_UNSUPPORTED_ENGINE  Unsupported environment", "Expected version: >=22"),
         ):
-            self.assertIn("ood config -a shop -s node '>=22'", heard(lines).explain("shop")[1])
-            self.assertIn("with: --node '>=22'", heard(lines).explain()[1])
+            self.assertIn(
+                "ood config -a shop -s node '>=22'", str(heard(lines).explain("shop").hint)
+            )
+            self.assertIn("with: --node '>=22'", str(heard(lines).explain().hint))
+
+    def test_variable_that_resembles_a_placeholder_is_kept(self) -> None:
+        why = heard(["Error: UPLOAD_FOLDER is not set"]).explain("shop")
+        self.assertIn("-s env.UPLOAD_FOLDER VALUE", str(why.hint))
 
     def test_hint_has_the_command_that_sets_a_missing_variable(self) -> None:
         for lines in (
@@ -105,18 +111,18 @@ class CommandErrorsTests(SynchronousTestCase):
             ("The following environment variables are not defined:", " -  NPM_TOKEN"),
             ("error: Environment variable not found: NPM_TOKEN.", "  -->  schema.prisma:9"),
         ):
-            reason, hint = heard(lines).explain()
-            self.assertTrue(reason.endswith("that is not set: NPM_TOKEN"), reason)
-            self.assertIn("--env NPM_TOKEN=VALUE", hint)
-        reason, hint = heard(["Missing env"]).explain()
-        self.assertTrue(reason.endswith("that is not set"), reason)
-        self.assertIn("_authToken", heard(["npm error code E401"]).explain()[1])
+            why = heard(lines).explain()
+            self.assertTrue(why.cause.endswith("that is not set: NPM_TOKEN"), why)
+            self.assertIn("--env NPM_TOKEN=VALUE", str(why.hint))
+        why = heard(["Missing env"]).explain()
+        self.assertTrue(why.cause.endswith("that is not set"), why)
+        self.assertIn("_authToken", str(heard(["npm error code E401"]).explain().hint))
 
     def test_npm_error_code_stays_the_first_line(self) -> None:
         """npm's error code stays the first line, however much output follows."""
         result = heard(["npm error code ERESOLVE", *["npm error   peer x"] * 50])
         self.assertEqual(result.lines[0], "npm error code ERESOLVE")
-        self.assertIn("conflicting versions", result.explain()[0])
+        self.assertIn("conflicting versions", result.explain().cause)
 
     def test_usage_text_of_npm_does_not_hide_the_error(self) -> None:
         """The usage text that npm prints after an error hides neither the error nor the reason."""
@@ -132,7 +138,7 @@ class CommandErrorsTests(SynchronousTestCase):
                 "npm error A complete log of this run can be found in: /x",
             ]
         )
-        self.assertIn("don't match", result.explain()[0])
+        self.assertIn("don't match", result.explain().cause)
         self.assertEqual(result.lines[0], "npm error code EUSAGE")
         self.assertEqual(result.lines[-1], missing[-1])
         self.assertEqual(len(result.lines), LINES_KEPT + 1)
@@ -140,7 +146,7 @@ class CommandErrorsTests(SynchronousTestCase):
     def test_last_lines_first(self) -> None:
         """Early lines count only if they are errors and no later line gives a reason."""
         rest = ["x"] * LINES_KEPT
-        self.assertEqual(heard(["warning: EACCES", *rest]).explain()[0], "")
+        self.assertEqual(heard(["warning: EACCES", *rest]).explain().cause, "")
         result = heard(["npm error code EUSAGE", *rest, "npm error ENOSPC"])
-        self.assertEqual(result.explain()[0], "the disk is full")
+        self.assertEqual(result.explain().cause, "the disk is full")
         self.assertEqual(result.lines[-1], "npm error ENOSPC")

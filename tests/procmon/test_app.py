@@ -76,7 +76,8 @@ class LifeTests(ContainerTestCase):
         settled = self.container.settled()
         self.clock.advance(5)
         error = self.failureResultOf(settled, WorkerError).value
-        self.assertIn("did not listen on a port within 5 s (see: ood why", str(error))
+        self.assertIn("did not listen on a port within 5 s", error.message)
+        self.assertIn("ood why", error.remedies[-1].command)
         self.assertEqual(self.states(), ["waiting-restart"])
         self.clock.advance(1)
         self.assertEqual(len(self.machine.nodes), 2)

@@ -71,7 +71,7 @@ class AddingTests(MailCase):
     def test_address_is_saved_only_after_a_test_and_its_password_stays_hidden(self) -> None:
         self.service.start()
         refused = self.service.run("notify", "add", ADDRESS)
-        self.assertRegex(refused.stderr, "status 78: no relay.*--smtp")
+        self.assertRegex(refused.stderr, "(?s)status 78: no relay.*--smtp")
         wrong = self.add("wrong")
         self.assertIn("refused the login of ann: 535", wrong.stderr)
         self.assertEqual((refused.returncode, wrong.returncode, self.targets()), (1, 1, []))

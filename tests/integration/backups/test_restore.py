@@ -158,7 +158,7 @@ class SameMachineTests(RestoreCase):
         self.back_up()
         (inner / "state").write_text("new")
         refused = self.old.run("restore", "outer", "--yes")
-        self.assertRegex(refused.stderr, "inner.*--overwrite")
+        self.assertRegex(refused.stderr, "(?s)inner.*--overwrite")
         self.assertEqual((refused.returncode, (inner / "state").read_text()), (1, "new"))
         undo = re.search(
             "To undo that: ood (.*)", self.old.ood("restore", "outer", "-y", "--overwrite")

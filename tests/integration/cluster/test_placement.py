@@ -266,7 +266,7 @@ class RestoreTests(PlacementCase):
         old.ood("database", "add", "notes", "redis")
         self.redis(old, "set note moved", "notes")
         change = ("config", "-a", "notes", "-s", "machines", new.name)
-        steps = self.refused(old, *change).partition("with its data: ")[2].removesuffix(")")
+        steps = self.refused(old, *change).partition("with its data: ")[2]
         for step in steps.split("; "):
             words = step.removesuffix(f" (on {old.name})").split()
             if words[0] == "repeat":

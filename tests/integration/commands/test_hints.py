@@ -45,8 +45,8 @@ NOT_FOLLOWED = {
     ),
     "it installs a package of the system": (
         "apt install {}",
-        "install one, then repeat",
-        "install it, then repeat",
+        "apt install build-essential",
+        "apt install python3-venv",
     ),
     "it needs a machine that is out of memory, or other releases of Node": (
         "give the server or the service",
@@ -58,6 +58,10 @@ NOT_FOLLOWED = {
     ),
 }
 """The beginnings of the hints that no test here follows, by the reason."""
+
+
+def first_remedy(stderr: str) -> str:
+    return stderr.partition("\n  - ")[2].splitlines()[0]
 
 
 class CoverageTests(SynchronousTestCase):
@@ -444,8 +448,7 @@ class SourceHintTests(HintCase):
         """Run a command that is refused, and follow its hint."""
         done = self.service.run(*arguments)
         self.assertEqual(done.returncode, 1, done.stdout + done.stderr)
-        line = done.stderr.strip().splitlines()[-1].removesuffix(")").replace(" (", ": ")
-        self.follow(line.rpartition(" COMMAND; ")[2])  # the remedy follows a step's origin
+        self.follow(first_remedy(done.stderr))
 
     @follows("ood config -a {app} -s extraPackages", " && ood deploy")
     def test_undeclared_package_is_installed_and_outlasts_an_update(self) -> None:
@@ -503,7 +506,7 @@ class SourceHintTests(HintCase):
         source = self.write("keys", check_js=check.format("MAP_ID"), **files)
         said = self.service.run("init", "keys", source).stderr
         self.assertNotIn("_logs", said)
-        options = said.strip().removesuffix(")").rpartition("repeat the command with: ")[2]
+        options = first_remedy(said).rpartition("repeat the command with: ")[2]
         self.service.ood("init", "keys", source, *shlex.split(options))
         self.write("keys", check_js=check.format("SHOP_ID"))
         self.refused("update", "keys")
@@ -544,7 +547,7 @@ class SourceHintTests(HintCase):
         command = ("init", "maps", source, "--env", "MAP_KEY=1")
         done = self.service.run(*command)
         if done.returncode:  # only a confined site's secrets are withheld
-            options = done.stderr.strip().removesuffix(")").rpartition("the command with: ")[2]
+            options = first_remedy(done.stderr).rpartition("the command with: ")[2]
             self.service.ood(*command, *shlex.split(options))
 
     def test_hint_replaces_a_password_that_anybody_could_guess(self) -> None:

@@ -246,8 +246,8 @@ class OverlapTests(RepositoryCase):
         self.commit("first", check)
         self.init()
         self.service.ood("start", NAME)
-        said = " ".join(self.service.run("restart", NAME).stderr.split())
-        self.service.ood(*said.removesuffix(")").rpartition("try again: ood ")[2].split())
+        said = self.service.run("restart", NAME).stderr
+        self.service.ood(*said.rpartition("try again: ood ")[2].splitlines()[0].split())
         self.service.ood("restart", NAME)
         self.assertEqual(self.page(), "first")
 

@@ -93,9 +93,7 @@ class ClusterTerminal(Terminal):
         """A dump is written where it is ordered, so ood may name a machine to go to."""
         done = execute(machine, arguments)
         for other in self._cluster.members if "dump" in arguments else ():
-            if other.on and f"(repeat the command on {other.name})" in " ".join(
-                text_of(done).split()
-            ):
+            if other.on and f"- repeat the command on {other.name} " in f"{text_of(done)} ":
                 return execute(other, arguments)
         return done
 
