@@ -1,9 +1,18 @@
-# Lint and type checks for JavaScript, with the tools that scripts/javascript pins.
+# Lint, format and type checks for JavaScript, with the tools that scripts/javascript pins.
 # shellcheck shell=sh disable=SC2154
 
-# The files that have JSDoc types. Add every new one.
-TYPED_JAVASCRIPT="ood/procmon/guard/files.cjs ood/procmon/guard/fileuse.cjs ood/procmon/guard/realpaths.cjs
-    tests/guard/files_test.cjs"
+# checked_javascript: print each JavaScript file that isn't exempt. This needs no git history.
+checked_javascript() {
+    find . \( -name .git -o -name '.venv*' -o -name node_modules -o -name '_trial_temp*' \
+        -o -path ./build -o -path ./dist -o -path ./site \) -prune -o \
+        -type f \( -name '*.js' -o -name '*.[cm]js' -o -name '*.jsx' \) -printf '%P\n' |
+        grep -vxFf scripts/javascript/exempt.txt
+}
+
+# with_javascript COMMAND...: run COMMAND with those files as further arguments.
+with_javascript() {
+    checked_javascript | xargs -d '\n' "$@"
+}
 
 install_javascript_tools() {
     mkdir -p "$1"
@@ -13,15 +22,15 @@ install_javascript_tools() {
     cp "$1/package-lock.json" "$1/installed"
 }
 
-# shellcheck disable=SC2086 # one word for each file
 lint_javascript() {
     if ! have npm; then
         say "JavaScript is not checked: that needs npm."
         return
     fi
-    install_javascript_tools "$venv/javascript"
-    modules=$venv/javascript/node_modules
-    check "eslint" "$modules/.bin/eslint" -c "$venv/javascript/eslint.config.cjs" $TYPED_JAVASCRIPT
-    check "tsc" "$modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --skipLibCheck \
-        --target es2022 --lib es2022 --module node16 --typeRoots "$modules/@types" $TYPED_JAVASCRIPT
+    linters=$venv/javascript
+    install_javascript_tools "$linters"
+    check "eslint" with_javascript "$linters/node_modules/.bin/eslint" --max-warnings 0 \
+        -c "$linters/eslint.config.cjs"
+    check "prettier" with_javascript "$linters/node_modules/.bin/prettier" --check
+    check "tsc" with_javascript node "$linters/check-types.cjs"
 }

@@ -76,7 +76,8 @@ function send(lines, bytesMax) {
  */
 function report(kind, file) {
   const files = reported.get(kind) || new Set();
-  if (files.has(file) || files.size >= REPORTED_MAX || (kind !== 'store' && MODULE.test(file))) return;
+  if (files.has(file) || files.size >= REPORTED_MAX || (kind !== 'store' && MODULE.test(file)))
+    return;
   reported.set(kind, files.add(file));
   const line = `${kind} ${file.replace(/\n/g, ' ')}\n`;
   if (held) held.push(line);
@@ -98,7 +99,9 @@ function fileOf(name) {
   const text = String(given);
   if (text.includes('/node_modules/') && MODULE.test(text)) return '';
   const file = path.resolve(text);
-  return NEVER_DATA.test(file) || ignored.some((directory) => file.startsWith(directory)) ? '' : file;
+  return NEVER_DATA.test(file) || ignored.some((directory) => file.startsWith(directory))
+    ? ''
+    : file;
 }
 
 /**
@@ -147,7 +150,8 @@ const OBSERVERS = {
     use.move(file);
     replaced(args[1]);
   },
-  createWriteStream(file, args) { // a rotator lists its new log before the stream opens it
+  createWriteStream(file, args) {
+    // a rotator lists its new log before the stream opens it
     if (args[1] && /a/.test(args[1].flags)) opened(file, 'a');
   },
 };

@@ -79,9 +79,21 @@ class FileUse {
     if (!history) {
       const early = this.starting;
       history = {
-        early, loaded: false, wanted: false, written: false, output: false, moved: false, misses: 0, missedAt: 0,
+        early,
+        loaded: false,
+        wanted: false,
+        written: false,
+        output: false,
+        moved: false,
+        misses: 0,
+        missedAt: 0,
       };
-      remember(early && this.early.size < FILES_MAX ? this.early : this.late, file, history, FILES_MAX);
+      remember(
+        early && this.early.size < FILES_MAX ? this.early : this.late,
+        file,
+        history,
+        FILES_MAX
+      );
     }
     return history;
   }
@@ -92,7 +104,12 @@ class FileUse {
    */
   ageChecked(file) {
     this.late.delete(file);
-    remember(this.expiring, file.slice(0, file.length - path.extname(file).length), true, FILES_MAX);
+    remember(
+      this.expiring,
+      file.slice(0, file.length - path.extname(file).length),
+      true,
+      FILES_MAX
+    );
   }
 
   /**
@@ -161,7 +178,8 @@ class FileUse {
       history.output = true;
     } else if (!history.early) {
       this.writeOnDemand(file, history);
-    } else if (history.loaded || history.written || !this.starting) { // otherwise it only creates a default
+    } else if (history.loaded || history.written || !this.starting) {
+      // otherwise it only creates a default
       this.report('store', file);
     }
     history.written = true;
@@ -174,10 +192,14 @@ class FileUse {
    * @param {History} history
    */
   writeOnDemand(file, history) {
-    if (history.misses > 0 && (!history.written || Date.now() - history.missedAt < FILL_MILLISECONDS)) {
+    if (
+      history.misses > 0 &&
+      (!history.written || Date.now() - history.missedAt < FILL_MILLISECONDS)
+    ) {
       history.misses--;
       if (history.wanted) this.report('filled', file);
-    } else if (history.moved || this.exists(file)) { // otherwise it was evicted
+    } else if (history.moved || this.exists(file)) {
+      // otherwise it was evicted
       this.report(history.loaded ? 'store' : 'rewrote', file);
     }
   }

@@ -50,7 +50,9 @@ function correct(owner, name) {
       return original(asked, ...rest.slice(0, -1), answer);
     }
     const result = original(asked, ...rest);
-    return result && result.then ? result.then(inRelease.bind(null, asked)) : inRelease(asked, result);
+    return result && result.then
+      ? result.then(inRelease.bind(null, asked))
+      : inRelease(asked, result);
   };
   owner[name] = Object.assign(corrected, original);
   correct(owner[name], 'native');

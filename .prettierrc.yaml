@@ -1,0 +1,3 @@
+printWidth: 100
+singleQuote: true
+trailingComma: es5 # the preload module runs in Node 6, which allows none in calls
