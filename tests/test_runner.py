@@ -17,15 +17,23 @@ ROOT = Path(__file__).parents[1]
 SAMPLE = """
 from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
+from tests.runner.retries import retried
 
 class Tests(SynchronousTestCase):
     def test_passes(self): pass
     def test_fails(self): self.fail()
     def test_skips(self): self.skipTest("there is no node")
-    def test_fails_once(self):
-        mark = Path(__file__).with_name("mark")
+    def test_loses_a_write_once(self): self.fail_once()
+    @retried("chance")
+    def test_fails_once(self): self.fail_once()
+    @retried("chance")
+    def test_fails_then_skips(self):
+        self.fail_once()
+        self.skipTest("the server is gone")
+    def fail_once(self):
+        mark = Path(__file__).with_name(self.id())
         self.addCleanup(mark.touch)
-        self.assertTrue(mark.exists())
+        self.assertTrue(mark.exists(), "the first time")
 """
 
 
@@ -54,6 +62,27 @@ class SelectionTests(SynchronousTestCase):
         self.assertCountEqual(groups, selection.GROUPS)
 
 
+class JavaScriptTests(SynchronousTestCase):
+    exempt = Path("scripts/javascript/exempt.txt")
+
+    def test_every_exempt_file_exists(self):
+        """Otherwise a new file could inherit the exemption."""
+        _comment, *files = (ROOT / self.exempt).read_text().splitlines()
+        self.assertEqual([file for file in files if not (ROOT / file).exists()], [])
+
+    def test_new_file_is_checked_without_being_listed(self):
+        tree, new = Path(self.mktemp()), ["a.cjs", "b/old.js", "tests/apps/site/[a b].mjs"]
+        for file in (*new, "old.js", "b/node_modules/c.js", self.exempt):
+            (tree / file).parent.mkdir(parents=True, exist_ok=True)
+            (tree / file).write_text("old.js\n")
+        command = ["sh", "-c", '. "$0"; with_javascript ls', ROOT / "scripts/testing/javascript.sh"]
+        listed = subprocess.check_output(command, cwd=tree, text=True)
+        self.assertCountEqual(listed.splitlines(), new)
+
+    def test_lock_file_names_no_registry(self):
+        self.assertNotIn('"resolved"', (ROOT / "scripts/javascript/package-lock.json").read_text())
+
+
 class RunTests(SynchronousTestCase):
     def setUp(self):
         self.directory = Path(self.mktemp()).absolute()
@@ -72,13 +101,32 @@ class RunTests(SynchronousTestCase):
 
     def test_report_names_failures_unlisted_skips_and_retries(self):
         (self.directory / "sample.py").write_text(SAMPLE)
-        self.runner("run", "--strict", "--retry", "sample")
+        self.runner("run", "--strict", "sample")
         report = self.runner("report")
         self.assertEqual(report.returncode, 1)
         self.assertIn("FAILED   sample.Tests.test_fails\n", report.stdout)
         self.assertIn("test_skips must not skip: there is no node", report.stdout)
         self.assertIn("FLAKY    sample.Tests.test_fails_once", report.stdout)
-        self.assertEqual(report.stdout.splitlines()[-1], "2 passed, 2 failed, 0 skipped")
+        self.assertEqual(report.stdout.splitlines()[-1], "1 passed, 4 failed, 0 skipped, 1 flaky")
+
+    def run_sample(self, test):
+        (self.directory / "sample.py").write_text(SAMPLE)
+        return self.runner("run", f"sample.Tests.{test}")
+
+    def test_unmarked_test_runs_once_and_its_traceback_is_printed_and_stored(self):
+        done = self.run_sample("test_loses_a_write_once")
+        (result,) = results.read(self.results)
+        self.assertRegex(result.traceback, "(?s)in fail_once.*the first time")
+        self.assertIn(f"Failure in {result.test}:\n{result.traceback}", done.stdout)
+
+    def test_flaky_test_fails_the_run_unless_that_is_allowed(self):
+        self.run_sample("test_fails_once")
+        self.assertEqual(self.runner("report").returncode, 1)
+        self.assertEqual(self.runner("report", "--allow-flaky").returncode, 0)
+
+    def test_failure_stands_if_its_retry_is_skipped(self):
+        self.run_sample("test_fails_then_skips")
+        self.assertEqual(self.runner("report", "--allow-flaky").returncode, 1)
 
     def test_module_that_cannot_be_imported_fails_the_run(self):
         (self.directory / "sample.py").write_text("import no_such_module")

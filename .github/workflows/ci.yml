@@ -36,6 +36,12 @@ jobs:
           fetch-depth: 0 # upgrade tests check out earlier releases
           persist-credentials: false
       - run: sh scripts/test --ci
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: results-${{ github.run_attempt }}
+          path: .venv-test/results.jsonl
+          include-hidden-files: true
 
   package:
     name: package (${{ matrix.os.name }} ${{ matrix.os.release }}, ${{ matrix.arch }})

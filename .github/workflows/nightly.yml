@@ -54,3 +54,9 @@ jobs:
           fetch-depth: 0 # upgrade tests check out earlier releases
           persist-credentials: false
       - run: sh scripts/test --all ${{ matrix.group }}
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: results-${{ matrix.group }}-${{ github.run_attempt }}
+          path: .venv-test/results.jsonl
+          include-hidden-files: true

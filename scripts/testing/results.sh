@@ -2,9 +2,10 @@
 # shellcheck shell=sh disable=SC2154
 
 RUN_SECONDS=10800 # hangs only: the longest group of --all may take an hour or two
-results=$temporary/results.jsonl
+results=$venv/results.jsonl # written as tests end, so that it survives an interrupted run
+has_results=false
+flaky_option=--allow-flaky
 began=$(date +%s)
-: >"$results"
 : >"$temporary/checks"
 : >"$temporary/notes"
 
@@ -29,9 +30,10 @@ elapsed() {
     echo "$(($(date +%s) - began)) s"
 }
 
-# run_tests ARGUMENT...: see "python -m tests.runner run --help". End-to-end tests get --retry, since a
-# busy machine can be too slow for real processes; the summary names each that needed it.
+# run_tests ARGUMENT...: see "python -m tests.runner run --help".
 run_tests() {
+    $has_results || : >"$results"
+    has_results=true
     echo "Tests: $* (after $(elapsed))"
     timeout --foreground --kill-after=20 $RUN_SECONDS "$venv/bin/python" -u -m tests.runner run "$results" "$@" ||
         echo "  FAILED   the run of $* ended early, with status $?" >>"$temporary/checks"
@@ -39,9 +41,8 @@ run_tests() {
 
 # summary: print the checks, the notes and the tests' results; succeed only if all went well.
 summary() {
-    cp "$results" "$venv/"
     printf '\nFinished after %s.\n' "$(elapsed)"
     cat "$temporary/checks" "$temporary/notes"
     echo
-    "$venv/bin/python" -m tests.runner report "$results" && ! grep -q FAILED "$temporary/checks"
+    "$venv/bin/python" -m tests.runner report "$flaky_option" "$results" && ! grep -q FAILED "$temporary/checks"
 }

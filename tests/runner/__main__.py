@@ -14,7 +14,8 @@ from twisted.internet.task import react
 from twisted.trial.runner import ErrorHolder, TestLoader
 
 from tests.runner import results, selection
-from tests.runner.results import FAILED, SKIPPED, Result
+from tests.runner.results import FAILED, FLAKY, PASSED, SKIPPED, Result
+from tests.runner.retries import may_retry
 from tests.runner.workers import Workers
 
 RETRIES_MAX = 5
@@ -50,10 +51,9 @@ def groups() -> None:
 @main.command()
 @click.option("--jobs", "-j", type=click.IntRange(1), help="Number of workers.")
 @click.option("--strict", is_flag=True, help="Count a skip that isn't allowed as a failure.")
-@click.option("--retry", is_flag=True, help="Run failed tests once more, alone.")
 @results_file
 @click.argument("names", nargs=-1, required=True)
-def run(path: Path, names: tuple[str, ...], jobs: int | None, strict: bool, retry: bool) -> None:
+def run(path: Path, names: tuple[str, ...], jobs: int | None, strict: bool) -> None:
     """Run one group or list, or tests by their dotted names; append the results to PATH."""
     name = " ".join(names)
     if name in selection.NAMES:
@@ -67,25 +67,32 @@ def run(path: Path, names: tuple[str, ...], jobs: int | None, strict: bool, retr
         is_skip = result.outcome == SKIPPED
         if strict and is_skip and not selection.may_skip(result.test, result.reason):
             result = result._replace(outcome=FAILED, reason=f"must not skip: {result.reason}")
+        if is_retry and result.outcome == PASSED:
+            result = result._replace(outcome=FLAKY)
+        if result.outcome == FAILED:
+            print(f"\nFailure in {result.test}:\n{result.traceback or result.reason}", flush=True)
         results.append(path, result._replace(is_retry=is_retry))
 
     async def run_tests(_: object) -> None:
         with TemporaryDirectory(prefix="ood-trial-") as directory:
             failed = await Workers(jobs or 1, Path(directory, "first"), record).run_tests(tests)
-            if retry and 0 < len(failed) <= RETRIES_MAX:
+            retried = list(filter(may_retry, failed))
+            if retried and len(failed) <= RETRIES_MAX:
                 alone = Workers(1, Path(directory, "again"), partial(record, is_retry=True))
-                await alone.run_tests(failed)
+                await alone.run_tests(retried)
 
     react(run_tests)
 
 
 @main.command()
+@click.option("--allow-flaky/--forbid-flaky", help="Whether a run with flaky tests succeeds.")
 @results_file
-def report(path: Path) -> None:
+def report(path: Path, allow_flaky: bool) -> None:
     """Sum up the results in PATH; fail if a test has failed, or if there was none."""
     found = results.read(path)
     print(*results.report(found), "", results.totals(found), sep="\n")
-    sys.exit(not found or any(result.outcome == FAILED for result in results.final(found)))
+    fatal = {FAILED} if allow_flaky else {FAILED, FLAKY}
+    sys.exit(not found or any(result.outcome in fatal for result in results.final(found)))
 
 
 if __name__ == "__main__":

@@ -9,18 +9,25 @@ from pathlib import Path
 from typing import NamedTuple
 
 PASSED, FAILED, SKIPPED = "passed", "failed", "skipped"
+FLAKY = "flaky"
+"""Outcome of a retry that passed."""
 SLOWEST_MODULES = 15
 """Few enough that the failures below them stay on the screen."""
 
 
 class Result(NamedTuple):
-    """:ivar reason: why the test was skipped."""
+    """One run of a test.
+
+    :ivar reason: why the test was skipped.
+    :ivar traceback: how it failed.
+    """
 
     test: str
     outcome: str
     seconds: float
     reason: str = ""
     is_retry: bool = False
+    traceback: str = ""
 
 
 def append(path: Path, result: Result) -> None:
@@ -33,12 +40,13 @@ def read(path: Path) -> list[Result]:
 
 
 def final(results: Iterable[Result]) -> list[Result]:
-    """Return the results that count: a retry replaces the failure before it."""
+    """Return the results that count: a failure stands unless its retry was flaky."""
     counted: list[Result] = []
     for result in results:
-        if result.is_retry:
+        if result.outcome == FLAKY:
             counted = [old for old in counted if (old.test, old.outcome) != (result.test, FAILED)]
-        counted.append(result)
+        if result.outcome == FLAKY or not result.is_retry:
+            counted.append(result)
     return counted
 
 
@@ -55,11 +63,12 @@ def report(results: Sequence[Result]) -> list[str]:
     for result in counted:
         if result.outcome == FAILED:
             lines.append(f"  FAILED   {result.test} {result.reason}".rstrip())
-        elif result.is_retry:
+        elif result.outcome == FLAKY:
             lines.append(f"  FLAKY    {result.test} passed only the second time")
     return lines
 
 
 def totals(results: Iterable[Result]) -> str:
     counts = Counter(result.outcome for result in final(results))
-    return ", ".join(f"{counts[outcome]} {outcome}" for outcome in (PASSED, FAILED, SKIPPED))
+    shown = (PASSED, FAILED, SKIPPED, *([FLAKY] if counts[FLAKY] else []))
+    return ", ".join(f"{counts[outcome]} {outcome}" for outcome in shown)

@@ -10,7 +10,7 @@ from unittest import TestCase
 
 from twisted.python.failure import Failure
 from twisted.trial._dist.disttrial import DistTrialRunner
-from twisted.trial.reporter import TestResult, TextReporter
+from twisted.trial.reporter import TextReporter
 from twisted.trial.runner import TestSuite
 
 from tests.runner.results import FAILED, PASSED, SKIPPED, Result
@@ -25,12 +25,18 @@ def batches(tests: Iterable[TestCase]) -> list[list[TestCase]]:
     return [list(batch) for _, batch in groupby(tests, key)]
 
 
-def _outcome(reporter: TestResult, test: TestCase) -> tuple[str, str]:
-    faults = (*reporter.errors, *reporter.failures, *reporter.unexpectedSuccesses)
-    if any(faulty is test for faulty, _ in faults):
-        return FAILED, ""
+def _result(reporter: TextReporter, test: TestCase, seconds: float = 0) -> Result:
+    failures = (*reporter.errors, *reporter.failures)
+    faults = [
+        reporter._formatFailureTraceback(fault) for faulty, fault in failures if faulty is test
+    ]
+    faults += ["unexpected success" for faulty, _ in reporter.unexpectedSuccesses if faulty is test]
+    if faults:
+        return Result(test.id(), FAILED, seconds, traceback="\n".join(faults))
     reasons = [str(reason) for skipped, reason in reporter.skips if skipped is test]
-    return (SKIPPED, reasons[0]) if reasons else (PASSED, "")
+    if reasons:
+        return Result(test.id(), SKIPPED, seconds, reasons[0])
+    return Result(test.id(), PASSED, seconds)
 
 
 class Workers(DistTrialRunner):
@@ -45,7 +51,7 @@ class Workers(DistTrialRunner):
         self._batches, self._left = iter(batches(tests)), len(tests)
         reporter = (await self.runAsync(TestSuite(tests))).original
         assert not self._left, f"{self._left} tests have no result"
-        return [test for test in tests if _outcome(reporter, test)[0] == FAILED]
+        return [test for test in tests if _result(reporter, test).outcome == FAILED]
 
     async def _driveWorker(self, result, testCases, worker) -> None:
         for batch in self._batches:
@@ -55,6 +61,5 @@ class Workers(DistTrialRunner):
                     await worker.run(test, result)
                 except Exception:
                     result.original.addError(test, Failure())
-                outcome, reason = _outcome(result.original, test)
-                self._record(Result(test.id(), outcome, round(time.monotonic() - began, 3), reason))
+                self._record(_result(result.original, test, round(time.monotonic() - began, 3)))
                 self._left -= 1

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests import FOR_REGISTRY
+from tests.runner.retries import retried
 from tests.support.apps import SOURCES, require_registry
 from tests.support.http import get
 from tests.support.sharedservice import shared_service
@@ -223,6 +224,7 @@ def _case_for(project: str) -> type[ProjectCase]:
 def _add_tests() -> None:
     for project in PROJECTS:
 
+        @retried("npm's registry may fail")
         def test(self: ProjectCase, project: str = project) -> None:
             self.comes_up(project)
 
