@@ -23,7 +23,14 @@ from ood.cluster.membership.identity import new_key, pin_of
 from ood.cluster.membership.invitations import Token
 from ood.cluster.membership.joining import Admission, JoinRequest, join
 from ood.common.clock import wall_time
-from ood.errors import ConflictError, InvalidError, NotFoundError, OodError, UnavailableError
+from ood.errors import (
+    ConflictError,
+    InvalidError,
+    NotFoundError,
+    OodError,
+    Remedy,
+    UnavailableError,
+)
 from ood.model.cluster.members import Machine
 from ood.net.httpsclient import SILENT_SECONDS
 from tests.cluster.support import ADDRESS, ChannelCase, Member, until
@@ -55,6 +62,11 @@ class AskTests(ChannelCase):
         )
         self.assertEqual(error.http_status, 404)
         self.assertTrue(error.hint)
+        sent = NotFoundError("no", ("wait", Remedy("look", "ls"))).with_details("it is gone")
+        two.controller.failure = sent
+        start = one.members.ask("two", "POST", "/api/v1/apps/shop.example/start")
+        error = await self.fails(NotFoundError, start)
+        self.assertEqual((error.details, error.remedies), (sent.details, sent.remedies))
         error = await self.fails(
             InvalidError, one.members.ask("two", "POST", "/api/v1/apps", {"name": 7})
         )

@@ -663,7 +663,7 @@ class Deployments(ControllerCase):
         events.subscribe(told.append)
         self.controller = self.make_controller(events=events)
         self.successResultOf(self.deploy())
-        self.releases.failure = ReleaseError("npm failed")
+        self.releases.failure = ReleaseError("no SENTRY_RELEASE")
         self.failureResultOf(self.deploy(), ReleaseError)
         self.successResultOf(self.controller.rollback(self.NAME, "cwd"))
         self.failureResultOf(self.controller.rollback(self.NAME, "cwd"), ConflictError)
@@ -682,7 +682,7 @@ class Deployments(ControllerCase):
             ],
         )
         self.assertEqual({one.kind for one in told}, {"deploy"})
-        failed = f"the deployment of {self.NAME} failed; {release} stays in use: npm failed"
+        failed = f"the deployment of {self.NAME} failed; {release} stays in use: no SENTRY_RELEASE"
         self.assertEqual(told[1].text, failed)
 
     def test_restart_is_told(self):

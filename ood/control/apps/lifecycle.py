@@ -53,9 +53,7 @@ class AppLifecycle:
             )
         except WorkerError as error:
             causes, _ = await self._verdicts.of_site(name)
-            error.hint = "; ".join(
-                filter(None, (*_unreported_cause(causes, error), error.hint, *warnings))
-            )
+            error.with_details(*_unreported_cause(causes, error), *warnings)
             for app in (name, *self._store.document.parts(name)):
                 needs = await missing_databases(self._parts, app)
                 suggest_databases(error, app, [need.engine for need in needs])
@@ -118,7 +116,7 @@ class AppLifecycle:
             verb = "restart" if verify else "restart?verify=false"
             status = await self._with_components(name, verb, restart)
         except WorkerError as error:
-            error.hint = "; ".join(filter(None, (error.hint, *warnings)))
+            error.with_details(*warnings)
             raise
         switch = Switch.VERIFIED if verify else Switch.FORCED
         return await self._verdicts.after_replacement(status, switch, *warnings)

@@ -162,8 +162,8 @@ class Lifecycle:
             if self._copier.sites.has_traces(name) or self._copier.machines.of_deleted(name):
                 raise ConflictError(
                     f"the data of a deleted app named {name} still exists",
-                    "choose another name; ood delete keeps an app's data unless you add --purge",
-                )
+                    "choose another name",
+                ).with_details("ood delete keeps an app's data unless you add --purge")
         if not order.unisolated:
             check_isolated(self._copier.parts.isolation_fault())
 

@@ -54,7 +54,8 @@ async def unreadiness(parts: Parts, name: str) -> list[str]:
 
 async def suspected_databases(parts: Parts, name: str) -> list[str]:
     return [
-        suspicion(name, need.engine, need.evidence) for need in await missing_databases(parts, name)
+        str(suspicion(name, need.engine, need.evidence))
+        for need in await missing_databases(parts, name)
     ]
 
 

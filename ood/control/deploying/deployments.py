@@ -39,11 +39,11 @@ from ood.control.settings.provenance import (
 )
 from ood.errors import (
     ConflictError,
+    DataReplacedError,
     InvalidError,
     NotFoundError,
     OodError,
     UnsafeError,
-    WorkerError,
 )
 from ood.model.access.changes import openings
 from ood.model.conflicts import former_name_fault
@@ -58,7 +58,6 @@ from ood.model.deployment.release import (
     Release,
 )
 from ood.model.document import App, Document
-from ood.model.monitoring.actions import DATA_REPLACED
 from ood.model.plan import Plan, completed
 from ood.model.schema import changed_app, check_settable
 
@@ -252,8 +251,7 @@ class Deployments:
             for app in apps:
                 await self._machines.settled(app)
         except OodError as error:
-            reason = DATA_REPLACED.format(name) + error.message
-            raise WorkerError(reason, f"to undo that: {replaced.undo}") from None
+            raise DataReplacedError(name, error, replaced.undo) from None
         return msgspec.structs.replace(replaced, gaps=(*replaced.gaps, *gaps))
 
     # -- one app

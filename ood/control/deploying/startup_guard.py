@@ -180,4 +180,6 @@ class Starts:
 
 
 def _with_remarks(error: WorkerError, *remarks: str) -> WorkerError:
-    return WorkerError(error.message, "; ".join(filter(None, (error.hint, *remarks))), error.log)
+    return WorkerError(error.message, error.remedies, error.log).with_details(
+        *error.details, *remarks
+    )

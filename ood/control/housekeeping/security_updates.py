@@ -15,7 +15,14 @@ from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.housekeeping.nodejs_versions import NodejsVersions
 from ood.control.machines import Machines
-from ood.errors import ConflictError, NotFoundError, OodError, ReleaseError, UnavailableError
+from ood.errors import (
+    ConflictError,
+    NotFoundError,
+    OodError,
+    ReleaseError,
+    Remedy,
+    UnavailableError,
+)
 from ood.model.deployment.release import FixOrder, OnStep, Order
 from ood.model.security.vulnerabilities import AuditReport, Fix, Hole, after_malware, fixed_version
 
@@ -196,7 +203,12 @@ def _still_open(name: str, hole: Hole) -> ReleaseError:
     return ReleaseError(
         f"{hole.package} {hole.version} still has a {hole.severity}-severity vulnerability: "
         f"{hole.title}. {why}",
-        f"until then you can take the app offline (ood maintenance {quoted} on) or protect it "
-        f"(ood password {quoted} NAME); if the vulnerability doesn't affect it: ood audit "
-        f"{quoted} --acknowledge {quote(hole.advisory)}",
+        (
+            Remedy("until then you can take the app offline", f"ood maintenance {quoted} on"),
+            Remedy("or protect it", f"ood password {quoted} NAME"),
+            Remedy(
+                "if the vulnerability doesn't affect it",
+                f"ood audit {quoted} --acknowledge {quote(hole.advisory)}",
+            ),
+        ),
     )

@@ -23,11 +23,11 @@ def naming_start_command(name: str, plan: Plan, *, is_new: bool = False) -> Iter
     except OodError as error:
         if _is_failed_start(error) and (start := plan.entry(START)):
             origin = f"if the start command from {start.evidence} is wrong, change it"
-            option = f"-s {start.setting} COMMAND"
+            quoted = f"-s {quote(start.setting)} COMMAND"
             if is_new:
-                error.add_remedies(f"{origin}: repeat the command with {option}")
+                error.add_remedies(f"{origin}: repeat the command with {quoted}")
             else:
-                error.add_remedies(Remedy(origin, f"ood config -a {quote(name)} {option}"))
+                error.add_remedies(Remedy(origin, f"ood config -a {quote(name)} {quoted}"))
         raise
 
 

@@ -8,6 +8,7 @@ from shlex import quote
 from typing import NamedTuple
 
 from ood.detect.databases.facts import Access, DatabaseFacts, Literal
+from ood.errors import Remedy
 from ood.model.data.database_urls import LOCAL
 from ood.model.data.engines import MONGODB, PORTS, TITLES
 from ood.model.logins import Login
@@ -38,9 +39,9 @@ def advice(app: str, engine: str) -> str:
     )
 
 
-def suspicion(app: str, engine: str, evidence: str = "") -> str:
+def suspicion(app: str, engine: str, evidence: str = "") -> Remedy:
     title = TITLES.get(engine, engine) + (f" ({evidence})" if evidence else "")
-    return f"it seems to need {title}; to create a database: {add_command(app, engine)}"
+    return Remedy(f"it seems to need {title}; to create a database", add_command(app, engine))
 
 
 def obstacles(access: Access, engine: str, port: str) -> list[Literal]:
