@@ -16,7 +16,7 @@ _Error = TypeVar("_Error", bound="OodError")
 
 _LOGIN = re.compile(r"""([a-zA-Z][\w+.-]{,30}://)([^\s/:"<>?#]*)(:[^\s/"<>?#]*)?@""")
 """Takes linear time, because it also reads what sites write."""
-_APP = re.compile(r"^((?:\w+: )?ood (?:[a-z-]+ ){1,2})APP\b")
+_APP = re.compile(r"^(ood (?:[a-z-]+ ){1,2})APP\b")
 """The placeholder as a command's first argument, so never within a value from a user or an app."""
 _WEB_URL = re.compile(r"""https?://[^\s"<>]*""", re.IGNORECASE)
 
@@ -372,11 +372,3 @@ class InvalidError(OodError):
     def __init__(self, faults: list[Fault], hint: Hint = "") -> None:
         super().__init__("; ".join(str(fault) for fault in faults), hint)
         self.faults = tuple(faults)
-
-    def name_app(self, name: str) -> None:
-        """Also name the app where a fault gives a command as the way to a valid value."""
-        super().name_app(name)
-        for fault in self.faults:
-            named = replace(fault, allowed=_with_app(fault.allowed, name))
-            before, after = without_logins(str(fault)), without_logins(str(named))
-            self.message = self.message.replace(before, after)

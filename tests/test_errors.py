@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.connection.access import ApiError
-from ood.errors import Fault, InvalidError, OodError, Remedy, without_logins
+from ood.errors import OodError, Remedy, without_logins
 
 
 class RemedyTests(SynchronousTestCase):
@@ -32,12 +32,9 @@ class RemedyTests(SynchronousTestCase):
 
     def test_app_is_named_in_commands_but_not_in_quoted_text(self) -> None:
         quoted = "'ood start APP'"
-        faults = [Fault("users", f"{quoted} is invalid", "ood password APP USER")]
-        error = InvalidError(faults, Remedy(quoted, f"ood config -a APP -s x {quoted}"))
+        error = OodError(quoted, Remedy(quoted, f"ood config -a APP -s x {quoted}"))
         error.name_app("shop")
-        self.assertEqual(
-            error.message, f"users: {quoted} is invalid; allowed: ood password shop USER"
-        )
+        self.assertEqual(error.message, quoted)
         self.assertEqual(error.remedies, (Remedy(quoted, f"ood config -a shop -s x {quoted}"),))
 
 
