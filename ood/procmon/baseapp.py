@@ -23,13 +23,13 @@ from ood.net.returned import returned_socket
 from ood.procmon.appsize import AppSize
 from ood.procmon.context import MonitorContext
 from ood.procmon.core import join
-from ood.procmon.core.advice import AS_WORKER, ELSEWHERE, MORE_TIME, SILENT
+from ood.procmon.core.advice import AS_WORKER, MORE_TIME
 from ood.procmon.core.causes import NO_PORT
+from ood.procmon.core.ending import Ending
 from ood.procmon.crashes.history import CrashHistory, cause_of
 from ood.procmon.crashes.record import (
     CrashFacts,
     Death,
-    describe_exit,
     describe_seconds,
     signal_name,
 )
@@ -279,6 +279,7 @@ class BaseApp(ABC):
             reason,
             0.0,
             evidence=facts,
+            ending=Ending.NOT_SPAWNED,
             spawn_failure=(error.message, error.remedies),
         )
 
@@ -291,7 +292,7 @@ class BaseApp(ABC):
             return WorkerError(f"{self.name} {death.reason}")
         worker = self.task or f"worker {death.instance}"
         message = f"{self.name}: {worker} (process {death.pid}) {death.reason}"
-        if death.reason.startswith(describe_exit(death.code, death.signal)):
+        if death.ending is Ending.EXITED:
             # ood's own reasons for ending a worker already contain the time
             unseen = was_online or not self.settings.is_site
             before = "" if unseen else ", before it responded"
@@ -300,14 +301,14 @@ class BaseApp(ABC):
                 message += f": {detail}"
         # Only its own log lines: those of other workers or earlier releases would mislead.
         remedies = [Remedy("see", f"ood why {quote(self.name)}")]
-        if death.code is None and death.signal is None and SILENT in death.reason:
+        if death.code is None and death.signal is None and death.ending is Ending.NOT_LISTENING:
             cause = cause_of(self.name, death)
             if cause.kind != NO_PORT:
                 message += f": {cause.detail}"
-            elif ELSEWHERE not in death.reason and death.evidence.site.serves:
+            elif not death.other_ports and death.evidence.site.serves:
                 command = MORE_TIME.format(app=self.name)
                 remedies.insert(0, Remedy("if it is just slow to start", command))
-            elif ELSEWHERE not in death.reason:
+            elif not death.other_ports:
                 command = AS_WORKER.format(app=self.name)
                 remedies.insert(0, Remedy("if it doesn't need a port", command))
         return WorkerError(message, remedies, death.evidence.log)

@@ -15,9 +15,9 @@ from ood.model.document import App
 from ood.procmon.core.advice import SiteFacts
 from ood.procmon.core.causes import Cause, ExitFacts, explain, explain_page, last_error
 from ood.procmon.core.crashreport import NOTHING, SLOT_BYTES, Thrown, masked, parse, pattern
+from ood.procmon.core.ending import Ending
 from ood.procmon.core.nodeerrors import ERRORS, STATUSES
 from ood.procmon.crashes.evidence import Growth
-from ood.procmon.crashes.record import describe_exit
 from ood.procmon.crashes.site import site_facts
 from tests.support.facts import facts_of
 from tests.support.sources import write_sources
@@ -34,7 +34,7 @@ Node.js v20.20.2"""
 
 
 def cause(**facts: object) -> Cause:
-    return explain(ExitFacts(app="shop", cwd="/srv/shop", reason="", **facts))  # type: ignore[arg-type]
+    return explain(ExitFacts(app="shop", cwd="/srv/shop", **facts))  # type: ignore[arg-type]
 
 
 class CauseTests(SynchronousTestCase):
@@ -138,8 +138,7 @@ class CauseTests(SynchronousTestCase):
             self.assertNotIn("PORT_OF_SMTP", found.advice)
 
     def test_exception_is_reported_even_without_an_exit_status(self) -> None:
-        reason = describe_exit(None, None)
-        facts = ExitFacts(app="shop", cwd="/srv/shop", reason=reason)
+        facts = ExitFacts(app="shop", cwd="/srv/shop")
         self.assertEqual(explain(facts).kind, "unseen")
         thrown = explain(replace(facts, err=UNCAUGHT.splitlines()))
         self.assertEqual(thrown.error, cause(code=1, err=UNCAUGHT.splitlines()).error)
@@ -157,15 +156,14 @@ class CauseTests(SynchronousTestCase):
 
     def test_program_that_picks_another_port_is_advised_handoff_never(self) -> None:
         """``serve`` picks another port when ood holds its own, so the advice is "handoff never"."""
-        reason = "did not listen on a port within 30 s"
         log = (" INFO  Accepting connections at http://localhost:42649",)
-        facts = ExitFacts("a", "/", reason, log=log)
+        facts = ExitFacts("a", "/", Ending.NOT_LISTENING, log=log)
         self.assertTrue(explain(facts).advice.endswith("-s handoff never && ood restart a"))
         own = replace(facts, site=SiteFacts(handed=False))
         self.assertNotIn("handoff", explain(own).advice)
 
     def test_server_that_retries_instead_of_listening_is_explained_by_its_log(self) -> None:
-        silent = ExitFacts("a", "/", "did not listen on a port within 30 s")
+        silent = ExitFacts("a", "/", Ending.NOT_LISTENING)
         known = replace(silent, log=('error: schema "shop" does not exist', "Retrying"))
         self.assertEqual(explain(known).text, "its database lacks a schema: shop")
         self.assertEqual(explain(replace(silent, err=("Error: odd",))).error, "Error: odd")
@@ -336,13 +334,13 @@ class CauseTests(SynchronousTestCase):
     def test_failures_that_ood_detects_itself_are_explained(self) -> None:
         """Failures that ood detects itself (hung, not listening, not ready) are explained."""
         self.assertEqual(cause(hung=True).kind, "hang")
-        silent = ExitFacts("a", "/", "did not listen on a port within 3 s")
+        silent = ExitFacts("a", "/", Ending.NOT_LISTENING)
         self.assertEqual(explain(silent).kind, "silent")
-        silent = ExitFacts("a", "/", "did not listen on a port within 30 s", site=SiteFacts())
+        silent = ExitFacts("a", "/", Ending.NOT_LISTENING, site=SiteFacts())
         worker = replace(silent, site=SiteFacts(silent=True))
         self.assertTrue(explain(silent).advice.endswith("listenTimeout 2m && ood restart a"))
         self.assertTrue(explain(worker).advice.endswith("type worker && ood restart a"))
-        moved = ExitFacts("a", "/", "did not listen on a port within 3 s; it listens on 3999, 4000")
+        moved = ExitFacts("a", "/", Ending.NOT_LISTENING, (3999, 4000))
         self.assertEqual(explain(moved).text, "it listens on 3999, 4000, not on the port in PORT")
         named = replace(moved, site=SiteFacts(port_variable="APP_PORT"))
         self.assertIn("ood config -a a -s env.APP_PORT '{port}' && ", explain(named).advice)
@@ -358,7 +356,7 @@ class CauseTests(SynchronousTestCase):
         watched = explain(replace(silent, err=tuple(UNCAUGHT.splitlines()), log=log))
         self.assertEqual(watched.detail, "TypeError: no price at /srv/shop/server.js:3:11")
         self.assertNotIn("worker", watched.advice)
-        unready = ExitFacts("a", "/", "did not report that it is ready within 3 s")
+        unready = ExitFacts("a", "/", Ending.NOT_READY)
         self.assertEqual(explain(unready).kind, "unready")
 
     @given(st.integers(0, 255), st.lists(st.text()), st.text(), st.text())

@@ -15,9 +15,10 @@ from ood.detect.facts import Facts
 from ood.model.document import App
 from ood.procmon.core.causes import ExitFacts, explain
 from ood.procmon.core.crashreport import NOTHING
+from ood.procmon.core.ending import Ending
 from ood.procmon.core.join import Stats
 from ood.procmon.crashes.evidence import CrashEvidence, take_report
-from ood.procmon.crashes.history import DEATHS_KEPT, CrashHistory
+from ood.procmon.crashes.history import DEATHS_KEPT, CrashHistory, cause_of
 from ood.procmon.crashes.record import Death
 from ood.procmon.crashes.tail import TAIL_LINES, Tail
 from ood.system import machine
@@ -129,7 +130,7 @@ class TailTests(SynchronousTestCase):
         tail.add("err", [*dump, "}", "", "Node.js v20.20.2"])
         self.assertEqual(tail.err[0], self.REASON)
         self.assertEqual((tail.last()[0], tail.last()[-1]), (self.REASON, "Node.js v20.20.2"))
-        facts = ExitFacts("shop", "/srv", "", code=1, err=tail.err)
+        facts = ExitFacts("shop", "/srv", code=1, err=tail.err)
         self.assertEqual(explain(facts).kind, "refused")
 
     def test_logged_exception_is_not_blamed_for_a_much_later_exit(self) -> None:
@@ -191,6 +192,11 @@ class CrashHistoryTests(CrashEvidenceTestCase):
     def death(self, number: int = 0) -> Death:
         now = datetime(2026, 1, 2, 3, 4, number, tzinfo=timezone.utc)
         return Death(now, number, 1, "exited with status 1", 2.5, code=1)
+
+    def test_cause_does_not_depend_on_words_in_the_reason(self) -> None:
+        reason = "is not healthy: GET /start got no connection for 3 s"
+        death = Death(datetime.now(timezone.utc), 0, 1, reason, 3, ending=Ending.TERMINATED)
+        self.assertEqual(cause_of("shop", death).kind, "ood")
 
     def test_most_recent_deaths_survive_a_restart(self) -> None:
         """The most recent deaths survive a restart and are listed newest first."""

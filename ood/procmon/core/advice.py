@@ -129,18 +129,6 @@ def other_node(site: SiteFacts) -> str:
     )
 
 
-SILENT = "did not listen"
-"""Prefix of the reason given for stopping a server that opened no port."""
-
-
-ELSEWHERE = "; it listens on"
-"""Follows that reason, and introduces the ports that the server opened instead of PORT."""
-UNSEEN = "ended with an unknown exit status"
-"""Prefix of the reason given if ood was killed and restarted while the worker ran: only the parent
-process gets the exit status.
-"""
-
-
 def elsewhere(site: SiteFacts, port: str) -> str:
     """Suggest listening on the expected port, or forwarding requests to the actual one."""
     if site.port_variable:

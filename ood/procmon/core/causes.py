@@ -11,12 +11,9 @@ from shlex import quote
 from ood.model.death import OOM_KILL
 from ood.procmon.core.advice import (
     CD_TO_APP,
-    ELSEWHERE,
     REPEAT,
     RESTART,
-    SILENT,
     UNKNOWN_SITE,
-    UNSEEN,
     SiteFacts,
     elsewhere,
     larger_heap,
@@ -27,6 +24,7 @@ from ood.procmon.core.advice import (
     unset,
 )
 from ood.procmon.core.crashreport import Thrown
+from ood.procmon.core.ending import Ending
 from ood.procmon.core.nodeerrors import ERRORS, NO_COLUMN, NO_SQLITE, NO_TABLE, STATUSES, KnownError
 from ood.text.cutting import cut
 from ood.text.encoding import without_colours
@@ -80,7 +78,8 @@ class ExitFacts:
 
     :ivar app: the app's name, for commands in advice.
     :ivar cwd: its working directory.
-    :ivar reason: ood's own description.
+    :ivar ending: whether it exited, or why ood gave it up.
+    :ivar other_ports: the ports on which it listened instead of its own.
     :ivar err: the last lines of its stderr.
     :ivar log: the last lines of all its output.
     :ivar thrown: the exception, if the guard has seen it.
@@ -92,7 +91,8 @@ class ExitFacts:
 
     app: str
     cwd: str
-    reason: str
+    ending: Ending = Ending.EXITED
+    other_ports: Sequence[int] = ()
     code: int | None = None
     signal: str = ""
     err: Sequence[str] = ()
@@ -104,9 +104,6 @@ class ExitFacts:
     refused: bool = False
 
 
-BY_ITSELF = "it exited with an error, which its log may explain"
-
-
 @dataclass(frozen=True)
 class Cause:
     """The cause of a death.
@@ -115,19 +112,23 @@ class Cause:
     :ivar text: a human-readable explanation; may be empty.
     :ivar advice: what to do; may be empty.
     :ivar error: the uncaught exception on one line.
+    :ivar subject: the thing that a known error names, such as a variable.
+    :ivar is_generic: whether the text says no more than the exit status or signal.
     """
 
     kind: str
     text: str = ""
     advice: str = ""
     error: str = ""
+    subject: str = ""
+    is_generic: bool = False
 
     @property
     def detail(self) -> str:
         """The explanation, if it says more than the exit status or signal; otherwise empty."""
         if self.kind == "exception":
             return self.error
-        return "" if self.kind in ("killed", "unseen") or self.text == BY_ITSELF else self.text
+        return "" if self.is_generic else self.text
 
 
 UNEXPLAINED = frozenset({"exception", "exit", "ended", "rejection", "database-login"})
@@ -144,13 +145,13 @@ def explain(facts: ExitFacts) -> Cause:
     values = {"app": facts.app, "cwd": facts.cwd}
     cause = _by_fixed_login(facts.site, cause)
     advice = _for_sources(cause.advice) if facts.refused else cause.advice
-    return Cause(cause.kind, cause.text, _filled(advice, values), cause.error)
+    return replace(cause, advice=_filled(advice, values))
 
 
 def _for_lack_of_database(site: SiteFacts, cause: Cause) -> Cause | None:
     """Return the missing database as the cause, in place of a variable or an unexplained exit."""
     if cause.kind == "variable":
-        is_cause = cause.text.rpartition(" ")[2] in site.database_variables
+        is_cause = cause.subject in site.database_variables
     else:
         is_cause = cause.kind in UNEXPLAINED
     if not site.missing_database or not is_cause:
@@ -202,10 +203,13 @@ def _of_database(lines: Sequence[str], site: SiteFacts) -> Cause | None:
     text = "\n".join(without_colours(cut(line, LINE_LENGTH_MAX)) for line in reversed(lines))
     for known_error in ERRORS:
         if known_error.kind in OF_PAGES and known_error.pattern.search(text):
-            subject = known_error.subject(text)
-            found = f"{known_error.text}: {subject}" if subject else known_error.text
-            return Cause(known_error.kind, found, known_error.advise(site, subject))
+            return _known_cause(known_error, known_error.subject(text), site)
     return None
+
+
+def _known_cause(known_error: KnownError, subject: str, site: SiteFacts, error: str = "") -> Cause:
+    text = f"{known_error.text}: {subject}" if subject else known_error.text
+    return Cause(known_error.kind, text, known_error.advise(site, subject), error, subject)
 
 
 def last_error(lines: Sequence[str]) -> str:
@@ -229,18 +233,18 @@ def _by_ood(facts: ExitFacts) -> Cause | None:
             "check the stack for an endless loop, a regular expression that backtracks, or "
             "a blocking call",
         )
-    if facts.code is not None or facts.signal or UNSEEN in facts.reason:
+    if facts.code is not None or facts.signal or facts.ending is Ending.EXITED:
         return None
-    if SILENT in facts.reason:
+    if facts.ending is Ending.NOT_LISTENING:
         return _silent(facts)
-    if "is ready" in facts.reason:
+    if facts.ending is Ending.NOT_READY:
         return Cause(
             "unready",
             "waitReady is set, but the app never called process.send('ready')",
             "unless its code is changed to call it, turn waitReady off: "
             f"ood config -a {{app}} --unset waitReady{RESTART}",
         )
-    return Cause("start" if "start" in facts.reason else "ood")
+    return Cause("start" if facts.ending is Ending.NOT_SPAWNED else "ood")
 
 
 _WATCHER = re.compile(r"[Ww]aiting for (?:file )?changes")
@@ -248,10 +252,9 @@ _WATCHER = re.compile(r"[Ww]aiting for (?:file )?changes")
 
 
 def _silent(facts: ExitFacts) -> Cause:
-    _, other, ports = facts.reason.partition(ELSEWHERE)
-    if other:
-        text = f"it listens on{ports}, not on the port in PORT"
-        return Cause(NO_PORT, text, elsewhere(facts.site, ports.split(",")[0].strip()))
+    if ports := [str(port) for port in facts.other_ports]:
+        text = f"it listens on {', '.join(ports)}, not on the port in PORT"
+        return Cause(NO_PORT, text, elsewhere(facts.site, ports[0]))
     if any(map(_WATCHER.search, (*facts.err, *facts.log))):
         crash = _by_exit(replace(facts, code=1))
         if crash.error:
@@ -324,7 +327,7 @@ def _by_signal(facts: ExitFacts) -> Cause | None:
                 "replaced before they use too much: ood config -a {app} -s maxMemoryRestart 300M",
             )
         case "SIGKILL":
-            return Cause("killed", "it was killed with SIGKILL, but not by ood")
+            return Cause("killed", "it was killed with SIGKILL, but not by ood", is_generic=True)
         case "SIGABRT" if module := _native_module(facts.err):
             return Cause("native", f"native code crashed ({module})", other_node(facts.site))
         case "SIGABRT":
@@ -336,7 +339,7 @@ def _by_signal(facts: ExitFacts) -> Cause | None:
         case name if name in _NATIVE:
             return Cause("native", f"native code crashed ({name})", other_node(facts.site))
         case name:
-            return Cause("killed", f"it received {name}, but not from ood")
+            return Cause("killed", f"it received {name}, but not from ood", is_generic=True)
 
 
 def _by_exit(facts: ExitFacts) -> Cause:
@@ -347,8 +350,7 @@ def _by_exit(facts: ExitFacts) -> Cause:
     known_error = _known_error(name, code, message, facts.err)
     if known_error is not None:
         subject = known_error.subject(message, "\n".join(facts.err))
-        text = f"{known_error.text}: {subject}" if subject else known_error.text
-        return Cause(known_error.kind, text, known_error.advise(facts.site, subject), error)
+        return _known_cause(known_error, subject, facts.site, error)
     if error:
         return Cause("exception", "an uncaught exception", unset(facts.site), error)
     if any(HELP.match(line) for line in facts.log):
@@ -357,10 +359,12 @@ def _by_exit(facts: ExitFacts) -> Cause:
         return _by_logged(facts, *logged)
     if facts.code is None:
         text = "ood was killed and restarted while it ran, so its exit status is unknown"
-        return Cause("unseen", text)
+        return Cause("unseen", text, is_generic=True)
     status = STATUSES.get(facts.code)
     if status is None:
-        return _by_printed_variable(facts) or Cause("exit", BY_ITSELF, unset(facts.site))
+        text = "it exited with an error, which its log may explain"
+        generic = Cause("exit", text, unset(facts.site), is_generic=True)
+        return _by_printed_variable(facts) or generic
     return Cause(status.kind, status.text, status.advice)
 
 
@@ -412,9 +416,7 @@ def _by_logged(facts: ExitFacts, name: str, code: str, message: str) -> Cause:
     """Return the cause for an app that logged an error and exited."""
     known_error = _known_error(name, code, message, ())
     if known_error is not None:
-        subject = known_error.subject(message)
-        text = f"{known_error.text}: {subject}" if subject else known_error.text
-        return Cause(known_error.kind, text, known_error.advise(facts.site, subject))
+        return _known_cause(known_error, known_error.subject(message), facts.site)
     text = f"it exited after an error that it logged: {_one_line('', message, '')}"
     return Cause("exit" if facts.code else "ended", text, unset(facts.site))
 

@@ -8,8 +8,9 @@ from datetime import datetime
 
 from ood.errors import Remedy
 from ood.model.death import OutOfMemory, Refusal, RequestInFlight
-from ood.procmon.core.advice import UNKNOWN_SITE, UNSEEN, SiteFacts
+from ood.procmon.core.advice import UNKNOWN_SITE, SiteFacts
 from ood.procmon.core.crashreport import Thrown
+from ood.procmon.core.ending import Ending
 
 
 @dataclass(frozen=True)
@@ -52,6 +53,8 @@ class Death:
     """An unexpected end of a worker.
 
     :ivar reason: human-readable exit status or signal, or why ood ended the worker.
+    :ivar ending: the reason for programs.
+    :ivar other_ports: the ports on which it listened instead of its own.
     :ivar uptime_seconds: how long it ran.
     :ivar code: its exit status, if it exited by itself.
     :ivar signal: the signal that killed it, if one did.
@@ -71,6 +74,8 @@ class Death:
     refusal: Refusal | None = None
     out_of_memory: OutOfMemory | None = None
     spawn_failure: tuple[str, tuple[Remedy, ...]] | None = None
+    ending: Ending = Ending.EXITED
+    other_ports: tuple[int, ...] = ()
 
 
 def signal_name(number: int) -> str:
@@ -83,8 +88,8 @@ def signal_name(number: int) -> str:
 def describe_exit(code: int | None, number: int | None) -> str:
     if number is not None:
         return f"was killed by {signal_name(number)}"
-    if code is None:
-        return UNSEEN
+    if code is None:  # ood was killed and restarted, and only the parent process gets the status
+        return "ended with an unknown exit status"
     return f"exited with status {code}"
 
 

@@ -23,6 +23,7 @@ from ood.model.document import App
 from ood.model.status import AppStatus, JobRun, JobStatus
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.context import MonitorContext
+from ood.procmon.core.ending import Ending
 from ood.procmon.core.join import Hosts
 from ood.procmon.crashes.record import CrashFacts, Death, describe_seconds
 from ood.procmon.jobs.timetable import JobRecord, Timetable
@@ -226,7 +227,17 @@ class JobApp(BaseApp, WorkerOwner):
         if run is not None:
             seconds = self.context.clock.seconds() - run.started
             facts = CrashFacts(release=self.settings.release or "", cwd=self.settings.cwd)
-            self._failed(Death(self._wall(), 0, None, CUT_OFF, seconds, evidence=facts))
+            self._failed(
+                Death(
+                    self._wall(),
+                    0,
+                    None,
+                    CUT_OFF,
+                    seconds,
+                    evidence=facts,
+                    ending=Ending.TERMINATED,
+                )
+            )
             run.stop(drain=False)
 
     def _release(self) -> None:

@@ -12,7 +12,7 @@ from ood.health import HEALTHY, ask_status, describe_status, without_query
 from ood.model.document import App
 from ood.net.connect import accepts
 from ood.procmon.baseapp import BaseApp
-from ood.procmon.core.advice import ELSEWHERE, SILENT
+from ood.procmon.core.ending import Ending, WorkerFailure
 from ood.procmon.endpoints.port import PortEndpoint
 from ood.procmon.workers.endpoints import WorkerEndpoints
 from ood.system.processes import listening_ports
@@ -45,10 +45,10 @@ class Startup:
         self._tree = tree
         self._ready = not settings.wait_ready
         self._changes = Condition(self._clock)
-        self._watching: Deferred[str] | None = None
+        self._watching: Deferred[WorkerFailure | None] | None = None
 
-    def watch(self, port: PortEndpoint | None) -> Deferred[str]:
-        """Fire with the reason why the worker can't serve, or with an empty string once it can.
+    def watch(self, port: PortEndpoint | None) -> Deferred[WorkerFailure | None]:
+        """Fire with the reason why the worker can't serve, or with None once it can.
 
         :param port: its own port, if it has one; marked when it accepts connections.
         """
@@ -69,12 +69,12 @@ class Startup:
         if watching is not None:
             watching.cancel()
 
-    async def _watch(self, port: PortEndpoint | None) -> str:
+    async def _watch(self, port: PortEndpoint | None) -> WorkerFailure | None:
         settings, clock, endpoints = self._settings, self._clock, self._endpoints
         if self._mode == "none" and not settings.wait_ready:
             min_uptime = min(settings.min_uptime / 1000, MIN_UPTIME_SECONDS_MAX)
             await deferLater(clock, min_uptime if settings.has_workers else 0)
-            return ""
+            return None
 
         async def until(condition: Callable[[], bool], deadline: float) -> bool:
             def check() -> bool:
@@ -95,9 +95,9 @@ class Startup:
             )
         if not await until(is_up, deadline):
             await deferLater(clock, 0)  # even with no wait, don't fire before the launch returns
-            return self._timeout_reason()
+            return self._timeout_failure()
         if settings.health_path is None:
-            return ""
+            return None
         return await self._check_health(settings.health_path, settings.health_timeout / 1000)
 
     @property
@@ -105,14 +105,17 @@ class Startup:
         """Whether the worker can receive requests, if it is meant to."""
         return self._mode == "none" or self._endpoints.listening
 
-    def _timeout_reason(self) -> str:
+    def _timeout_failure(self) -> WorkerFailure:
         within = f"within {self._settings.listen_timeout / 1000:g} s"
         if self._listens:
-            return f"did not report that it is ready {within}"
-        ports = ", ".join(map(str, listening_ports(self._tree.alive())))
-        return f"{SILENT} on a port {within}" + (f"{ELSEWHERE} {ports}" if ports else "")
+            return WorkerFailure(Ending.NOT_READY, f"did not report that it is ready {within}")
+        ports = tuple(listening_ports(self._tree.alive()))
+        reason = f"did not listen on a port {within}"
+        if ports:
+            reason += f"; it listens on {', '.join(map(str, ports))}"
+        return WorkerFailure(Ending.NOT_LISTENING, reason, ports)
 
-    async def _check_health(self, path: str, seconds: float) -> str:
+    async def _check_health(self, path: str, seconds: float) -> WorkerFailure | None:
         """Request ``path`` until the response is healthy; on timeout, return the problem."""
         clock, reactor = self._clock, self._app.context.reactor
         host = self._settings.main_host(self._app.name)
@@ -121,9 +124,10 @@ class Startup:
             upstream = self._endpoints.connect()
             status = await ask_status(reactor, clock, upstream, host, path, seconds=left)
             if status is not None and status in HEALTHY:
-                return ""
+                return None
             if upstream and status is None and deadline - clock.seconds() < HEALTH_RETRY_SECONDS:
                 break
             problem = "got no connection" if upstream is None else describe_status(status)
             await deferLater(clock, min(HEALTH_RETRY_SECONDS, max(deadline - clock.seconds(), 0)))
-        return f"is not healthy: GET {without_query(path)} {problem} for {seconds:g} s"
+        reason = f"is not healthy: GET {without_query(path)} {problem} for {seconds:g} s"
+        return WorkerFailure(Ending.TERMINATED, reason)

@@ -24,6 +24,7 @@ from ood.net.fdchannel import FdChannel
 from ood.net.handoff import Entry
 from ood.procmon.baseapp import BaseApp, needs_new_workers
 from ood.procmon.core import node_ipc
+from ood.procmon.core.ending import Ending, WorkerFailure
 from ood.procmon.core.restart import is_clean_stop
 from ood.procmon.crashes.evidence import CrashEvidence
 from ood.procmon.crashes.record import Death, describe_exit
@@ -296,7 +297,7 @@ class Worker:
 
     def misbehaved(self, why: str) -> None:
         """Replace this worker, because one of its processes broke the protocol."""
-        self._on("failed", f"broke the join protocol: {why}")
+        self._on("failed", WorkerFailure(Ending.TERMINATED, f"broke the join protocol: {why}"))
 
     def hangs(self, why: str) -> None:
         """Replace a worker whose event loop is blocked, after reading its stack."""
@@ -309,7 +310,7 @@ class Worker:
         await self.evidence.capture_stack(self.joined(), self.app.context.stacks)
         for call in self.evidence.stack:
             self.log(f"it hangs in {call}")
-        self._on("failed", why)
+        self._on("failed", WorkerFailure(Ending.TERMINATED, why))
 
     def _process_changed(self) -> None:
         """The root process has exited, or all its output has arrived."""
@@ -329,7 +330,8 @@ class Worker:
         node = self.settings.interpreter == "node"
         if node and node_ipc.misses_worker(self._output.tail.err):
             self.guard_failed("the app reads cluster.worker")
-        self._on("failed", describe_exit(self.root.code, self.root.signal))
+        reason = describe_exit(self.root.code, self.root.signal)
+        self._on("failed", WorkerFailure(Ending.EXITED, reason))
 
     # -- life cycle
 
@@ -341,7 +343,7 @@ class Worker:
         self.owner = None
         self._on("drain" if drain else "stop")
 
-    def _on(self, event: str, *arguments: str) -> None:
+    def _on(self, event: str, *arguments: WorkerFailure) -> None:
         """Apply the transition for ``event``; ignore events that the table doesn't list."""
         if (self.state, event) not in self.TRANSITIONS:
             return
@@ -360,14 +362,14 @@ class Worker:
             self.owner.online(self)
         self.app.changed()
 
-    def _report_death(self, reason: str) -> None:
+    def _report_death(self, failure: WorkerFailure) -> None:
         """Report the death to the owner, and end remaining processes."""
         self._output.end()
         owner, self.owner = self.owner, None
         if owner is not None:
             self._reported = self._has_died = True
             facts = self.app.context.facts(self.app.name, self.settings)
-            owner.failed(self, self._death(reason, facts))
+            owner.failed(self, self._death(failure, facts))
         self.app.changed()
         self._end()
 
@@ -426,14 +428,14 @@ class Worker:
             )
             return
         reason = f"{describe_exit(root.code, root.signal)} while it was being stopped"
-        death = self._death(reason, Facts())
+        death = self._death(WorkerFailure(Ending.EXITED, reason), Facts())
         if not is_clean_stop(
             root.code, root.signal, sent, thrown=death.evidence.thrown is not None
         ):
             self.app.record_death(death)
             self.log(f"{name} {death.reason}")
 
-    def _death(self, reason: str, facts: Facts) -> Death:
+    def _death(self, failure: WorkerFailure, facts: Facts) -> Death:
         root = self.root
         context, name = self.app.context, self.app.name
         evidence = self.evidence.evidence(
@@ -444,7 +446,9 @@ class Worker:
             time=wall_time(),
             instance=self.instance,
             pid=self.pid,
-            reason=reason,
+            reason=failure.reason,
+            ending=failure.ending,
+            other_ports=failure.other_ports,
             uptime_seconds=self.app.context.clock.seconds() - self.started,
             code=root.code,
             signal=root.signal,

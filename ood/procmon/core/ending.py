@@ -1,0 +1,33 @@
+"""The ways in which a worker ends unexpectedly."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import NamedTuple
+
+
+class Ending(Enum):
+    """Whether a worker exited by itself, or else why ood gave it up."""
+
+    EXITED = auto()
+    """Its process exited, or a signal killed it."""
+    NOT_SPAWNED = auto()
+    """No process could be created."""
+    NOT_LISTENING = auto()
+    """It didn't open its port within ``listenTimeout``."""
+    NOT_READY = auto()
+    """It didn't send the message that ``waitReady`` waits for."""
+    TERMINATED = auto()
+    """ood ended it for another reason, such as a failed health check."""
+
+
+class WorkerFailure(NamedTuple):
+    """Why a worker can't serve.
+
+    :ivar reason: the same for people, as a clause whose subject is the worker.
+    :ivar other_ports: the ports on which it listens instead of its own.
+    """
+
+    ending: Ending
+    reason: str
+    other_ports: tuple[int, ...] = ()
