@@ -23,6 +23,9 @@ def settings_layout() -> bytes:
 def _layout(key: Key) -> dict[str, Any]:
     return {
         "group": key.group,
+        "doc": key.doc,
+        "allowed": key.kind.allowed,
+        "unit": key.kind.unit,
         "basic": key.basic,
         "types": key.types,
         "needsRestart": key.needs_restart,

@@ -15,7 +15,7 @@ from ood.api.problems import BadRequestError, WebRequest
 from ood.api.router import Handler
 from ood.api.snapshot import Plain
 from ood.api.types import TEXT_TYPE
-from ood.model.remarks import NOT_READY
+from ood.model.remarks import NOT_READY, trouble_with
 
 LINGER_SECONDS = 2.0
 """Time for the end of the log to arrive: the proxy then resets, which drops unsent data."""
@@ -49,8 +49,8 @@ def with_transcript(operation: Operation, handler: Handler) -> Handler:
 
 def _has_succeeded(last: object) -> bool:
     match msgspec.to_builtins(last):
-        case {"app": {"trouble": trouble}}:
-            return not any(text.startswith(NOT_READY) for text in trouble)
+        case {"app": {"trouble": _} as app}:
+            return not trouble_with(app, NOT_READY)
     return False
 
 

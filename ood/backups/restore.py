@@ -357,6 +357,7 @@ class _Restore:
             done=tuple(saved.site for saved in self._back),
             other_parts=self._other_parts(list(results)),
             down=dict(down),
+            causes={name: error.message for name, error in errors.items()},
             unsafe=tuple(name for name in errors if isinstance(errors[name], UnsafeError)),
             packages=_packages(errors),
         )

@@ -86,6 +86,7 @@ class CertificateAdmin:
         more: dict[str, Any] = {
             "apps": self._manager.plan.apps_of([name]),
             "trouble": problem or (entry.problem if wanted else ""),
+            "needs_terms": wanted and not agreed,
             "next_try": rfc3339(next_try) if wanted and entry.failures else None,
         }
         if issued is not None:

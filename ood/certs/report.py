@@ -47,11 +47,13 @@ def app_certificate(
     problems = [plan.without[host] for host in hosts if host in plan.without and host not in served]
     problems += [f"{host}: {one.problem}" for host, one in states.items() if one.problem]
     ends = [certificate.not_after for certificate in served.values()]
+    needs_terms = bool(wanted) and agreed is None
     return AppCertificate(
         state=_state(served, wanted, any(states[host].problem for host in wanted), agreed=agreed),
         names=tuple(served),
         not_after=rfc3339(min(ends)) if ends else None,
-        trouble=(*dict.fromkeys(problems), *([TERMS] if wanted and agreed is None else [])),
+        trouble=(*dict.fromkeys(problems), *([TERMS] if needs_terms else [])),
+        needs_terms=needs_terms,
     )
 
 

@@ -17,7 +17,7 @@ from ood.errors import OodError
 from ood.model.copies import Gap
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
-from ood.model.status import WorkerStatus
+from ood.model.status import Remark, WorkerStatus
 from ood.model.values.node_versions import SYSTEM, NodeChoice
 
 T = TypeVar("T")
@@ -161,7 +161,7 @@ class Machines:
         """Return the machines that run ood 0.1, beside which no later setting can be stored."""
         return () if self.cluster is None else self.cluster.outdated()
 
-    def missed(self, name: str) -> Sequence[str]:
+    def missed(self, name: str) -> Sequence[str | Remark]:
         """Return the machines that a command didn't reach."""
         return () if self.cluster is None else self.cluster.missed(name)
 

@@ -20,6 +20,7 @@ from ood.errors import (
 )
 from ood.interfaces import Notified
 from ood.model.document import Document
+from ood.model.monitoring.mail import SMTP
 from ood.model.monitoring.notify import ATTENTION, NotifyTarget, TargetStatus, status_of
 from ood.model.schema import changed_settings
 from ood.notify.senders import has_apprise
@@ -30,6 +31,21 @@ class UndeliveredError(OodError):
 
     code = "undelivered"
     http_status = 502
+
+
+class InvalidMailServerError(InvalidError):
+    """A new channel is invalid because of its mail server."""
+
+    def json_fields(self) -> dict[str, object]:
+        return {**super().json_fields(), "invalidKey": "smtp"}
+
+
+def _check_mail_server(values: Mapping[str, Any]) -> None:
+    if "smtp" in values:
+        try:
+            SMTP.parse(values["smtp"])
+        except ValueError as error:
+            raise InvalidMailServerError([Fault("target", str(error))]) from None
 
 
 class NotificationChannels:
@@ -46,6 +62,7 @@ class NotificationChannels:
     async def add(self, values: Mapping[str, Any]) -> TargetStatus:
         """Test a target, then save it in place of one with the same address and apps."""
         document = self._store.document
+        _check_mail_server(values)
         try:
             (target,) = changed_settings(document.settings, {"notify": [dict(values)]}).notify
         except InvalidError as error:  # without the setting's syntax, which the user hasn't used

@@ -12,6 +12,7 @@ from ood.control.verification.background_workers import background_warnings
 from ood.control.verification.first_start import settling_seconds
 from ood.model.deployment.verification import Verification
 from ood.model.remarks import HOME_PAGE_FAILS
+from ood.model.status import Remark
 from ood.procmon.verification.home_page import (
     check_home_page,
     is_verified,
@@ -25,7 +26,7 @@ class Verdict(NamedTuple):
     """:ivar causes: why an app is not ready."""
 
     causes: list[str]
-    warnings: list[str]
+    warnings: list[str | Remark]
 
 
 class Switch(Enum):
@@ -84,6 +85,6 @@ async def _home_page(parts: Parts, name: str, switch: Switch) -> Verdict:
         return Verdict([], await checks.warnings(name, running, placed, visit, facts))
     if visit.works:
         return Verdict([], [])
-    text = f"{HOME_PAGE_FAILS}: {visit.describe()}; see its log: ood log {quote(name)}"
+    text = f"its home page fails: {visit.describe()}; see its log: ood log {quote(name)}"
     may_be_intended = not has_worked or switch is Switch.FORCED or visit.status == UNAVAILABLE
-    return Verdict([], [text]) if may_be_intended else Verdict([text], [])
+    return Verdict([], [Remark(HOME_PAGE_FAILS, text)]) if may_be_intended else Verdict([text], [])

@@ -8,25 +8,25 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-OLDER_SETTINGS = "runs with older settings: a restart is pending"
+OLDER_SETTINGS = "older_settings"
 """Reason code of an online worker whose app is due for a restart."""
-HELD = "gets no requests yet: others serve"
+HELD = "standby"
 """Reason code of a worker that is ready but unused: a spare, or one awaiting its turn."""
 OPEN_PORTS = "openPorts"
 """Key of the advice about ports, which is given only once because many are closed on purpose."""
-EXPOSED = "other machines can connect to its workers directly"
+EXPOSED = "exposed"
 """Advice code for a program that listens on all addresses."""
 NO_PASSWORD = "no_password"  # noqa: S105
 """Advice code for an administration tool that anybody can use."""
-NOT_READY = "it is not ready"
+NOT_READY = "not_ready"
 """Trouble code of an app whose database or home page fails, which makes a command incomplete."""
-HOME_PAGE_FAILS = "its home page fails"
+HOME_PAGE_FAILS = "home_page_fails"
 """Trouble code of an app whose home page fails in a way that may be intended."""
-HOME_PAGE_LOOPS = "its home page redirects to itself"
+HOME_PAGE_LOOPS = "home_page_loops"
 """Trouble code of an app whose home page redirects to itself."""
 NOT_SERVING = (NOT_READY, HOME_PAGE_FAILS, HOME_PAGE_LOOPS)
 """Trouble codes with which an app is called running, but not online."""
-MISSED = "; this applies there as soon as possible"
+MISSED = "members_missed"
 """Trouble code for cluster members that a command on an app didn't reach."""
 UNREADY = "unready"
 """Kind of the problem of an app that is not ready."""

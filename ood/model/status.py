@@ -6,6 +6,7 @@ import msgspec
 
 from ood.model.copies import Replaced
 from ood.model.monitoring.problems import Problem
+from ood.model.remarks import NOT_READY, not_ready_text
 from ood.model.security.findings import Finding
 
 CERTIFICATE_STATES = ("valid", "due", "expired", "pending", "failed")
@@ -34,6 +35,7 @@ class CertificateStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     :ivar trouble: a problem, in words.
     :ivar next_try: time of the next attempt, RFC 3339.
     :ivar files: the files from which it is read.
+    :ivar needs_terms: whether the trouble is that the CA's terms haven't been accepted.
     """
 
     name: str
@@ -47,6 +49,7 @@ class CertificateStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     trouble: str = ""
     next_try: str | None = None
     files: tuple[str, ...] = ()
+    needs_terms: bool = False
 
 
 class AppCertificate(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -56,12 +59,14 @@ class AppCertificate(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar names: its public names that have a certificate.
     :ivar not_after: earliest expiry, RFC 3339.
     :ivar trouble: why names have none, in words.
+    :ivar needs_terms: whether a name is waiting for the CA's terms to be accepted.
     """
 
     state: str
     names: tuple[str, ...] = ()
     not_after: str | None = None
     trouble: tuple[str, ...] = ()
+    needs_terms: bool = False
 
 
 WORKER_STATES = (
@@ -106,6 +111,7 @@ class WorkerStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar unacknowledged: connections handed over that it has not acknowledged.
     :ivar dropped: connections that it refused for lack of file descriptors; others got them.
     :ivar reason: why it is not online, for people; may be empty.
+    :ivar reason_code: the reason for programs: ``standby``, ``older_settings``, or empty.
     """
 
     instance: int
@@ -126,6 +132,7 @@ class WorkerStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     unacknowledged: int = 0
     dropped: int = 0
     reason: str = ""
+    reason_code: str = ""
 
 
 class UpstreamStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -203,11 +210,34 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar text: the reason, for people.
     :ivar key: the setting to change, if any.
     :ivar value: its recommended value.
+    :ivar code: identifies advice without a setting: ``exposed``, ``no_password``, or empty.
+    :ivar summary: the text without its command, if it has one.
     """
 
     text: str
     key: str = ""
     value: str = ""
+    code: str = ""
+    summary: str = ""
+
+
+class Remark(msgspec.Struct, frozen=True):
+    """An entry of an app's ``trouble``, with a code by which programs recognize it.
+
+    :ivar code: ``not_ready``, ``home_page_fails``, ``home_page_loops`` or ``members_missed``.
+    :ivar text: the entry, for people.
+    """
+
+    code: str
+    text: str
+
+    @classmethod
+    def not_ready(cls, cause: str) -> Remark:
+        return cls(NOT_READY, not_ready_text(cause))
+
+    def __str__(self) -> str:
+        """Return the text."""
+        return self.text
 
 
 class CacheStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -245,6 +275,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar proxied_because: keys that make ood proxy every request, instead of handing off
         connections.
     :ivar trouble: why it doesn't answer everywhere it should, for people.
+    :ivar coded_trouble: the entries of ``trouble`` that have a code.
     :ivar upstreams: its servers, if it is of type proxy.
     :ivar certificate: its HTTPS state; ``None`` if HTTPS is off.
     :ivar maintenance: set during maintenance.
@@ -300,6 +331,16 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     replaced: Replaced | None = None
     findings: tuple[Finding, ...] = ()
     problems: tuple[Problem, ...] = ()
+    coded_trouble: tuple[Remark, ...] = ()
+
+    def with_trouble(self, *remarks: str | Remark) -> AppStatus:
+        """Return this status with more trouble; a string is a remark without a code."""
+        coded = (remark for remark in remarks if isinstance(remark, Remark))
+        return msgspec.structs.replace(
+            self,
+            trouble=(*self.trouble, *map(str, remarks)),
+            coded_trouble=(*self.coded_trouble, *coded),
+        )
 
     @property
     def all_workers(self) -> tuple[WorkerStatus, ...]:

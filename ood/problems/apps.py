@@ -17,7 +17,13 @@ from ood.interfaces import IStore
 from ood.model.apps.types import PROXY, TASK_NOUNS
 from ood.model.death import DeathReport
 from ood.model.monitoring.notify import Event
-from ood.model.monitoring.problems import Relation, Trouble, sentence
+from ood.model.monitoring.problems import (
+    AWAITS_RESPONSE,
+    NO_UPSTREAM_LEFT,
+    Relation,
+    Trouble,
+    sentence,
+)
 from ood.model.security.findings import HOLE, Finding
 from ood.model.status import AppStatus, TaskStatus, WorkerStatus
 from ood.problems.service import Problems
@@ -35,8 +41,6 @@ UP_MILLISECONDS = 1000
 GIVEN_UP = frozenset({"errored", "stopped"})
 """States of a worker that isn't expected back soon."""
 UPSTREAM = "upstream"
-NONE_LEFT = " No other server is left"
-"""Like the next phrase, it is looked for in causes that earlier versions have stored."""
 UNTIL_ANSWERED = " This lasts until it answers a request."
 """Part of a cause that no check sees. Such a server is used again after a time, even if dead."""
 
@@ -122,20 +126,30 @@ class AppTroubles:
                 self._answers.setdefault(name, {})[address] = server.requests
                 texts = (text for text in status.trouble if text.startswith(beginning))
                 cause = sentence(f"{name}: {next(texts, beginning)}")
-                cause += "" if "online" in states else f"{NONE_LEFT}, so the app is down."
-                cause += UNTIL_ANSWERED if server.ejected and not server.backup else ""
-                yield _upstream(name, address, cause)
+                codes = []
+                if "online" not in states:
+                    cause += " No other server is left, so the app is down."
+                    codes.append(NO_UPSTREAM_LEFT)
+                if server.ejected and not server.backup:
+                    cause += UNTIL_ANSWERED
+                    codes.append(AWAITS_RESPONSE)
+                yield _upstream(name, address, cause, codes)
             elif server.requests == self._answers.get(name, {}).get(address, 0):
                 unanswered.add(address)
         is_unknown = status.type == PROXY and not status.upstreams  # edges start or stop
         for problem in self._problems.of_app(name):
-            cause, is_held, _ = problem.cause.partition(UNTIL_ANSWERED)
+            codes_then = problem.all_codes
             if (
                 problem.kind == UPSTREAM
-                and is_held
+                and AWAITS_RESPONSE in codes_then
                 and (is_unknown or problem.subject in unanswered)
             ):
-                yield _upstream(name, problem.subject, cause + UNTIL_ANSWERED)
+                cause = problem.cause.removesuffix(_shared_by(problem.apps))
+                yield _upstream(name, problem.subject, cause, codes_then)
+
+
+def _shared_by(apps: Collection[str]) -> str:
+    return f" {len(apps)} apps use it."
 
 
 def _joined(troubles: Iterable[Trouble]) -> Iterable[Trouble]:
@@ -149,7 +163,7 @@ def _joined(troubles: Iterable[Trouble]) -> Iterable[Trouble]:
             continue
         group.sort(key=lambda trouble: (trouble.relation is not Relation.CAUSE, trouble.apps))
         apps = tuple(sorted({app for trouble in group for app in trouble.apps}))
-        yield replace(group[0], apps=apps, cause=f"{group[0].cause} {len(apps)} apps use it.")
+        yield replace(group[0], apps=apps, cause=group[0].cause + _shared_by(apps))
 
 
 def _findings(status: AppStatus, *, leads: bool) -> Iterator[Trouble]:
@@ -182,14 +196,15 @@ def _dead_upstreams(status: AppStatus) -> dict[str, str]:
     }
 
 
-def _upstream(name: str, address: str, cause: str) -> Trouble:
+def _upstream(name: str, address: str, cause: str, codes: Collection[str]) -> Trouble:
     return Trouble(
         kind=UPSTREAM,
         subject=address,
         apps=(name,),
         cause=cause,
         command=f"ood status {quote(name)}",
-        relation=Relation.CAUSE if NONE_LEFT in cause else Relation.NONE,
+        relation=Relation.CAUSE if NO_UPSTREAM_LEFT in codes else Relation.NONE,
+        codes=tuple(codes),
     )
 
 

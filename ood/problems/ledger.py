@@ -224,6 +224,7 @@ class Ledger:
             since=entry.problem.since if entry else trouble.since or stamp(seen.time),
             cause=trouble.cause,
             command=trouble.command,
+            codes=trouble.codes,
         )
         if entry is None:
             last = self._last(id_)

@@ -45,15 +45,17 @@ def worker_status(
     usage = worker.app.context.resources.usage(worker.pid)
     sockets = [endpoint for endpoint in worker.endpoints if isinstance(endpoint, HandoffEndpoint)]
     joined = worker.joined()
-    reason = OLDER_SETTINGS if stale and worker.state != "launching" else ""
+    code = reason = ""
     if worker.state == "online" and worker.held:
-        reason = HELD
+        code, reason = HELD, "gets no requests yet: others serve"
     elif worker.state == "online" and any(endpoint.out_of_descriptors for endpoint in sockets):
         reason = "has no file descriptors left, and gets no connections"
     elif worker.state == "online" and worker.mode != "none" and not worker.endpoints.listening:
         reason = "no longer listens"
     elif worker.state == "launching" and before:
         reason = f"the previous worker {before}"
+    elif worker.state != "launching" and stale:
+        code, reason = OLDER_SETTINGS, "runs with older settings: a restart is pending"
     recent = _recent_counts(worker, joined)
     return WorkerStatus(
         instance=worker.instance,
@@ -75,6 +77,7 @@ def worker_status(
         unacknowledged=sum(len(endpoint.handoffs.pending) for endpoint in sockets),
         dropped=sum(endpoint.dropped for endpoint in sockets),
         reason=reason,
+        reason_code=code,
     )
 
 
@@ -193,7 +196,8 @@ def _exposure_advice(launcher: Launcher) -> Iterator[Advice]:
     exposed = [str(endpoint.port) for endpoint in ports if endpoint.listening and endpoint.exposed]
     if exposed:
         where = f"(port {', '.join(exposed)}), where no password, rule or HTTPS applies"
-        yield Advice(text=f"{EXPOSED} {where}; make the program listen on 127.0.0.1")
+        risk = f"other machines can connect to its workers directly {where}"
+        yield Advice(text=f"{risk}; make the program listen on 127.0.0.1", code=EXPOSED)
 
 
 def _port_advice(app: BaseApp) -> Iterator[Advice]:

@@ -160,7 +160,7 @@ class AsWantedTests(CliCase):
             self.assertIn(text, out.getvalue())
 
     def test_spare_is_not_counted_as_a_serving_worker(self) -> None:
-        status = plain(app("shop", worker(), worker(1, reason=HELD)))
+        status = plain(app("shop", worker(), worker(1, reason="waits", reason_code=HELD)))
         self.assertEqual(one_line_status(status), "shop is online, 1 worker.")
         self.assertEqual(
             list(remarks(status)), ["worker 1 is on standby: other workers serve the requests"]

@@ -164,6 +164,7 @@ def _error() -> Schema:
         "hint": text("Details and remedies in one line; may be empty."),
         "faults": array_of(fault, description="With code invalid: all errors."),
         "log": array_of(TEXT, description="With code worker: the app's last log lines."),
+        "invalidKey": text("`smtp` if a new notification channel has an invalid mail server."),
         "dataReplaced": text("The app whose data a rollback replaced before it failed."),
         "packages": array_of(TEXT, description=packages),
         "option": text("With code question: name of the option for the answer."),

@@ -36,7 +36,8 @@ def _as_text(entry: Key) -> Schema:
     for inner in {"items", "additionalProperties"} & set(schema):
         if entry.kind in (program.ARGUMENTS, program.ENVIRONMENT):
             schema[inner] = {"type": list(TEXT_LIKE)}
-    return {"anyOf": [schema, {"type": "string", "description": f"{entry.kind.allowed}, as text"}]}
+    text = {"type": "string", "description": f"{entry.kind.allowed}, as text", "x-text-form": True}
+    return {"anyOf": [schema, text]}
 
 
 def _described(schema: Schema, entry: Key) -> Schema:

@@ -46,6 +46,7 @@ from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document, to_plain
 from ood.model.remarks import MISSED
 from ood.model.schema import check_app
+from ood.model.status import Remark
 
 TOPIC = "apps"
 VERBS = ("prepare", "settle", "run", "hear", "notify", "clear_cache", "purge")
@@ -408,7 +409,7 @@ class ClusterApps(BackgroundService):
             filter(None, (self._local.problems.get(name), self._local.obstacle(name, app)))
         )
 
-    def missed(self, name: str) -> Sequence[str]:
+    def missed(self, name: str) -> Sequence[str | Remark]:
         """Return a remark about the last command, or else name the machines that it missed."""
         remark = self._remarks.pop(name, None)
         if remark is not None:
@@ -419,7 +420,8 @@ class ClusterApps(BackgroundService):
         if not away:
             return ()
         verb = "doesn't" if len(away) == 1 else "don't"
-        return (f"{', '.join(away)} {verb} respond{MISSED}",)
+        text = f"{', '.join(away)} {verb} respond; this applies there as soon as possible"
+        return (Remark(MISSED, text),)
 
 
 def connect(cluster: Cluster, parts: Parts) -> None:

@@ -20,8 +20,8 @@ from ood.control.verification.background_workers import background_warnings
 from ood.control.verification.start_failures import naming_start_command, suggest_databases
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.model.apps.types import JOB, NODE
-from ood.model.remarks import NOT_READY
-from ood.model.status import AppStatus
+from ood.model.remarks import not_ready_text
+from ood.model.status import AppStatus, Remark
 
 
 class AppLifecycle:
@@ -44,7 +44,7 @@ class AppLifecycle:
 
     @deferred
     async def start(self, name: str) -> AppStatus:
-        warnings: list[str] = []
+        warnings: list[str | Remark] = []
         if not self._store.document.app(name).running:
             self._verdicts.note_version(name)
         try:
@@ -53,14 +53,14 @@ class AppLifecycle:
             )
         except WorkerError as error:
             causes, _ = await self._verdicts.of_site(name)
-            error.with_details(*_unreported_cause(causes, error), *warnings)
+            error.with_details(*_unreported_cause(causes, error), *map(str, warnings))
             for app in (name, *self._store.document.parts(name)):
                 needs = await missing_databases(self._parts, app)
                 suggest_databases(error, app, [need.engine for need in needs])
             raise
         return await self._verdicts.after_start(status, *warnings)
 
-    async def _start(self, name: str, warnings: list[str], *, now: bool = True) -> None:
+    async def _start(self, name: str, warnings: list[str | Remark], *, now: bool = True) -> None:
         """:param now: whether a job also runs at once."""
         await self._parts.sites.resumed(name)
         again = self._store.document.app(
@@ -87,7 +87,7 @@ class AppLifecycle:
                 warnings += await first_start.warnings(name, running, placed, page, facts)
         if online:
             causes, others = await observe(self._parts, name, Switch.VERIFIED)
-            warnings += (*(f"{NOT_READY}: {cause}" for cause in causes), *others)
+            warnings += (*map(Remark.not_ready, causes), *others)
         else:
             warnings += await background_warnings(
                 self._parts.clock, name, self._parts.apps.find(name)
@@ -110,18 +110,18 @@ class AppLifecycle:
         apps = (name, *self._store.document.parts(name))
         if not any(self._store.document.app(app).running for app in apps):
             return await self.start(name)
-        warnings: list[str] = []
+        warnings: list[str | Remark] = []
         restart = partial(self._restart, warnings=warnings, verify=verify)
         try:
             verb = "restart" if verify else "restart?verify=false"
             status = await self._with_components(name, verb, restart)
         except WorkerError as error:
-            error.with_details(*warnings)
+            error.with_details(*map(str, warnings))
             raise
         switch = Switch.VERIFIED if verify else Switch.FORCED
         return await self._verdicts.after_replacement(status, switch, *warnings)
 
-    async def _restart(self, name: str, warnings: list[str], *, verify: bool) -> None:
+    async def _restart(self, name: str, warnings: list[str | Remark], *, verify: bool) -> None:
         app = self._store.document.app(name)
         if not app.running or (app.is_program and not app.has_workers):
             await self._start(name, warnings)
@@ -183,4 +183,4 @@ def _unreported_cause(causes: Sequence[str], error: WorkerError) -> list[str]:
     """Return the first reason why an app is not ready, omitting clauses that ``error`` has."""
     new = (part for cause in causes[:1] for part in cause.split("; "))
     text = "; ".join(part for part in new if part not in f"{error.message} {error.hint}")
-    return [f"{NOT_READY}: {text}"] if text else []
+    return [not_ready_text(text)] if text else []

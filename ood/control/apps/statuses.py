@@ -17,6 +17,7 @@ from ood.control.machines import Machines
 from ood.model.death import DeathList
 from ood.model.deployment.previews import expiry
 from ood.model.document import HTTPS_PORT, App, Document
+from ood.model.remarks import NO_PASSWORD
 from ood.model.schema import changed_settings
 from ood.model.status import Advice, AppCertificate, AppStatus
 from ood.system.command import depends_on
@@ -104,10 +105,7 @@ class AppStatuses:
 
     def after_command(self, name: str) -> AppStatus:
         """Return an app's state, with the servers that a command didn't reach."""
-        status = self.of(name)
-        return msgspec.structs.replace(
-            status, trouble=(*status.trouble, *self._machines.missed(name))
-        )
+        return self.of(name).with_trouble(*self._machines.missed(name))
 
     def deaths(self, name: str) -> DeathList:
         self._store.document.app(name)
@@ -117,7 +115,9 @@ class AppStatuses:
     async def diagnose(self, name: str) -> DeathList:
         deaths = self.deaths(name)
         needs, symptoms = await self._verdicts.of_site(name)
-        return msgspec.structs.replace(deaths, needs=tuple(needs), symptoms=tuple(symptoms))
+        return msgspec.structs.replace(
+            deaths, needs=tuple(needs), symptoms=tuple(map(str, symptoms))
+        )
 
     def _secure_urls(self, app: App, certificate: AppCertificate | None) -> list[str]:
         """Return the HTTPS addresses with certificates that browsers trust."""
@@ -146,8 +146,9 @@ def open_tool(name: str, app: App) -> tuple[Advice, ...]:
     found = _NAME.search(app.source or "") or _NAME.search(f"/{app.script or ''}")
     if found is None:
         return ()
-    text = f"anyone who finds this app can use {TOOLS[found[1].lower()]}; to protect it"
-    return (Advice(text=f"{text}: ood password {quote(name)} NAME"),)
+    risk = f"anyone who finds this app can use {TOOLS[found[1].lower()]}"
+    text = f"{risk}; to protect it: ood password {quote(name)} NAME"
+    return (Advice(text=text, code=NO_PASSWORD, summary=risk),)
 
 
 def cached_nextjs(name: str, app: App) -> tuple[Advice, ...]:

@@ -62,9 +62,8 @@ class WorkerCommands:
             await self._store.update(change)
             if self._store.document.app(name).running:
                 await self._machines.settled(name)
-        status = self._statuses.after_command(name)
-        trouble = (*status.trouble, *warnings)
-        return structs.replace(status, advice=advice or status.advice, trouble=trouble)
+        status = self._statuses.after_command(name).with_trouble(*warnings)
+        return structs.replace(status, advice=advice or status.advice)
 
     @deferred
     async def send_signal(self, name: str, signal: str) -> AppStatus:

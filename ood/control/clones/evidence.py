@@ -19,7 +19,7 @@ _REFUSED = re.compile(
 def explain_refusal(error: WorkerError) -> None:
     """Add advice to a clone's error about a connection."""
     is_refused = any(map(_REFUSED.search, (error.message, *error.log)))
-    if is_refused and PRODUCTION_IS_CLOSED not in error.message + error.hint:
+    if is_refused and Remedy(PRODUCTION_IS_CLOSED) not in error.remedies:
         advice = f"if it couldn't connect to its database: {PRODUCTION_IS_CLOSED}"
         error.set_remedies(advice, *error.remedies)
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
-
-from msgspec import structs
 
 from ood.common.clock import stamp, wall_time
 from ood.control.databases.checks import (
@@ -19,8 +17,8 @@ from ood.control.databases.log_errors import logged_faults, missed_in_log
 from ood.control.dependencies import Parts
 from ood.control.machines import Machines
 from ood.control.outcome import Switch, Verdict, observe
-from ood.model.remarks import NOT_READY, about_component
-from ood.model.status import AppStatus
+from ood.model.remarks import about_component
+from ood.model.status import AppStatus, Remark
 
 
 class _Version(NamedTuple):
@@ -55,24 +53,24 @@ class Verdicts:
             self.unready[name] = cause
             self._versions[name] = _Version(app.release, app.env, since)
 
-    async def after_start(self, status: AppStatus, *warnings: str) -> AppStatus:
+    async def after_start(self, status: AppStatus, *warnings: str | Remark) -> AppStatus:
         """Add the verdict on an app and its components to its status."""
-        found: list[str] = []
+        found: list[str | Remark] = []
         for name in self._local_apps(status.name):
             causes = await self.judge(name)
             others = [] if causes else await self._doubts(name)
             others += await unusable_databases(self._parts, name)
             if not (causes or others or warnings):
                 others += await empty_databases(self._parts, name)
-            found += _remarks(status.name, name, Verdict(causes, others))
-        return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
+            found += _remarks(status.name, name, Verdict(causes, [*others]))
+        return status.with_trouble(*found, *warnings)
 
     async def after_replacement(
-        self, status: AppStatus, switch: Switch, *warnings: str
+        self, status: AppStatus, switch: Switch, *warnings: str | Remark
     ) -> AppStatus:
         """The same after a restart or a switch, during which old workers may have logged errors."""
         self.note_version(status.name)
-        found: list[str] = []
+        found: list[str | Remark] = []
         for name in self._local_apps(status.name):
             if status.running:
                 seen = await observe(self._parts, name, switch)
@@ -82,7 +80,7 @@ class Verdicts:
                 found += _remarks(
                     status.name, name, Verdict(await failed_tables(self._parts, name), [])
                 )
-        return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
+        return status.with_trouble(*found, *warnings)
 
     async def of_site(self, site: str) -> Verdict:
         """Return why an app or its components are not ready; if they are, any warnings."""
@@ -123,10 +121,12 @@ class Verdicts:
         return [site, *here]
 
 
-def _attributed(site: str, name: str, texts: list[str]) -> list[str]:
-    return texts if name == site else [about_component(name, text) for text in texts]
+def _attributed(site: str, name: str, remarks: Sequence[str | Remark]) -> list[str]:
+    return [text if name == site else about_component(name, text) for text in map(str, remarks)]
 
 
-def _remarks(site: str, name: str, verdict: Verdict) -> list[str]:
-    causes = [f"{NOT_READY}: {cause}" for cause in _attributed(site, name, verdict.causes)]
-    return causes + _attributed(site, name, verdict.warnings)
+def _remarks(site: str, name: str, verdict: Verdict) -> list[str | Remark]:
+    """Return a verdict as trouble. A component's warnings lose their codes: the app may serve."""
+    causes = map(Remark.not_ready, _attributed(site, name, verdict.causes))
+    warnings = verdict.warnings if name == site else _attributed(site, name, verdict.warnings)
+    return [*causes, *warnings]

@@ -23,6 +23,7 @@ from ood.interfaces import IApp, ILogs
 from ood.model.deployment.verification import VerificationError
 from ood.model.document import App
 from ood.model.remarks import HOME_PAGE_LOOPS
+from ood.model.status import Remark
 from ood.procmon.core.causes import Cause, explain_page
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_TABLE
 from ood.procmon.crashes.site import site_facts
@@ -59,11 +60,12 @@ def settling_seconds(visit: Visit) -> float:
     return wait_seconds(SETTLING_SECONDS) if visit.is_error else 0
 
 
-def _redirect_loop(name: str) -> str:
-    return (
-        f"{HOME_PAGE_LOOPS}, even over HTTPS, so browsers can't open it. ood "
+def _redirect_loop(name: str) -> Remark:
+    return Remark(
+        HOME_PAGE_LOOPS,
+        "its home page redirects to itself, even over HTTPS, so browsers can't open it. ood "
         "terminates HTTPS, so turn off the app's own redirect, or have it trust "
-        f"X-Forwarded-Proto. Then: ood restart {quote(name)}"
+        f"X-Forwarded-Proto. Then: ood restart {quote(name)}",
     )
 
 
@@ -164,10 +166,10 @@ class FirstStart:
 
     async def warnings(
         self, name: str, app: IApp, placed: App, page: Visit, facts: Callable[[], Awaitable[Facts]]
-    ) -> list[str]:
+    ) -> list[str | Remark]:
         """Return the signs that visitors won't see the site, although it answers."""
         log = await self.workers_log(name, app)
-        found = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
+        found: list[str | Remark] = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
         if page.loops:
             return [*found, _redirect_loop(name)]
         if placed.proxied_because():  # rules may serve the page and its scripts

@@ -207,6 +207,7 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar done: sites that came back in an earlier attempt, and stayed as they were.
     :ivar other_parts: parts that stayed as they were, by site.
     :ivar down: restored sites that should run but don't answer, with their state.
+    :ivar causes: the errors in ``failed`` without their details and remedies.
     :ivar unsafe: failed sites that need ``overwrite``.
     :ivar packages: for each server that failed sites need, Debian packages as in the plan.
     """
@@ -223,6 +224,7 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     done: tuple[str, ...] = ()
     other_parts: dict[str, tuple[str, ...]] = {}
     down: dict[str, str] = {}
+    causes: dict[str, str] = {}
     unsafe: tuple[str, ...] = ()
     packages: tuple[tuple[str, ...], ...] = ()
 

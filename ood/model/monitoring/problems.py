@@ -12,6 +12,18 @@ BEGAN, LASTS, ENDED = "began", "lasts", "ended"
 SILENCE_SECONDS_MAX = 30 * 86_400
 """Longest silence, 30 days, so that no problem is forgotten."""
 
+HOME_PAGE_DOWN = "home_page_down"
+"""Code of an app's errors that include its home page."""
+NO_UPSTREAM_LEFT = "no_upstream_left"
+"""Code of a failed upstream server that was its app's last."""
+AWAITS_RESPONSE = "awaits_response"
+"""Code of an upstream server that counts as failed until it answers a request."""
+_LEGACY_SENTENCES = {
+    HOME_PAGE_DOWN: " Its home page fails.",
+    NO_UPSTREAM_LEFT: " No other server is left",
+    AWAITS_RESPONSE: " This lasts until it answers a request.",
+}
+
 
 class Relation(Enum):
     """How a trouble relates to the other troubles of its apps."""
@@ -39,6 +51,7 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True):
         Any other trouble is explained while each of these apps has a known cause.
     :ivar after_seconds: how long it must last without a break to be a problem.
     :ivar since: its start, RFC 3339 in UTC, if the source knows it.
+    :ivar codes: circumstances that the source needs to know again, also after a restart.
     """
 
     kind: str
@@ -50,6 +63,7 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True):
     after_seconds: float = 0.0
     relation: Relation = Relation.NONE
     since: str = ""
+    codes: tuple[str, ...] = ()
 
 
 def sentence(text: str) -> str:
@@ -74,6 +88,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar ended: its end; null while it lasts.
     :ivar silenced_until: until then it isn't announced, and doesn't count for exit statuses.
     :ivar machine: in a cluster, the machine that has it.
+    :ivar codes: circumstances in the cause, for programs; null if an older version recorded it.
     """
 
     id: str
@@ -86,6 +101,14 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     ended: str | None = None
     silenced_until: str | None = None
     machine: str = ""
+    codes: tuple[str, ...] | None = None
+
+    @property
+    def all_codes(self) -> tuple[str, ...]:
+        """The codes, which a record of an older version has only as sentences in its cause."""
+        if self.codes is not None:
+            return self.codes
+        return tuple(code for code, text in _LEGACY_SENTENCES.items() if text in self.cause)
 
     @property
     def text(self) -> str:

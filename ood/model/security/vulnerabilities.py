@@ -84,6 +84,7 @@ class AuditReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar checked: time of the last complete check, RFC 3339 in UTC; absent if there was none.
     :ivar fault: why the last check failed, so that holes may be missing; empty if it didn't.
+    :ivar pending: whether the fault is only that the current packages await their scan.
     :ivar packages: number of packages that were found.
     :ivar skipped: scopes whose own registry has no advisories.
     :ivar holes: the gravest first.
@@ -97,6 +98,7 @@ class AuditReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     skipped: tuple[str, ...] = ()
     holes: tuple[Hole, ...] = ()
     fixes: tuple[Fix, ...] = ()
+    pending: bool = False
 
     @property
     def unchecked(self) -> str:

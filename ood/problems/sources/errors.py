@@ -14,7 +14,7 @@ from ood.control.verification.history import HomePages
 from ood.interfaces import IStore
 from ood.model.apps.types import STATIC
 from ood.model.document import App
-from ood.model.monitoring.problems import Relation, Trouble
+from ood.model.monitoring.problems import HOME_PAGE_DOWN, Relation, Trouble
 from ood.problems.apps import DEATHS_MIN
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
@@ -38,7 +38,6 @@ CAUSES = frozenset(
 ACQUAINT_SECONDS = 120.0
 """Time after its first visitor at which a site's home page is requested, if it has never worked."""
 HOME_FAILS = " Its home page fails."
-"""Looked for in causes that earlier versions have stored."""
 """Part of a cause. After a restart of ood, only then does a working home page show a repair."""
 MAYBE_A_BOT = (
     " Its home page worked when ood requested it. If the log shows that only a bot got errors, "
@@ -109,7 +108,9 @@ class Errors(Probe):
         self._acquaint_at: dict[str, float] = {}
         self._held = held(problems.lasting(), KIND, Relation.SYMPTOM)
         self._suspects = {
-            name: _Suspect(Failures(self._now(), failing=True, home_fails=HOME_FAILS in old.cause))
+            name: _Suspect(
+                Failures(self._now(), failing=True, home_fails=HOME_PAGE_DOWN in old.codes)
+            )
             for name, old in self._held.items()
         }
 
@@ -255,7 +256,7 @@ class Errors(Probe):
             served, _, failed, _ = suspect.failures.counted
             home_fails, behind = suspect.failures.home_fails, _behind(name, app)
             old = self._held.get(name)
-            if not failed and old is not None and (HOME_FAILS in old.cause) == home_fails:
+            if not failed and old is not None and (HOME_PAGE_DOWN in old.codes) == home_fails:
                 yield old
                 continue
             which = f"{failed} of {served + failed} requests" if served else "every request"
@@ -273,6 +274,7 @@ class Errors(Probe):
                 kind=KIND,
                 subject=name,
                 cause=cause,
+                codes=(HOME_PAGE_DOWN,) if home_fails else (),
                 command=f"ood {'why' if suspect.death else 'log'} {quote(name)}",
                 apps=(name,),
                 behind=behind,

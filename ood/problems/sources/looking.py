@@ -40,6 +40,7 @@ def held(problems: Iterable[Problem], kind: str, relation: Relation) -> dict[str
             command=problem.command,
             apps=problem.apps,
             relation=relation,
+            codes=problem.all_codes,
         )
         for problem in problems
         if problem.kind == kind

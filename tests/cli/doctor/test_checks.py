@@ -443,9 +443,9 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     ),
     (
         exposure.check_exposure,
-        {"statuses": (a_status(advice=(Advice(text=EXPOSED),)),)},
+        {"statuses": (a_status(advice=(Advice(text="it is open", code=EXPOSED),)),)},
         WARN,
-        f"shop: {EXPOSED}",
+        "shop: it is open",
         "ood restart shop",
     ),
     (

@@ -240,7 +240,7 @@ class Trial:
 
 
 def _serves(worker: dict[str, object]) -> bool:
-    return worker["state"] == "online" and worker["reason"] != HELD
+    return worker["state"] == "online" and worker["reasonCode"] != HELD
 
 
 def main() -> None:

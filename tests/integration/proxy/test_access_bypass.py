@@ -17,7 +17,6 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.model.http.passwords import make_hash
-from ood.model.remarks import EXPOSED
 from ood.net.interfaces import addresses
 from tests.support.apps import nodes
 from tests.support.http import ANSWER_SECONDS, Client, get
@@ -25,6 +24,7 @@ from tests.support.ood import COMMAND_SECONDS, OOD, wait_until
 from tests.support.ports import free_ports
 from tests.support.sharedservice import shared_service
 
+EXPOSED = "other machines can connect to its workers directly"
 NAMED = """
 const server = require('http').createServer((request, response) => {
   response.setHeader('Cache-Control', 'public, max-age=600');

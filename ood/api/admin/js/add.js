@@ -63,21 +63,20 @@ function addFromServer() {
   });
 }
 
-/** Return the title and tone for a new app. A crash counts even if it comes after the start. */
+/** Return a new app's title and tone, and the tab that explains a failure. A crash counts even if it comes after the start. */
 function verdict(name, { app, notStarted }) {
   const isCrashed = actions.isCrashed(app) || actions.isCrashed(apps.get(name));
-  if (notStarted && app.state === "online" && !isCrashed) return [`${name} is installed, but doesn't work`, "bad"];
-  if (notStarted || isCrashed) return [`${name} is installed, but doesn't start`, "bad"];
+  if (notStarted && app.state === "online" && !isCrashed) return [`${name} is installed, but doesn't work`, "bad", "log"];
+  if (notStarted || isCrashed) return [`${name} is installed, but doesn't start`, "bad", "deaths"];
   return [`${name} is ${app.job ? "scheduled" : isSite(app) ? "online" : "running"}`, "ok"];
 }
 
-function resultContent(name, job, title, tone) {
+function resultContent(name, job, title, tone, whyTab) {
   const link = (label, tab) => h("a.btn", { href: appLink(name, tab) }, label);
   const { app, notStarted } = job;
   if (tone === "bad") {
-    const hasCrashed = title.endsWith("start");
     return [h("h2", title), notStarted && h("p.error", explanation(notStarted)),
-      h("div.actions", link("See why", hasCrashed ? "deaths" : "log"), link("Environment variables", "settings"), isProgram(app) && link("Database", "database"))];
+      h("div.actions", link("See why", whyTab), link("Environment variables", "settings"), isProgram(app) && link("Database", "database"))];
   }
   return [h("h2", title), ...(app.trouble ?? []).map((line) => h("p.warn", line)),
     app.urls.length > 0 && h("p.urls", siteUrls(app).map((url) => h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url))),
@@ -137,11 +136,11 @@ export function addView(root) {
     if (view && !view.node.hidden && view !== scrolledTo) (scrolledTo = view).node.scrollIntoView({ block: "nearest" });
     show(result, added);
     if (!added) return;
-    const [title, tone] = verdict(added.app, added.job);
+    const [title, tone, whyTab] = verdict(added.app, added.job);
     if (title === added.title) return;
     added.title = title;
     result.className = `card stack outcome is-${tone}`;
-    result.replaceChildren(...resultContent(added.app, added.job, title, tone).filter(Boolean));
+    result.replaceChildren(...resultContent(added.app, added.job, title, tone, whyTab).filter(Boolean));
   }
 
   /** Run `work(app)` for the form, and show its faults. */

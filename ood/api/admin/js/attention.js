@@ -69,9 +69,8 @@ function remarksOf(app) {
   const found = [];
   for (const { cause, urgent, kind } of app.findings ?? []) if (!urgent) found.push(kind === "intrusion" ? [cause, "View app", ""] : [cause, ...PLACES.hole]);
   // Replace suggested commands with links. Closed ports need no action.
-  for (const { text: advice, key } of app.advice ?? []) {
-    const [message, command] = advice.split("; to protect it: ");
-    if (command) found.push([message, "Set a password", "settings"]);
+  for (const { text: advice, key, code, summary } of app.advice ?? []) {
+    if (code === "no_password") found.push([summary ?? advice, "Set a password", "settings"]);
     else if (key && key !== "openPorts") found.push([`${advice}: set ${key}`, "See all settings", "all"]);
   }
   if (app.pendingRestart) found.push(["restart it to apply its changed settings", "View app", ""]);

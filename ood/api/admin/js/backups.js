@@ -90,8 +90,7 @@ export async function backupsView(root) {
   const restoreUnlessUnsafe = (path, body) => unlessUnsafe("Restore", async (anyway) => {
     const result = await follow(path, anyway ? { ...body, overwrite: body.sites } : body);
     if (anyway || !result.unsafe.length) return result;
-    // Without its hint, which is for the command.
-    const message = result.unsafe.map((name) => result.failed[name].replace(/ \([^()]*--overwrite\)$/, "")).join("; ");
+    const message = result.unsafe.map((name) => result.causes?.[name] ?? result.failed[name]).join("; ");
     throw Object.assign(new Error(message), { code: "unsafe" });
   });
 

@@ -112,7 +112,7 @@ const BADGES = { "": ["launching", "running"], running: ["launching", "running"]
   asking: ["waiting", "waiting for your answer"] };
 
 /** Return what a job's app lacks of its database, if anything. */
-export const unreadiness = (job) => job.app?.trouble.find((message) => message.startsWith("it is not ready"));
+export const unreadiness = (job) => job.app?.codedTrouble?.find(({ code }) => code === "not_ready")?.text;
 
 /** Return the badge's state and label for a job; `now` is the app's latest status. */
 export function outcome(job, now) {

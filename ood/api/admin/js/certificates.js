@@ -5,7 +5,7 @@ import { upload } from "./deploying.js";
 import { h, show, text } from "./dom.js";
 import { dateTime, day } from "./format.js";
 import { reloadOn } from "./live.js";
-import { needsTerms, termsNotice } from "./terms.js";
+import { termsNotice } from "./terms.js";
 import { button, customCell, dialog, empty, field, grid, heading, hostName, showError, stateCell, textInput, toast } from "./ui.js";
 
 const path = (name, ...rest) => ["/certificates", encodeURIComponent(name), ...rest].join("/");
@@ -86,7 +86,7 @@ const rowActions = (load) => customCell(({ name }) => {
 export async function certificatesView(root) {
   const table = grid("Certificates", "", [
     ["Name", "name", names],
-    ["State", "", stateCell((cert) => (cert.state === "pending" && cert.trouble ? "waiting" : cert.state), (cert) => [needsTerms(cert.trouble) ? "" : cert.trouble, cert.nextTry && `next try ${dateTime(cert.nextTry)}`].filter(Boolean).join("; "))],
+    ["State", "", stateCell((cert) => (cert.state === "pending" && cert.trouble ? "waiting" : cert.state), (cert) => [cert.needsTerms ? "" : cert.trouble, cert.nextTry && `next try ${dateTime(cert.nextTry)}`].filter(Boolean).join("; "))],
     ["Source", "optional", (cert) => [SOURCES[cert.source] ?? cert.source, cert.issuer].filter(Boolean).join(": ")],
     ["Expires", "n", (cert) => day(cert.notAfter)],
     ["Apps", "optional whole", (cert) => cert.apps.join(", ") || "–"],

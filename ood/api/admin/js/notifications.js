@@ -55,7 +55,7 @@ function add(added) {
     try {
       await request("POST", TARGETS, target);
     } catch (problem) {
-      for (const fault of problem.faults ?? []) Object.assign(fault, { key: fault.problem.includes("mail server") ? "smtp" : chosen, allowed: "" });
+      for (const fault of problem.faults ?? []) Object.assign(fault, { key: problem.invalidKey === "smtp" ? "smtp" : chosen, allowed: "" });
       throw problem;
     }
     toast(chosen === "email" ? "Added. The mail server accepted a test message: check your inbox and spam folder" : "Added. The test succeeded");

@@ -9,7 +9,7 @@ import { button, newId, textInput } from "./ui.js";
 /** Return a schema's alternatives, without null and the text forms of other types. */
 function alternatives(schema) {
   return (schema.anyOf ?? [schema]).flatMap((item) => (item.anyOf ? alternatives(item) : [item]))
-    .filter((item) => item.type !== "null" && !item.description?.endsWith("as text"));
+    .filter((item) => item.type !== "null" && !item["x-text-form"]);
 }
 
 function isLineList(kind) {
@@ -18,7 +18,7 @@ function isLineList(kind) {
 }
 
 /** Return an editor `{ node, get, set }` for a schema; `get` throws if the input is invalid. */
-function editor(schema, doc, defaultValue) {
+function editor(schema, units, defaultValue) {
   const [kind, ...others] = alternatives(schema);
   const labels = kind.type === "boolean" ? { true: "yes", false: "no" } : Object.fromEntries((kind.enum ?? []).map((item) => [item, item]));
   if (!others.length && Object.keys(labels).length) {
@@ -49,7 +49,6 @@ function editor(schema, doc, defaultValue) {
     };
     return { node, get, set };
   }
-  const units = /Allowed: milliseconds/.test(doc) ? DURATIONS : /Allowed: bytes/.test(doc) ? SIZES : null;
   const node = textInput();
   const set = (value) => { node.value = value === null || value === undefined ? "" : formatValue(value, units); };
   return { node, get: () => node.value.trim() || null, set };
@@ -61,18 +60,18 @@ function formatValue(value, units) {
   return units && typeof value === "number" ? shortest(value, units) : String(value);
 }
 
-function describeValue(value, doc) {
+function describeValue(value, units) {
   if (value === undefined || value === null) return "not set";
   if (typeof value === "object") return Object.keys(value).length ? formatValue(value) : "none";
   if (typeof value === "boolean") return value ? "yes" : "no";
-  return formatValue(value, /Allowed: milliseconds/.test(doc) ? DURATIONS : /Allowed: bytes/.test(doc) ? SIZES : null) || "none";
+  return formatValue(value, units) || "none";
 }
 
 /** One setting's row. In the basic form, `basic` supplies its label, description and editor. */
 export function settingRow({ key, schema, defaultValue, layout, basic, changed }) {
-  const doc = schema.description ?? "";
-  const [description, allowed = ""] = basic ? [basic.doc] : doc.split(" Allowed: ");
-  const made = basic?.make?.() ?? editor(schema, doc, defaultValue);
+  const units = { ms: DURATIONS, bytes: SIZES }[layout.unit];
+  const [description, allowed = ""] = basic ? [basic.doc] : [layout.doc, layout.allowed];
+  const made = basic?.make?.() ?? editor(schema, units, defaultValue);
   const id = newId("setting");
   const control = made.node;
   control.id = id;
@@ -104,7 +103,7 @@ export function settingRow({ key, schema, defaultValue, layout, basic, changed }
   if (isGroup) control.setAttribute("aria-labelledby", `${id}-label`);
   const node = h(basic ? "div.setting.plain" : "div.setting", {},
     h("div.what", h(isGroup ? "span.label" : "label", { id: `${id}-label`, for: isGroup ? null : id }, basic?.label ?? key),
-      h("p.doc", { id: `${id}-doc` }, `${description} `, allowed && h("span", `Allowed: ${allowed}`))),
+      h("p.doc", { id: `${id}-doc` }, `${description} `, allowed && h("span", `Allowed: ${allowed}.`))),
     h("div.value", veil?.node ?? control, error, choices, elsewhere, !basic && h("div.under", state, unset)));
   const nullable = schema.anyOf?.some((item) => item.type === "null");
 
@@ -118,7 +117,7 @@ export function settingRow({ key, schema, defaultValue, layout, basic, changed }
   function showClashes(found) {
     const [first] = clashes = found;
     const what = first?.key !== key ? `${found.map((item) => item.key.slice(key.length + 1)).join(", ")} ${found.length > 1 ? "were" : "was"} changed elsewhere`
-      : `was changed elsewhere${isSecret(first.stored) ? "" : ` to ${describeValue(first.stored, doc)}`}`;
+      : `was changed elsewhere${isSecret(first.stored) ? "" : ` to ${describeValue(first.stored, units)}`}`;
     self.fault(first ? what : "");
     show(choices, first);
     const names = layout.parts === "entries" ? `: ${differing(base, self.value).join(", ")}` : "";
@@ -178,7 +177,7 @@ export function settingRow({ key, schema, defaultValue, layout, basic, changed }
       if (!self.edited && !same(self.value, base)) self.load(self.value);
       node.classList.toggle("edited", self.edited);
       const set = self.isSet;
-      const known = describeValue(defaultValue, doc);
+      const known = describeValue(defaultValue, units);
       text(state, !set ? (defaultValue === undefined ? "Not set" : `Default: ${known}`) : defaultValue === undefined || defaultValue === "" ? "Set" : `Set; the default is ${known}`);
       show(unset, set && nullable && !reset);
     },

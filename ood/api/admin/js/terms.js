@@ -6,8 +6,6 @@ import { count } from "./format.js";
 import { apps } from "./live.js";
 import { button, showError, toast } from "./ui.js";
 
-/** Whether a certificate problem is only that the terms haven't been accepted. */
-export const needsTerms = (message) => message.includes("terms have not been accepted");
 const LETS_ENCRYPT = /^https:\/\/[\w-]+\.api\.letsencrypt\.org\//;
 
 /** The URL of each CA's terms, cached because ood has to ask the CA for it. */
@@ -43,7 +41,7 @@ export function termsNotice() {
   return {
     node,
     draw() {
-      const waiting = [...apps.values()].filter((app) => app.certificate?.trouble.some(needsTerms)).map((app) => app.name);
+      const waiting = [...apps.values()].filter((app) => app.certificate?.needsTerms).map((app) => app.name);
       show(node, waiting.length);
       if (!waiting.length) return;
       if (!loaded && rights.isAdmin) loadTerms();

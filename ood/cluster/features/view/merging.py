@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from ood.model.remarks import HELD
+from ood.model.remarks import HELD, advice_code, reason_code
 from ood.procmon.report import WORST_FIRST
 
 Plain: TypeAlias = dict[str, Any]
@@ -17,7 +17,7 @@ UNKNOWN = "unknown"
 """State of an app on a machine that doesn't answer."""
 SUMS = ("wanted", "requestsPerSecond", "errorsPerSecond")
 HIGHEST = ("latencyP50Ms", "latencyP95Ms", "latencyP99Ms", "loopLagMs")
-LISTS = ("urls", "proxiedBecause", "advice")
+LISTS = ("urls", "proxiedBecause")
 """Lists whose entries are merged without duplicates."""
 UPSTREAM_SUMS = ("busy", "requests", "failures")
 POINT_SUMS = ("requestsPerSecond", "errorsPerSecond", "cpuPercent", "memoryBytes")
@@ -46,6 +46,7 @@ def _merged_app(here: Plain, reports: Mapping[str, Plain], silent: Iterable[str]
         "running": any(part["running"] for part in parts),
         "pendingRestart": any(part["pendingRestart"] for part in parts),
         "trouble": _problems(reports),
+        "advice": _advice(parts),
         "findings": _findings(parts or [here]),
         "problems": [
             {**problem, "machine": name}
@@ -93,7 +94,7 @@ def _on_machine(name: str, part: Plain) -> Plain:
     """Return a summary of an app on a machine."""
     servers = part["upstreams"]
     workers = servers or part["workers"]
-    online = sum(one["state"] == "online" and one["reason"] != HELD for one in workers)
+    online = sum(one["state"] == "online" and reason_code(one) != HELD for one in workers)
     has_parts = part["type"] != "static" and part["running"]
     wanted = (len(servers) or part["wanted"]) if has_parts else 0
     return {"name": name, "state": part["state"], "online": online, "wanted": wanted}
@@ -121,6 +122,15 @@ def _problems(reports: Mapping[str, Plain]) -> list[str]:
         _named(text, [name for name in reports if text in reports[name]["trouble"]], reports)
         for text in texts
     ]
+
+
+def _advice(parts: Iterable[Plain]) -> list[Plain]:
+    """Return each piece of advice once, even if an older ood reports it without a code."""
+    merged: dict[tuple[str, str, str], Plain] = {}
+    for advice in (advice for part in parts for advice in part["advice"]):
+        key = advice["text"], advice["key"], advice["value"]
+        merged[key] = {**merged.get(key, {}), **advice, "code": advice_code(advice)}
+    return list(merged.values())
 
 
 def _findings(parts: Iterable[Plain]) -> list[Plain]:
