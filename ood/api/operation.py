@@ -11,6 +11,7 @@ from typing import Any, Protocol, TypeVar
 
 from twisted.internet.defer import Deferred
 
+from ood.api import outcomes
 from ood.api.follow import Follower
 from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, Body, Parameter, read_query
@@ -78,8 +79,28 @@ Sites = Callable[[str, Mapping[str, Any]], Sequence[object]]
 
 
 @dataclass(frozen=True)
+class ActionTemplate:
+    """Describes an operation's line in the history.
+
+    :ivar text: a format string with parameters of the path and keys of the body, never a secret
+        one. By default, the first clause of the operation's summary.
+    :ivar outcome: judges a response that is no error.
+    :ivar loads_data: whether errors may quote data, which read-only users must not see.
+    :ivar app_key: the body's key with the app that the line belongs to, instead of the path's.
+    """
+
+    text: str = ""
+    outcome: Callable[[outcomes.Response], outcomes.Outcome] = outcomes.done
+    _: KW_ONLY
+    loads_data: bool = False
+    app_key: str = ""
+
+
+@dataclass(frozen=True)
 class Operation:
-    """:ivar name: the operation's id, and the handler's method name.
+    """A route of the API, with its schemas, permissions, history and place in a cluster.
+
+    :ivar name: the operation's id, and the handler's method name.
     :ivar route: method and path; ``{app}`` is a placeholder for an app's name.
     :ivar answer: name of the response's schema; empty without a body.
     :ivar place: where it is carried out in a cluster.
@@ -94,6 +115,9 @@ class Operation:
     :ivar body: the request's body, or the name of its schema; empty without a body.
     :ivar costly: whether it may take seconds, so that read-only users get one at a time.
     :ivar errors: error statuses in addition to those implied by the other fields.
+    :ivar action: its line in the history, or a function of the unchecked body that returns it.
+        None if it only reads, or is a step of another operation. GET is never recorded.
+    :ivar propagates: whether its action may change apps on other machines, which then confirm it.
     """
 
     name: str
@@ -114,6 +138,8 @@ class Operation:
     query: tuple[Parameter, ...] = ()
     costly: bool = False
     errors: tuple[int, ...] = ()
+    action: ActionTemplate | Callable[[Mapping[str, Any]], ActionTemplate] | None = ActionTemplate()
+    propagates: bool = True
     prefix: str = PREFIX
 
     @cached_property

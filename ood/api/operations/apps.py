@@ -10,8 +10,9 @@ from urllib.parse import quote
 import msgspec
 from twisted.internet.defer import Deferred
 
+from ood.api import outcomes
 from ood.api.jsonschema import TEXT, described, text
-from ood.api.operation import Handlers, Place, Role, Scope, operation
+from ood.api.operation import ActionTemplate, Handlers, Place, Role, Scope, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, Body, Parameter, json_body, read_query, typed
 from ood.api.types import PREFIX
@@ -113,7 +114,15 @@ class AppCommands(Handlers):
 
 
 class AppHandlers(AppCommands):
-    @operation("POST /apps", "App", status=201, body="NewApp", errors=(409,), place=Place.NEW_SITE)
+    @operation(
+        "POST /apps",
+        "App",
+        status=201,
+        body="NewApp",
+        errors=(409,),
+        place=Place.NEW_SITE,
+        action=ActionTemplate("Add {name}", outcomes.done_if_changed, app_key="name"),
+    )
     async def init_app(self, request: WebRequest) -> object:
         """Add an app; a port is assigned by default."""
         values = dict(json_body(request))
@@ -135,6 +144,7 @@ class AppHandlers(AppCommands):
         scope=Scope.APP,
         place=Place.SITE,
         sites=_if_files_matter,
+        action=ActionTemplate("Change settings of {app}: {keys}", outcomes.done_if_changed),
     )
     async def change_app(self, request: WebRequest, app: str) -> object:
         """Change keys of an app's configuration, all or none of them; null restores a default."""
@@ -147,6 +157,7 @@ class AppHandlers(AppCommands):
         query=PURGE_QUERY,
         errors=(409, 502),
         place=Place.DATA_OR_ANY,
+        action=ActionTemplate("Delete {app}{purged}"),
     )
     async def delete_app(self, request: WebRequest, app: str) -> None:
         """Stop and delete an app; its own directory is kept, and its releases and data unless they
@@ -162,12 +173,24 @@ class AppHandlers(AppCommands):
         """An app's configuration, including defaults."""
         return self._controller.configuration(app)
 
-    @operation("POST /apps/{app}/start", "ChangedStatus", errors=(409, 502), place=Place.SITE)
+    @operation(
+        "POST /apps/{app}/start",
+        "ChangedStatus",
+        errors=(409, 502),
+        place=Place.SITE,
+        action=ActionTemplate("Start {app}"),
+    )
     async def start_app(self, _request: WebRequest, app: str) -> object:
         """Start an app; responds when all its workers are online."""
         return await self._change(app, lambda: self._controller.start(app))
 
-    @operation("POST /apps/{app}/stop", "ChangedStatus", errors=(409, 502), place=Place.SITE)
+    @operation(
+        "POST /apps/{app}/stop",
+        "ChangedStatus",
+        errors=(409, 502),
+        place=Place.SITE,
+        action=ActionTemplate("Stop {app}"),
+    )
     async def stop_app(self, _request: WebRequest, app: str) -> object:
         """Stop an app; responds when its processes have exited."""
         return await self._change(app, lambda: self._controller.stop(app))
@@ -180,6 +203,7 @@ class AppHandlers(AppCommands):
         role=Role.DEVELOPER,
         scope=Scope.APP,
         place=Place.SITE,
+        action=ActionTemplate("Restart {app}"),
     )
     async def restart_app(self, request: WebRequest, app: str) -> object:
         """Replace an app's workers without interruption."""
@@ -188,7 +212,12 @@ class AppHandlers(AppCommands):
         return {**msgspec.to_builtins(status), "changed": True}
 
     @operation(
-        "POST /apps/{app}/signal", "ChangedStatus", body=SIGNAL, errors=(409, 502), place=Place.SITE
+        "POST /apps/{app}/signal",
+        "ChangedStatus",
+        body=SIGNAL,
+        errors=(409, 502),
+        place=Place.SITE,
+        action=ActionTemplate("Send {signal} to {app}"),
     )
     async def signal_app(self, request: WebRequest, app: str) -> object:
         """Send a signal to the program of each worker, not to npm or shells above it."""
@@ -197,7 +226,12 @@ class AppHandlers(AppCommands):
         return {**msgspec.to_builtins(status), "changed": False}
 
     @operation(
-        "POST /apps/{app}/scale", "ChangedStatus", body=SCALE, errors=(409, 502), place=Place.SITE
+        "POST /apps/{app}/scale",
+        "ChangedStatus",
+        body=SCALE,
+        errors=(409, 502),
+        place=Place.SITE,
+        action=ActionTemplate("Change the number of workers of {app}: {instances}"),
     )
     async def scale_app(self, request: WebRequest, app: str) -> object:
         """Set the number of an app's workers."""
@@ -210,6 +244,7 @@ class AppHandlers(AppCommands):
         body=MAINTAIN,
         errors=(409,),
         place=Place.ANY,
+        action=ActionTemplate("Turn maintenance mode {on} for {app}"),
     )
     async def maintain_app(self, request: WebRequest, app: str) -> object:
         """Start or end an app's maintenance, during which ood responds with 503."""
@@ -231,6 +266,7 @@ class AppHandlers(AppCommands):
         query=PATH_QUERY,
         errors=(409, 502),
         place=Place.ALL,
+        action=ActionTemplate("Clear the cache of {app}"),
     )
     async def clear_cache(self, request: WebRequest, app: str) -> object:
         """Clear an app's cache."""
@@ -244,6 +280,7 @@ class AppHandlers(AppCommands):
         scope=Scope.APP,
         errors=(409, 502),
         place=Place.SITE,
+        action=ActionTemplate("Run the cron job {job} of {app}"),
     )
     async def run_job(self, _request: WebRequest, app: str, job: str) -> object:
         """Run a cron job now; responds when it has finished, or after 5 seconds."""

@@ -9,8 +9,9 @@ import msgspec
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
+from ood.api import outcomes
 from ood.api.follow import ProgressStream
-from ood.api.operation import Handlers, Place, Role, available, operation, stopping
+from ood.api.operation import ActionTemplate, Handlers, Place, Role, available, operation, stopping
 from ood.api.problems import WebRequest
 from ood.api.requests import json_body, parse_order
 from ood.errors import Fault, InvalidError
@@ -47,7 +48,13 @@ class BackupHandlers(Handlers):
         return {"gaps": await self._backups.gaps()}
 
     @operation(
-        "POST /backups", "BackupEvent", lines=True, errors=(404, 409, 415, 507), place=Place.THIS
+        "POST /backups",
+        "BackupEvent",
+        lines=True,
+        errors=(404, 409, 415, 507),
+        place=Place.THIS,
+        propagates=False,
+        action=ActionTemplate("Create a backup", outcomes.of_backup),
     )
     async def make_backup(self, request: WebRequest) -> object:
         """Create a backup of everything now; continues if the client disconnects."""
@@ -59,6 +66,8 @@ class BackupHandlers(Handlers):
         lines=True,
         errors=(404, 409, 415, 507),
         place=Place.THIS,
+        propagates=False,
+        action=ActionTemplate("Test the last backup", loads_data=True),
     )
     async def check_backup(self, request: WebRequest) -> object:
         """Restore the newest backup into a temporary directory, and test it."""
@@ -70,6 +79,7 @@ class BackupHandlers(Handlers):
         body="BackupPlace",
         errors=(404, 409, 507),
         place=Place.THIS,
+        action=ActionTemplate("Set the backup repository"),
     )
     async def set_backup_place(self, request: WebRequest) -> object:
         """Change the backup repository, which is initialized if necessary."""
@@ -93,6 +103,7 @@ class BackupHandlers(Handlers):
         body="BackupPlace",
         errors=(404, 409, 507),
         place=Place.THIS,
+        action=None,
     )
     async def find_backups(self, request: WebRequest) -> object:
         """The backups in another backup repository."""
@@ -106,6 +117,7 @@ class BackupHandlers(Handlers):
         errors=(404, 409, 507),
         place=Place.DATA_OR_ANY,
         sites=_replaced_sites,
+        action=None,
     )
     async def plan_restore(self, request: WebRequest) -> object:
         """What a restore would do; changes nothing."""
@@ -119,6 +131,9 @@ class BackupHandlers(Handlers):
         errors=(404, 409, 507),
         place=Place.DATA_OR_ANY,
         sites=_replaced_sites,
+        action=ActionTemplate(
+            "Restore {sites} from a backup", outcomes.of_restore, loads_data=True
+        ),
     )
     async def restore_backup(self, request: WebRequest) -> object:
         """Restore apps, after taking a snapshot of their current data; continues if the client
@@ -178,6 +193,7 @@ class MoveHandlers(Handlers):
         lines=True,
         errors=(409,),
         place=Place.THIS,
+        action=ActionTemplate("Move {app} between servers"),
     )
     async def move_app(self, request: WebRequest, app: str) -> bytes:
         """Start moving an app from or to this server; undone if the client disconnects."""
@@ -195,6 +211,7 @@ class MoveHandlers(Handlers):
         body="MoveStep",
         errors=(409, 502, 507),
         place=Place.THIS,
+        action=None,
     )
     async def continue_move(self, request: WebRequest, app: str) -> object:
         """Execute the next step of an app's move, while the response to the first request is

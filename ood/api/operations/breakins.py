@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ood.api.jsonschema import TEXT, array_of, described
-from ood.api.operation import Handlers, Place, available, operation
+from ood.api.operation import ActionTemplate, Handlers, Place, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import Body, typed
 from ood.interfaces import IController
@@ -37,7 +37,13 @@ class BreakInHandlers(Handlers):
         self._controller.status(app)  # raises if there is no such app
         return available(self._given, "doesn't support intrusion detection")
 
-    @operation("POST /apps/{app}/dismiss", "Dismissed", body=DISMISSAL, place=Place.ALL)
+    @operation(
+        "POST /apps/{app}/dismiss",
+        "Dismissed",
+        body=DISMISSAL,
+        place=Place.ALL,
+        action=ActionTemplate("Dismiss the intrusion alerts of {app}"),
+    )
     async def dismiss_signs(self, request: WebRequest, app: str) -> object:
         """Dismiss an app's intrusion alerts."""
         break_ins, body = self._of(app), DISMISSAL.read(request)
@@ -47,7 +53,12 @@ class BreakInHandlers(Handlers):
         )
 
     @operation(
-        "POST /apps/{app}/renew-secrets", "Renewal", body=RENEWAL, errors=(409,), place=Place.DATA
+        "POST /apps/{app}/renew-secrets",
+        "Renewal",
+        body=RENEWAL,
+        errors=(409,),
+        place=Place.DATA,
+        action=ActionTemplate("Rotate the secrets of {app}"),
     )
     async def renew_secrets(self, request: WebRequest, app: str) -> object:
         """Rotate the secrets that ood generated for an app and its components, and restart them."""

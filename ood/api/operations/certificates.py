@@ -7,7 +7,7 @@ from typing import Any
 from urllib.parse import quote
 
 from ood.api.jsonschema import text
-from ood.api.operation import Handlers, Place, Role, available, operation
+from ood.api.operation import ActionTemplate, Handlers, Place, Role, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import Body
 from ood.api.types import PREFIX
@@ -74,6 +74,7 @@ class CertificateHandlers(Handlers):
         body=NEW_CERTIFICATE,
         errors=(409,),
         place=Place.THIS,
+        action=ActionTemplate("Add a certificate"),
     )
     async def add_certificate(self, request: WebRequest) -> object:
         """Use a certificate from files on this server, which are read again when they change."""
@@ -97,6 +98,7 @@ class CertificateHandlers(Handlers):
         "CertificateStatus",
         errors=(409, 502),
         place=Place.ANY,
+        action=ActionTemplate("Renew the certificate of {certificate}"),
     )
     async def renew_certificate(self, _request: WebRequest, certificate: str) -> object:
         """Renew a certificate; responds when the new one is in use."""
@@ -108,13 +110,20 @@ class CertificateHandlers(Handlers):
         "CertificateStatus",
         errors=(409, 502),
         place=Place.ANY,
+        action=ActionTemplate("Revoke the certificate of {certificate}"),
     )
     async def revoke_certificate(self, _request: WebRequest, certificate: str) -> object:
         """Get a certificate with a new key, then have the CA revoke the old one."""
         admin = self._admin
         return await self._run(lambda: admin.revoke_certificate(certificate))
 
-    @operation("DELETE /certificates/{certificate}", status=204, errors=(409,), place=Place.ANY)
+    @operation(
+        "DELETE /certificates/{certificate}",
+        status=204,
+        errors=(409,),
+        place=Place.ANY,
+        action=ActionTemplate("Remove the certificate of {certificate}"),
+    )
     async def remove_certificate(self, _request: WebRequest, certificate: str) -> None:
         """Remove a certificate; files that a user has provided are kept."""
         admin = self._admin

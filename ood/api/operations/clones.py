@@ -7,7 +7,7 @@ from functools import partial
 import msgspec
 
 from ood.api.follow import ProgressStream
-from ood.api.operation import Handlers, Place, available, operation
+from ood.api.operation import ActionTemplate, Handlers, Place, available, operation
 from ood.api.operations.releases import DETACHED_QUERY
 from ood.api.problems import WebRequest
 from ood.api.requests import Body, json_body, read_query, typed
@@ -45,7 +45,12 @@ class CloneHandlers(Handlers):
         super().__init__()
         self._controller, self._clones = controller, clones
 
-    @_streamed("POST /apps/{app}/clones", "CloneEvent", body="CloneOrder")
+    @_streamed(
+        "POST /apps/{app}/clones",
+        "CloneEvent",
+        body="CloneOrder",
+        action=ActionTemplate("Clone {app} as {name}", loads_data=True),
+    )
     async def clone_app(self, request: WebRequest, app: str) -> object:
         """Create an isolated clone of an app, or refresh its data. One JSON object per line, the
         last one with the result.
@@ -64,7 +69,12 @@ class CloneHandlers(Handlers):
             await stream.run(begin, lambda result: {"result": result})
         return b""
 
-    @_streamed("POST /apps/{app}/rehearsal", "RehearsalEvent", body=REHEARSAL)
+    @_streamed(
+        "POST /apps/{app}/rehearsal",
+        "RehearsalEvent",
+        body=REHEARSAL,
+        action=ActionTemplate("Rehearse an update of {app}", loads_data=True),
+    )
     async def rehearse_update(self, request: WebRequest, app: str) -> object:
         """Try an app's update on a temporary clone, without changing the app. One JSON object per
         line, the last one with the result.

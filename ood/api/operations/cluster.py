@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred
 
-from ood.api.operation import Handlers, Place, Role, operation
+from ood.api.operation import ActionTemplate, Handlers, Place, Role, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, Parameter, json_body, parse_order, read_query
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, Remedy, UnavailableError
@@ -83,6 +83,8 @@ class ClusterHandlers(Handlers):
         body="NewCluster",
         errors=(409, 502),
         place=Place.THIS,
+        propagates=False,
+        action=ActionTemplate("Create a cluster"),
     )
     async def create_cluster(self, request: WebRequest) -> object:
         """Create a cluster on this server, which others can join."""
@@ -95,6 +97,8 @@ class ClusterHandlers(Handlers):
         body="NewMember",
         errors=(409, 502),
         place=Place.THIS,
+        propagates=False,
+        action=ActionTemplate("Join a cluster"),
     )
     async def join_cluster(self, request: WebRequest) -> object:
         """Join a cluster with an invitation."""
@@ -108,6 +112,7 @@ class ClusterHandlers(Handlers):
         body="Restoration",
         errors=(409, 502),
         place=Place.THIS,
+        propagates=False,
     )
     async def restore_cluster(self, request: WebRequest) -> object:
         """Restore a cluster from a backup, with this server as its only member."""
@@ -124,6 +129,7 @@ class ClusterHandlers(Handlers):
         query=FORCE_QUERY,
         errors=(404, 409),
         place=Place.THIS,
+        propagates=False,
     )
     async def leave_cluster(self, request: WebRequest) -> object:
         """Leave the cluster; this server's apps keep running."""
@@ -143,13 +149,25 @@ class ClusterHandlers(Handlers):
             self._changing = False
 
     @operation(
-        "POST /cluster/invitations", "Invitation", status=201, errors=(404,), place=Place.ANY
+        "POST /cluster/invitations",
+        "Invitation",
+        status=201,
+        errors=(404,),
+        place=Place.ANY,
+        propagates=False,
     )
     async def invite_machine(self, _request: WebRequest) -> object:
         """Create an invitation for another server."""
         return await self._admin.invite()
 
-    @operation("DELETE /cluster/machines/{machine}", status=204, errors=(409,), place=Place.ANY)
+    @operation(
+        "DELETE /cluster/machines/{machine}",
+        status=204,
+        errors=(409,),
+        place=Place.ANY,
+        propagates=False,
+        action=ActionTemplate("Remove the cluster member {machine}"),
+    )
     async def remove_machine(self, _request: WebRequest, machine: str) -> None:
         """Remove a cluster member that is permanently gone."""
         await self._admin.remove(machine)
@@ -189,6 +207,7 @@ class AddressHandlers(Handlers):
         body="NewAddress",
         errors=(404, 409),
         place=Place.ANY,
+        action=ActionTemplate("Add the floating IP {address}"),
     )
     async def add_address(self, request: WebRequest) -> object:
         """Add a floating IP; responds when a server has it."""
@@ -198,7 +217,12 @@ class AddressHandlers(Handlers):
             raise InvalidError([Fault("address", "is missing", "one IP address, and nothing else")])
         return await floating.add_address(address)
 
-    @operation("DELETE /cluster/addresses/{address}", status=204, place=Place.ANY)
+    @operation(
+        "DELETE /cluster/addresses/{address}",
+        status=204,
+        place=Place.ANY,
+        action=ActionTemplate("Remove the floating IP {address}"),
+    )
     async def remove_address(self, _request: WebRequest, address: str) -> None:
         """Remove a floating IP; responds when no server has it."""
         await self._floating.remove_address(address)

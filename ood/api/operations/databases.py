@@ -9,9 +9,10 @@ from typing import TypeVar
 
 from twisted.internet.defer import Deferred
 
+from ood.api import outcomes
 from ood.api.downloads import Downloads
 from ood.api.jsonschema import text
-from ood.api.operation import Handlers, Place, Role, available, operation
+from ood.api.operation import ActionTemplate, Handlers, Place, Role, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, Body, Parameter, read_query, typed
 from ood.interfaces import IController
@@ -81,6 +82,7 @@ class DatabaseHandlers(Handlers):
         body=NEW_DATABASE,
         errors=(409, 502),
         place=Place.DATA,
+        action=ActionTemplate("Add a database to {app}"),
     )
     async def add_database(self, request: WebRequest, app: str) -> object:
         """Attach a new or existing database to an app; environment variables hold the
@@ -90,7 +92,11 @@ class DatabaseHandlers(Handlers):
         return await admin.add(app, body.get("engine"), body.get("url"))
 
     @operation(
-        "DELETE /apps/{app}/databases/{engine}", status=204, errors=(409, 502), place=Place.DATABASE
+        "DELETE /apps/{app}/databases/{engine}",
+        status=204,
+        errors=(409, 502),
+        place=Place.DATABASE,
+        action=ActionTemplate("Remove the {engine} database of {app}"),
     )
     async def remove_database(self, _request: WebRequest, app: str, engine: str) -> None:
         """Delete an app's database with all its data, even without a snapshot; an external one
@@ -105,6 +111,7 @@ class DatabaseHandlers(Handlers):
         body=REMOVAL,
         errors=(409, 502),
         place=Place.DATABASE,
+        action=ActionTemplate("Remove the {engine} database of {app}"),
     )
     async def remove_database_with_copy(self, request: WebRequest, app: str, engine: str) -> object:
         """Delete an app's database after taking a snapshot; returns the rollback command."""
@@ -141,7 +148,14 @@ class DatabaseHandlers(Handlers):
         return {"bytes": await self._of(app).size(app, engine)}
 
     @operation(
-        "POST /apps/{app}/databases/{engine}/dump", "Download", errors=(409, 502), place=Place.ANY
+        "POST /apps/{app}/databases/{engine}/dump",
+        "Download",
+        errors=(409, 502),
+        place=Place.ANY,
+        propagates=False,
+        action=ActionTemplate(
+            "Download a dump of the {engine} database of {app}", outcomes.of_dump
+        ),
     )
     async def dump_database(self, _request: WebRequest, app: str, engine: str) -> object:
         """Write a dump of a database, and return a link that downloads it once, within a minute."""
@@ -155,6 +169,8 @@ class DatabaseHandlers(Handlers):
         errors=(409, 502),
         place=Place.DATABASE,
         file="path",
+        propagates=False,
+        action=ActionTemplate("Load a dump into the {engine} database of {app}", loads_data=True),
     )
     async def load_database(self, request: WebRequest, app: str, engine: str) -> None:
         """Replace the contents of a database with a dump; the response is empty."""
@@ -167,6 +183,12 @@ class DatabaseHandlers(Handlers):
         errors=(409, 502),
         place=Place.DATABASE,
         file="path",
+        propagates=False,
+        action=ActionTemplate(
+            "Load a dump into the {engine} database of {app}",
+            outcomes.of_loading_dump,
+            loads_data=True,
+        ),
     )
     async def replace_database(self, request: WebRequest, app: str, engine: str) -> object:
         """Replace the contents of a database with a dump, and return the rollback command; a

@@ -11,7 +11,7 @@ import msgspec
 from ood.api.access.grants import Grants
 from ood.api.browser import requester
 from ood.api.jsonschema import described, nullable, text
-from ood.api.operation import Handlers, Place, Role, Scope, operation
+from ood.api.operation import ActionTemplate, Handlers, Place, Role, Scope, operation
 from ood.api.problems import WebRequest
 from ood.api.public.accounts import INVITATION_SECONDS, Accounts
 from ood.api.requests import ANY_TEXT, Body, Parameter, read_query, typed, whole_number
@@ -90,7 +90,7 @@ class PageHandlers(Handlers):
             return await self._grants.give(apps, read_only=read_only)
         return None if "apps" in changes else msgspec.UNSET
 
-    @operation("POST /login-code", "LoginCode", status=201, place=Place.THIS)
+    @operation("POST /login-code", "LoginCode", status=201, place=Place.THIS, action=None)
     async def make_login_code(self, request: WebRequest) -> object:
         """Create a short-lived, single-use code for logging in to the web interface."""
         code = self._sessions.make_code(requester(request))
@@ -107,7 +107,15 @@ class PageHandlers(Handlers):
         """The users of the web interface."""
         return {"users": [self._shown(who) for who in self._users.listed()]}
 
-    @operation("PUT /users/{user}", "User", body=USER_CHANGES, errors=(409,), place=Place.THIS)
+    @operation(
+        "PUT /users/{user}",
+        "User",
+        body=USER_CHANGES,
+        errors=(409,),
+        place=Place.THIS,
+        propagates=False,
+        action=ActionTemplate("Add or change the user {user}"),
+    )
     async def put_user(self, request: WebRequest, user: str) -> object:
         """Add a user of the web interface, or change one."""
         return await self._put(request, user, USER_CHANGES.read(request))
@@ -119,6 +127,8 @@ class PageHandlers(Handlers):
         body=USER_ACCESS,
         errors=(409,),
         place=Place.THIS,
+        propagates=False,
+        action=ActionTemplate("Invite the user {user}"),
     )
     async def invite_user(self, request: WebRequest, user: str) -> object:
         """Create a link with which a new or existing user sets a password and a second factor for
@@ -141,13 +151,19 @@ class PageHandlers(Handlers):
         self._sessions.end_all_of(user, request)
         return self._shown(changed)
 
-    @operation("DELETE /users/{user}", status=204, place=Place.THIS)
+    @operation(
+        "DELETE /users/{user}",
+        status=204,
+        place=Place.THIS,
+        propagates=False,
+        action=ActionTemplate("Remove the user {user}"),
+    )
     async def remove_user(self, request: WebRequest, user: str) -> None:
         """Remove a user, and end the user's sessions."""
         self._users.remove(user)
         self._sessions.end_all_of(user, request)
 
-    @operation("POST /password-hash", "PasswordHash", body=PASSWORD, place=Place.ANY)
+    @operation("POST /password-hash", "PasswordHash", body=PASSWORD, place=Place.ANY, action=None)
     async def hash_password(self, request: WebRequest) -> object:
         """Hash a password for the setting basicAuth; nothing is stored."""
         return {"hash": await self._users.hashed(PASSWORD.read(request)["password"])}
@@ -161,6 +177,7 @@ class PageHandlers(Handlers):
         scope=Scope.CALLER,
         open_keys=("name", "size"),
         place=Place.THIS,
+        action=None,
     )
     async def begin_upload(self, request: WebRequest) -> object:
         """Start the upload of an archive; its path can be used as a source for an hour."""
@@ -174,6 +191,7 @@ class PageHandlers(Handlers):
         role=Role.DEVELOPER,
         scope=Scope.CALLER,
         place=Place.THIS,
+        action=None,
     )
     async def add_to_upload(self, request: WebRequest, upload: str) -> object:
         """Send the next part of an archive, at most 1 MiB."""
@@ -188,6 +206,7 @@ class PageHandlers(Handlers):
         role=Role.DEVELOPER,
         scope=Scope.CALLER,
         place=Place.THIS,
+        action=None,
     )
     async def remove_upload(self, request: WebRequest, upload: str) -> None:
         """Remove an uploaded file that is no longer needed."""

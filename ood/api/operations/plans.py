@@ -44,7 +44,7 @@ class PlanHandlers(AppCommands):
         """The plan of an app's current release; empty if it has no release."""
         return masked(self._controller.plan(app))
 
-    @_dry_run("POST /apps/{app}/plan", place=Place.DATA)
+    @_dry_run("POST /apps/{app}/plan", place=Place.DATA, action=None)
     async def plan_deployment(self, request: WebRequest, app: str) -> object:
         """Fetch an app's source and plan its next deployment. It changes nothing, and runs none of
         the project's code. One JSON object per line, the last one with the result.
@@ -55,7 +55,7 @@ class PlanHandlers(AppCommands):
         self._controller.configuration(app)  # raises if there is no such app
         return await self._preview(request, app, order, config)
 
-    @_dry_run("POST /apps/{app}/first-plan", place=Place.NEW_SITE)
+    @_dry_run("POST /apps/{app}/first-plan", place=Place.NEW_SITE, action=None)
     async def plan_new_app(self, request: WebRequest, app: str) -> object:
         """Plan the first deployment of an app that doesn't exist yet, as a dry run of init."""
         order, config = parse_first_order(json_body(request))

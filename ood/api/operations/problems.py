@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from ood.api.operation import Handlers, Place, Role, Scope, available, operation
+from ood.api.operation import ActionTemplate, Handlers, Place, Role, Scope, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import Body, typed
 from ood.interfaces.problems import IProblems
@@ -48,13 +48,26 @@ class ProblemHandlers(Handlers):
         """This server's name, and its CPU, memory and disk usage."""
         return available(self._usage, "doesn't support monitoring")()
 
-    @operation("PUT /problems/{problem}/silence", "Problem", body=SILENCE, place=Place.ALL)
+    @operation(
+        "PUT /problems/{problem}/silence",
+        "Problem",
+        body=SILENCE,
+        place=Place.ALL,
+        propagates=False,
+        action=ActionTemplate("Silence the problem {problem}"),
+    )
     async def silence_problem(self, request: WebRequest, problem: str) -> object:
         """Silence a problem's notifications for a time, even if it is resolved and recurs."""
         seconds = SILENCE.read(request)["seconds"]
         return available(self._problems, "doesn't support monitoring").silence(problem, seconds)
 
-    @operation("DELETE /problems/{problem}/silence", "Problem", place=Place.ALL)
+    @operation(
+        "DELETE /problems/{problem}/silence",
+        "Problem",
+        place=Place.ALL,
+        propagates=False,
+        action=ActionTemplate("Unsilence the problem {problem}"),
+    )
     async def unsilence_problem(self, _request: WebRequest, problem: str) -> object:
         """Unsilence a problem."""
         return available(self._problems, "doesn't support monitoring").silence(problem, 0)

@@ -9,10 +9,20 @@ from typing import Any
 import msgspec
 from twisted.internet.defer import Deferred
 
+from ood.api import outcomes
 from ood.api.browser import requester
 from ood.api.follow import Follower, ProgressStream
 from ood.api.jsonschema import TEXT, nullable
-from ood.api.operation import Handlers, Place, Role, Scope, available, operation, stopping
+from ood.api.operation import (
+    ActionTemplate,
+    Handlers,
+    Place,
+    Role,
+    Scope,
+    available,
+    operation,
+    stopping,
+)
 from ood.api.operations.apps import AppCommands
 from ood.api.problems import WebRequest, encode, problem
 from ood.api.requests import FLAG, WRONG, Body, Parameter, json_body, read_query, typed
@@ -148,6 +158,7 @@ class ReleaseHandlers(AppCommands):
         errors=(409, 502),
         place=Place.NEW_SITE,
         file="source",
+        action=ActionTemplate("Add {app}", outcomes.of_first_deployment),
     )
     async def init_app_from(self, request: WebRequest, app: str) -> object:
         """Create an app from a source, which is fetched, installed and built as the app's user; the
@@ -199,6 +210,7 @@ class ReleaseHandlers(AppCommands):
         open_keys=("ref", "build", "ifNew", "security", "fresh", "repeat", "verify"),
         place=Place.DATA,
         file="source",
+        action=ActionTemplate("Deploy {app}", outcomes.of_deployment),
     )
     async def deploy_app(self, request: WebRequest, app: str) -> object:
         """Create a release and switch to it without interruption; one JSON object per line, the
@@ -232,7 +244,9 @@ class ReleaseHandlers(AppCommands):
         """The known vulnerabilities in an app's packages, as of the last scan."""
         return await self._controller.audit(app, now=False)
 
-    @operation("POST /apps/{app}/audit", "AuditReport", errors=(409, 503), place=Place.SITE)
+    @operation(
+        "POST /apps/{app}/audit", "AuditReport", errors=(409, 503), place=Place.SITE, action=None
+    )
     async def audit_app(self, _request: WebRequest, app: str) -> object:
         """Scan an app's packages for known vulnerabilities now."""
         return await self._run(lambda: self._controller.audit(app, now=True))
@@ -269,7 +283,13 @@ class BuildHandlers(Handlers):
         """
         return {"builds": _without_tokens(self._of(app).listed(app))}
 
-    @operation("DELETE /apps/{app}/builds/{build}", status=204, place=Place.DATA)
+    @operation(
+        "DELETE /apps/{app}/builds/{build}",
+        status=204,
+        place=Place.DATA,
+        propagates=False,
+        action=ActionTemplate("Cancel or dismiss a build of {app}"),
+    )
     async def dismiss_build(self, _request: WebRequest, app: str, build: str) -> None:
         """Cancel a build, or delete the record of one that has ended; its release is kept."""
         self._of(app).dismiss(app, build)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ood.api.operation import Handlers, Place, available, operation
+from ood.api.operation import ActionTemplate, Handlers, Place, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import Body, typed
 from ood.interfaces import IController
@@ -22,7 +22,12 @@ class RenameHandlers(Handlers):
         self._controller, self._renames = controller, renames
 
     @operation(
-        "POST /apps/{app}/rename", "Renamed", body=RENAME, errors=(409, 502), place=Place.THIS
+        "POST /apps/{app}/rename",
+        "Renamed",
+        body=RENAME,
+        errors=(409, 502),
+        place=Place.THIS,
+        action=ActionTemplate("Rename {app} to {name}", app_key="name"),
     )
     async def rename_app(self, request: WebRequest, app: str) -> object:
         """Rename an app; its old domain can redirect to the new one."""

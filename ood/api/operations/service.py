@@ -9,8 +9,9 @@ from typing import Any
 import twisted
 
 import ood
+from ood.api import outcomes
 from ood.api.jsonschema import Schema, nullable, text
-from ood.api.operation import Handlers, Place, Role, Scope, operation
+from ood.api.operation import ActionTemplate, Handlers, Place, Role, Scope, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import Body, json_body, typed
 from ood.errors import UnavailableError
@@ -38,14 +39,24 @@ class ServiceHandlers(Handlers):
         return self._controller.configuration(None)
 
     @operation(
-        "PATCH /settings", "Settings", body="SettingsChanges", errors=(409,), place=Place.ANY
+        "PATCH /settings",
+        "Settings",
+        body="SettingsChanges",
+        errors=(409,),
+        place=Place.ANY,
+        action=ActionTemplate("Change ood's settings: {keys}"),
     )
     async def change_settings(self, request: WebRequest) -> object:
         """Change settings, all or none of them; null restores a default."""
         changes = json_body(request)
         return await self._run(lambda: self._controller.configure(None, changes))
 
-    @operation("POST /settings/reload", "Reloaded", place=Place.THIS)
+    @operation(
+        "POST /settings/reload",
+        "Reloaded",
+        place=Place.THIS,
+        action=ActionTemplate("Reload config.json"),
+    )
     async def reload_settings(self, _request: WebRequest) -> object:
         """Reload config.json: settings, apps and services."""
         return await self._run(self._controller.reload)
@@ -62,6 +73,7 @@ class ServiceHandlers(Handlers):
         body="NotifyTarget",
         errors=(404, 409, 502),
         place=Place.ANY,
+        action=ActionTemplate("Add a notification channel"),
     )
     async def add_notify_target(self, request: WebRequest) -> object:
         """Send a test message to a notification channel, and add it if that works. It replaces a
@@ -70,17 +82,35 @@ class ServiceHandlers(Handlers):
         values = json_body(request)
         return await self._run(lambda: self._controller.add_notify_target(values))
 
-    @operation("DELETE /notify/targets/{target}", status=204, place=Place.ANY)
+    @operation(
+        "DELETE /notify/targets/{target}",
+        status=204,
+        place=Place.ANY,
+        action=ActionTemplate("Remove the notification channel {target}"),
+    )
     async def remove_notify_target(self, _request: WebRequest, target: str) -> None:
         """Remove a notification channel by its id."""
         await self._run(lambda: self._controller.remove_notify_target(target))
 
-    @operation("POST /notify/test", "NotifiedList", place=Place.THIS)
+    @operation(
+        "POST /notify/test",
+        "NotifiedList",
+        place=Place.THIS,
+        propagates=False,
+        action=ActionTemplate("Send a test message", outcomes.of_test_message),
+    )
     async def test_notifications(self, _request: WebRequest) -> object:
         """Send a test message to every notification channel."""
         return {"results": await self._run(self._controller.test_notifications)}
 
-    @operation("POST /renew", status=204, errors=(409,), place=Place.THIS)
+    @operation(
+        "POST /renew",
+        status=204,
+        errors=(409,),
+        place=Place.THIS,
+        propagates=False,
+        action=ActionTemplate("Switch to the installed version of ood"),
+    )
     async def renew_service(self, _request: WebRequest) -> None:
         """Replace the service by the installed version of ood. Apps keep running."""
         await self._run(self._controller.renew)
@@ -102,6 +132,7 @@ class ServiceHandlers(Handlers):
         errors=(404, 409, 502),
         place=Place.SITE,
         sites=_named_app,
+        action=ActionTemplate("Update Node.js"),
     )
     async def update_node(self, request: WebRequest) -> object:
         """Update an app's Node.js, or that of all apps, to the newest version of the same major,

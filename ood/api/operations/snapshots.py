@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
+from typing import Any
 
 from twisted.internet.interfaces import IReactorTime
 
+from ood.api import outcomes
 from ood.api.follow import ProgressStream
 from ood.api.jsonschema import nullable, text
-from ood.api.operation import STEPS, Place, Role, Scope, available, operation
+from ood.api.operation import STEPS, ActionTemplate, Place, Role, Scope, available, operation
 from ood.api.operations.apps import AppCommands
 from ood.api.problems import WebRequest
 from ood.api.requests import Body, json_body, read_query, typed
@@ -37,6 +39,14 @@ ROLLBACK = Body(
         "overwrite": typed(_OVERWRITE, "true or false", "is not a boolean"),
     },
 )
+
+
+def _rollback_action(body: Mapping[str, Any]) -> ActionTemplate:
+    if body.get("copy"):
+        return ActionTemplate(
+            "Restore the snapshot {copy} of {app}", outcomes.of_rollback, loads_data=True
+        )
+    return ActionTemplate("Roll back {app}", outcomes.of_rollback)
 
 
 class SnapshotHandlers(AppCommands):
@@ -72,13 +82,22 @@ class SnapshotHandlers(AppCommands):
         query=(STEPS,),
         errors=(409, 415, 507),
         place=Place.DATA,
+        propagates=False,
+        action=ActionTemplate("Take a snapshot of {app}", outcomes.of_snapshot),
     )
     async def take_snapshot(self, request: WebRequest, app: str) -> object:
         """Take a snapshot of an app and its components; it stays until it is removed."""
         snapshots = self._of(app)
         return await self._respond(request, app, lambda: self._run(lambda: snapshots.take(app)))
 
-    @operation("DELETE /apps/{app}/copies/{copy}", status=204, errors=(409,), place=Place.DATA)
+    @operation(
+        "DELETE /apps/{app}/copies/{copy}",
+        status=204,
+        errors=(409,),
+        place=Place.DATA,
+        propagates=False,
+        action=ActionTemplate("Remove the snapshot {copy} of {app}"),
+    )
     async def remove_snapshot(self, _request: WebRequest, app: str, copy: str) -> None:
         """Remove a snapshot permanently."""
         await self._run(lambda: self._of(app).remove(app, copy))
@@ -93,6 +112,7 @@ class SnapshotHandlers(AppCommands):
         scope=Scope.APP,
         open_keys=("release",),
         place=Place.DATA,
+        action=_rollback_action,
     )
     async def rollback_app(self, request: WebRequest, app: str) -> object:
         """Roll back to an earlier release without interruption."""

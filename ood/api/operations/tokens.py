@@ -7,7 +7,7 @@ import msgspec
 from ood.api.access.grants import Grants
 from ood.api.access.tokens import NAME, Tokens
 from ood.api.jsonschema import described, text
-from ood.api.operation import Handlers, Place, operation
+from ood.api.operation import ActionTemplate, Handlers, Place, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import Body, typed
 from ood.api.types import TOKEN_SECONDS_MAX
@@ -77,7 +77,14 @@ class TokenHandlers(Handlers):
         return {"tokens": [self._shown(name) for name in sorted(self._tokens.stored)]}
 
     @operation(
-        "POST /tokens", "Token", status=201, body=NEW_TOKEN, errors=(404, 409), place=Place.THIS
+        "POST /tokens",
+        "Token",
+        status=201,
+        body=NEW_TOKEN,
+        errors=(404, 409),
+        place=Place.THIS,
+        propagates=False,
+        action=ActionTemplate("Create the API token {name}"),
     )
     async def add_token(self, request: WebRequest) -> object:
         """Create an API token for some apps; only this response has its secret."""
@@ -89,7 +96,13 @@ class TokenHandlers(Handlers):
         secret = self._tokens.add(name, grants, read_only, values.get("seconds"))
         return msgspec.structs.replace(self._shown(name), token=secret)
 
-    @operation("DELETE /tokens/{token}", status=204, place=Place.THIS)
+    @operation(
+        "DELETE /tokens/{token}",
+        status=204,
+        place=Place.THIS,
+        propagates=False,
+        action=ActionTemplate("Revoke the API token {token}"),
+    )
     async def revoke_token(self, _request: WebRequest, token: str) -> None:
         """Revoke an API token by its name, and end its open requests."""
         self._tokens.revoke(token)

@@ -19,9 +19,9 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
 from twisted.web.resource import IResource
 
-from ood.api.actions import NO_ACTIONS
 from ood.api.browser import SAFE_METHODS
 from ood.api.openapi.machines import EFFECT, EFFECT_QUERY
+from ood.api.operation import Operation
 from ood.api.operations import OPERATIONS
 from ood.api.problems import WebRequest
 from ood.api.requests import peek_body, read_query
@@ -51,14 +51,6 @@ and the time until a dead machine is known to be away.
 AWAY_SECONDS = 1.0
 """Time for a machine that is known to be away, in case it has just come back."""
 POLL_SECONDS = 0.5
-ON_ONE_MACHINE = NO_ACTIONS | {
-    *("silence_problem", "unsilence_problem", "test_notifications", "renew_service"),
-    *("put_user", "remove_user", "dismiss_build", "make_backup", "check_backup"),
-    *("dump_database", "load_database", "replace_database", "take_snapshot", "remove_snapshot"),
-    *("create_cluster", "join_cluster", "restore_cluster", "leave_cluster"),
-    *("invite_user", "invite_machine", "remove_machine", "add_token", "revoke_token"),
-}
-"""Operations that change nothing about the sites of other machines; any other one may."""
 DOCUMENT_PARTS = ("settings", "apps", "services")
 AWAY = "it doesn't respond and will catch up when it is back"
 
@@ -192,10 +184,10 @@ def _query(app: str | None) -> str:
     return "" if app is None else f"?{urlencode({'app': app})}"
 
 
-def _matcher(*names: str) -> Router:
-    """Return a router that only serves to recognize these operations."""
+def _matcher(matches: Callable[[Operation], bool]) -> Router:
+    """Return a router that only serves to recognize the matching operations."""
     unused: Any = None
-    return Router((operation, unused) for operation in OPERATIONS if operation.name in names)
+    return Router((operation, unused) for operation in OPERATIONS if matches(operation))
 
 
 class EffectHeader(LeafResource):
@@ -204,8 +196,8 @@ class EffectHeader(LeafResource):
     def __init__(self, cluster: Cluster, inner: IResource) -> None:
         self._members = cluster.members
         self._inner = inner
-        self._exempt = _matcher(*ON_ONE_MACHINE)
-        self._settings = _matcher("change_settings")
+        self._exempt = _matcher(lambda operation: not (operation.action and operation.propagates))
+        self._settings = _matcher(lambda operation: operation.name == "change_settings")
 
     def render(self, request: WebRequest) -> Any:
         if self._concerns_others(request):

@@ -1,0 +1,90 @@
+"""Derives the outcome of an action in the history from its operation's response."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+
+from ood.actionlog import incomplete
+from ood.model.copies import Gap
+from ood.model.monitoring.actions import DONE, FAILED
+
+Response = Mapping[str, Any]
+"""A response that is no error, as JSON values; for a stream, its last line."""
+Outcome = tuple[str, str] | None
+"""An action's outcome and detail; None if nothing was done."""
+
+
+def done(_response: Response) -> Outcome:
+    return DONE, ""
+
+
+def done_if_changed(response: Response) -> Outcome:
+    return None if response.get("changed") is False else (DONE, "")
+
+
+def of_deployment(response: Response) -> Outcome:
+    match response:
+        case {"changed": False}:
+            return None
+        case {"app": {"release": str(release)}} if release:
+            return DONE, f"release {release}"
+    return DONE, ""
+
+
+def of_first_deployment(response: Response) -> Outcome:
+    match response:
+        case {"notStarted": {"error": {"message": message}}}:
+            return FAILED, f"the app is installed, but doesn't work: {message}"
+    return DONE, ""
+
+
+def of_rollback(response: Response) -> Outcome:
+    match response:
+        case {"replaced": {"gaps": gaps}} if gaps:
+            return FAILED, _describe_gaps(gaps)
+        case {"release": str(release)} if release:
+            return DONE, f"release {release}"
+    return DONE, ""
+
+
+def of_snapshot(response: Response) -> Outcome:
+    if lacking := _describe_gaps(response.get("gaps", ())):
+        return FAILED if response.get("failures") else DONE, lacking
+    return DONE, response.get("name", "")
+
+
+def of_dump(response: Response) -> Outcome:
+    return DONE, incomplete([Gap(app="", text=text) for text in response.get("gaps", ())])
+
+
+def of_loading_dump(response: Response) -> Outcome:
+    return (FAILED, "the dump was only partly loaded") if response.get("gaps") else (DONE, "")
+
+
+def of_backup(response: Response) -> Outcome:
+    match response:
+        case {"result": {"gaps": gaps}}:
+            return DONE, _describe_gaps(gaps)
+    return DONE, ""
+
+
+def of_restore(response: Response) -> Outcome:
+    faults: list[str] = []
+    if restored := response.get("result"):
+        faults += (f"{app} was not restored" for app in restored["failed"])
+        faults += (f"{app} doesn't respond" for app in restored["down"])
+        faults.append(_describe_gaps([*restored["unrestored"], *restored["gaps"]]))
+    return FAILED if any(faults) else DONE, "; ".join(filter(None, faults))
+
+
+def of_test_message(response: Response) -> Outcome:
+    results = response.get("results", ())
+    missed = sum(bool(result["error"]) for result in results)
+    return (FAILED, f"not reached: {missed} of {len(results)}") if missed else (DONE, "")
+
+
+def _describe_gaps(plain: object) -> str:
+    return incomplete(msgspec.convert(plain, list[Gap]))
