@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -11,7 +11,7 @@ from threading import Event
 from typing import TypeVar
 
 from msgspec.structs import replace
-from twisted.internet.defer import Deferred, DeferredLock, succeed
+from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
@@ -86,20 +86,20 @@ class Backups(TaskService):
         events: EventBus,
         seed: bytes,
         in_thread: InThread,
-        users_changed: Callable[[], None] = lambda: None,
-        runs_here: Callable[[App], bool] = lambda _: True,
-        ready: Callable[[], Awaitable[None]] = lambda: succeed(None),
-        check_here: Callable[[str], None] = lambda _: None,
-        elsewhere: Callable[[str], Mapping[str, str]] = lambda _: {},
-        files_elsewhere: Callable[[str], Awaitable[Sequence[Gap]]] = lambda _: succeed(()),
-        hosted: Callable[[str], Sequence[str]] = lambda _: (),
-        is_out: Callable[[], bool] = lambda: False,
-        member: str = "",
+        users_changed: Callable[[], None],
+        runs_here: Callable[[App], bool],
+        ready: Callable[[], Awaitable[None]],
+        check_here: Callable[[str], None],
+        elsewhere: Callable[[str], Mapping[str, str]],
+        files_elsewhere: Callable[[str], Awaitable[Sequence[Gap]]],
+        hosted: Callable[[str], Sequence[str]],
+        is_out: Callable[[], bool],
+        member: str,
         wall: Callable[[], datetime] = wall_time,
-        locked: SiteLock = nullcontext,
-        is_locked: Callable[[str], bool] = lambda _: False,
+        locked: SiteLock,
+        is_locked: Callable[[str], bool],
         actions: ActionLog | None = None,
-        renames: Callable[[], Sequence[Rename]] = tuple,
+        renames: Callable[[], Sequence[Rename]],
     ) -> None:
         super().__init__()
         repositories = Repositories(reactor, clock, home, in_thread, renames)

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 
 from ood.analyzer.service import Analyzer
@@ -63,14 +62,14 @@ class MonitorContext:
     traffic: Traffic
     runtime: NodeRuntime
     memory: MemoryGuard
-    events: EventBus = field(default_factory=EventBus)
-    confiner: Confiner = field(default_factory=lambda: Confiner(Path(os.devnull)))
-    inherited_workers: InheritedWorkers = field(default_factory=InheritedWorkers)
-    logins: Callable[[str], Mapping[str, str]] = lambda _: {}
-    analyzer: Analyzer | None = None
-    found_exclusive: Callable[[str], None] = lambda _: None
-    has_other_owner: Callable[[str, App], bool] = lambda *_: False
-    between_workers: Callable[[str, App, App, bool], Awaitable[None]] = lambda *_: succeed(None)
+    events: EventBus
+    confiner: Confiner
+    inherited_workers: InheritedWorkers
+    logins: Callable[[str], Mapping[str, str]]
+    analyzer: Analyzer
+    found_exclusive: Callable[[str], None]
+    has_other_owner: Callable[[str, App], bool]
+    between_workers: Callable[[str, App, App, bool], Awaitable[None]]
     inherited: Mapping[str, str] = field(default_factory=lambda: os.environ)
     guard: str = ""
     edge: IEdge | None = None
@@ -89,8 +88,6 @@ class MonitorContext:
 
     def facts(self, name: str, app: App) -> Facts:
         """Return an app's facts without delaying a restart; find missing ones for the next time."""
-        if self.analyzer is None:
-            return Facts()
         facts = self.analyzer.latest(name, app)
         if facts is None:
             self.background.run(f"analysing {name}", self.analyzer.of(name, app))

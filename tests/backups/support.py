@@ -14,6 +14,7 @@ from typing import Any
 
 import msgspec
 from twisted.internet import reactor
+from twisted.internet.defer import succeed
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SkipTest, TestCase
@@ -191,6 +192,12 @@ class Machine:
             hosted=lambda _: ["postgres"],
             is_out=lambda: self.is_out,
             renames=lambda: self.renames,
+            users_changed=lambda: None,
+            ready=lambda: succeed(None),
+            check_here=lambda _: None,
+            elsewhere=lambda _: {},
+            files_elsewhere=lambda _: succeed(()),
+            member="",
         )
         self.backups.startService()
 

@@ -57,7 +57,15 @@ class FirstStartTests(SynchronousTestCase):
             deaths=lambda: DeathList(deaths=(death,)), status=lambda: status, connect=None
         )
         visitor, home_pages = visitors(self.clock, self.ask), HomePages(Path(self.mktemp()))
-        self.first = FirstStart(self.clock, self.events, logs, visitor, home_pages)
+        self.first = FirstStart(
+            self.clock,
+            self.events,
+            logs,
+            visitor,
+            home_pages,
+            logins=lambda _: {},
+            latest_facts=lambda *_: None,
+        )
 
     def ask(self, address, *_):
         return Answer(None) if address.secure else self.pages.get(address.path, self.page)

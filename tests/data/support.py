@@ -16,7 +16,6 @@ from twisted.internet.task import Clock
 from zope.interface import implementer
 
 from ood.control.settings.provenance import on_release
-from ood.data.appdata.store import AppData
 from ood.data.clients import IEmptyingEngine
 from ood.data.contents.checking import DamagedError
 from ood.data.contents.sitedata import SiteData
@@ -33,7 +32,10 @@ from ood.model.logins import Login
 from ood.store.file import FileStore
 from ood.system.accounts import find
 from ood.testing.monitor import MemoryMonitor
+from ood.testing.nodes import MemoryNodeVersions
 from ood.testing.releases import MemoryReleases
+from tests.support.app_data import make_app_data
+from tests.support.idle_commands import IdleCommands
 
 USER = "nobody" if os.geteuid() == 0 else None
 """Owner of the sites; ``nobody`` owns no other files."""
@@ -240,7 +242,7 @@ class Machine:
             self.apps,
             self.store,
             self.monitor,
-            data=AppData(None, self.clock, self.apps, maybeDeferred),
+            data=make_app_data(None, self.clock, self.apps, maybeDeferred),
             releases=self.releases,
             facts=lambda *_: succeed(self.facts),
             databases=self.databases,
@@ -249,6 +251,9 @@ class Machine:
             alert=lambda _, text: self.alerts.append(text),
             merged=lambda name, app, release: on_release(name, app, release)[0],
             workers=lambda _: (),
+            nodes=MemoryNodeVersions(),
+            adopted=lambda app, _: app,
+            commands=IdleCommands(),
             clock=self.clock,
             in_thread=lambda *call: self.in_thread(*call),  # noqa: PLW0108 - tests replace it
         )

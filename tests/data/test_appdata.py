@@ -21,13 +21,13 @@ from twisted.trial.unittest import TestCase
 from zope.interface.verify import verifyObject
 
 from ood.common.clock import MonotonicClock
-from ood.data.appdata.store import AppData
 from ood.data.core.written import SIBLINGS_MAX
 from ood.errors import ReleaseError, WorkerError
 from ood.interfaces import IAppData
 from ood.model.document import App
 from ood.system.usertree import change_owner
 from tests.deploy.test_releases import run
+from tests.support.app_data import make_app_data
 
 
 class AppDataCase(TestCase):
@@ -37,7 +37,7 @@ class AppDataCase(TestCase):
         self.apps = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp")) / "apps"
         self.apps.parent.chmod(0o755)
         self.addCleanup(shutil.rmtree, self.apps.parent)
-        self.keeper = AppData(reactor, MonotonicClock(reactor), self.apps, maybeDeferred)
+        self.keeper = make_app_data(reactor, MonotonicClock(reactor), self.apps, maybeDeferred)
         self.app = App(port=3001, source="/srv/site", release="20260102-030405-0001")
         self.next = msgspec.structs.replace(self.app, release="20260102-030405-0002")
         self.data = self.apps / "shop/data"
@@ -341,7 +341,7 @@ class UserTests(AppDataCase):
 
     @run
     async def test_failure_to_create_the_user_is_reported_with_a_hint(self) -> None:
-        keeper = AppData(reactor, MonotonicClock(reactor), Path("/no:colon"), maybeDeferred)
+        keeper = make_app_data(reactor, MonotonicClock(reactor), Path("/no:colon"), maybeDeferred)
         with self.assertRaises(WorkerError) as caught:
             await keeper.make_user(f"u{os.getpid()}.example")
         self.assertIn("--user USER", caught.exception.hint)

@@ -22,7 +22,7 @@ from ood.common.clock import MonotonicClock
 from ood.data.appdata.move_written_files import gather
 from ood.data.appdata.rebuilt import inherit
 from ood.data.appdata.release import CACHE_SIGNATURE, SiteFiles, keep_manifest
-from ood.data.appdata.store import AppData, rescue
+from ood.data.appdata.store import rescue
 from ood.data.core.written import SIBLINGS_MAX
 from ood.errors import ReleaseError
 from ood.model.data.persistent_files import ASIDE, STAGING
@@ -30,6 +30,7 @@ from ood.model.deployment.release import Commit, Release
 from ood.system.accounts import find
 from tests.data.test_appdata import AppDataCase
 from tests.deploy.test_releases import run
+from tests.support.app_data import make_app_data
 from tests.support.ood import wait_until
 
 STANDALONE = ".next/standalone"
@@ -546,7 +547,7 @@ class LingeringWorkerTests(HandoverCase):
     @run
     async def test_run_that_outlasts_the_kill_timeout_arrives(self) -> None:
         clock = Clock()
-        self.keeper = AppData(reactor, clock, self.apps, maybeDeferred)
+        self.keeper = make_app_data(reactor, clock, self.apps, maybeDeferred)
         job = self.start_upload(self.update())
         self.update()
         clock.pump([3600] * 2)
@@ -556,7 +557,7 @@ class LingeringWorkerTests(HandoverCase):
 
     def outlast_an_update(self) -> Path:
         """Return ``state.json`` in a replaced release, in which a job still runs."""
-        self.keeper = AppData(reactor, Clock(), self.apps, maybeDeferred)
+        self.keeper = make_app_data(reactor, Clock(), self.apps, maybeDeferred)
         old = self.update()
         put(old, "state.json")
         self.start_upload(old)
@@ -603,7 +604,7 @@ class LingeringWorkerTests(HandoverCase):
         self.update()
         await self.keeper.stopService()
         worker.communicate()
-        restarted = AppData(reactor, MonotonicClock(reactor), self.apps, maybeDeferred)
+        restarted = make_app_data(reactor, MonotonicClock(reactor), self.apps, maybeDeferred)
         self.addCleanup(restarted.stopService)
         await restarted.gather("shop", self.app)
         await self.until_uploaded()

@@ -14,10 +14,10 @@ from twisted.internet.defer import maybeDeferred
 from twisted.internet.task import Clock
 
 from ood.data.appdata import parking
-from ood.data.appdata.store import AppData
 from ood.system import usertree
 from ood.system.usertree import Tree
 from tests.data.test_handover import HandoverCase, put, save
+from tests.support.app_data import make_app_data
 
 PAGES = HOME, SAMPLE, HELP = "pages/home.md", "pages/sample.md", "pages/help/index.md"
 
@@ -165,7 +165,7 @@ class ParkingTests(WikiCase):
             self.assert_lacks("uploads")
 
     def test_directory_stays_parked_while_a_snapshot_reads_it(self) -> None:
-        self.keeper = AppData(reactor, clock := Clock(), self.apps, maybeDeferred)
+        self.keeper = make_app_data(reactor, clock := Clock(), self.apps, maybeDeferred)
         with parking.locked(self.apps / "shop"):
             self.assertTrue((self.update() / "uploads").is_symlink())
         clock.advance(60)

@@ -14,9 +14,9 @@ from twisted.internet.defer import DeferredList
 from twisted.internet.threads import deferToThread
 
 from ood.data.appdata import userids
-from ood.data.appdata.store import AppData
 from tests.data.test_appdata import AppDataCase
 from tests.deploy.test_releases import run
+from tests.support.app_data import make_app_data
 
 ECHO = """
 import os, sys
@@ -103,7 +103,7 @@ class UserIdTests(AppDataCase):
 
     @run
     async def test_two_services_give_namesakes_different_users(self) -> None:
-        other = AppData(reactor, reactor, self.apps.with_name("others"), deferToThread)
+        other = make_app_data(reactor, reactor, self.apps.with_name("others"), deferToThread)
         keepers = (self.keeper, other)
         made = await DeferredList(
             [keeper.make_user(self.name) for keeper in keepers], consumeErrors=True

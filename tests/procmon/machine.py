@@ -22,14 +22,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.document import App, Document
 from ood.procmon.app import NodeApp
-from ood.procmon.context import MonitorContext
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.system.command import NodeRuntime
 from ood.system.machine import Machine as Room
 from ood.system.memoryguard import MemoryGuard
-from ood.traffic.traffic import Traffic
 from tests.support.descriptors import all_closed
-from tests.support.monitor import NoStore
+from tests.support.monitor import make_context
 from tests.support.pooledge import PoolEdge
 from tests.support.readable import readable
 
@@ -158,9 +156,8 @@ class MachineTestCase(SynchronousTestCase):
         self.room = Room(cores=2, free_bytes=8 << 30)
         self.logs = Remarks()
         machine: Any = self.machine
-        self.context = MonitorContext(
+        self.context = make_context(
             reactor=machine,
-            store=NoStore(),
             clock=self.clock,
             logs=self.logs,
             runtime=NodeRuntime("/bin/true"),
@@ -169,7 +166,6 @@ class MachineTestCase(SynchronousTestCase):
             guard="/guard.cjs",
             inherited={},
             rng=random.Random(7),
-            traffic=Traffic(self.clock),
             machine=lambda: self.room,
         )
 

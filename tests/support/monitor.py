@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any
 
@@ -9,10 +10,15 @@ from twisted.internet import reactor
 from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 
+from ood.detect.facts import Facts
+from ood.events import EventBus
+from ood.model.document import App
 from ood.procmon.context import MonitorContext
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
+from ood.procmon.upgrade import InheritedWorkers
 from ood.system.command import NodeRuntime
+from ood.system.confinement.confiner import Confiner
 from ood.system.memoryguard import MemoryGuard
 from ood.traffic.traffic import Traffic
 
@@ -25,14 +31,32 @@ class NoStore:
     forget = keep_joining = forget_joining = lead = keep
 
 
+class NoAnalysis:
+    """An analyzer that has found nothing."""
+
+    def latest(self, name: str, app: App) -> Facts:
+        return Facts()
+
+
 def make_context(
-    clock: IReactorTime, run: Path, logs: Logs, runtime: NodeRuntime | None = None
+    clock: IReactorTime, run: Path, logs: Logs, runtime: NodeRuntime | None = None, **changes: Any
 ) -> MonitorContext:
-    store: Any = NoStore()
-    runtime = runtime or NodeRuntime()
-    return MonitorContext(
-        reactor, clock, run, logs, store, Traffic(clock), runtime, MemoryGuard(clock)
-    )
+    defaults: dict[str, Any] = {
+        "reactor": reactor,
+        "store": NoStore(),
+        "traffic": Traffic(clock),
+        "runtime": runtime or NodeRuntime(),
+        "memory": MemoryGuard(clock),
+        "events": EventBus(),
+        "confiner": Confiner(Path(os.devnull)),
+        "inherited_workers": InheritedWorkers(),
+        "logins": lambda _: {},
+        "analyzer": NoAnalysis(),
+        "found_exclusive": lambda _: None,
+        "has_other_owner": lambda *_: False,
+        "between_workers": lambda *_: succeed(None),
+    }
+    return MonitorContext(clock=clock, run=run, logs=logs, **defaults | changes)
 
 
 def make_monitor(context: MonitorContext) -> ProcessMonitor:

@@ -61,9 +61,9 @@ class AppData(Service):
         clock: IReactorTime,
         apps: Path,
         in_thread: InThread,
-        commanded: Callable[[str], Sequence[str]] = lambda _: (),
+        commanded: Callable[[str], Sequence[str]],
         *,
-        configured: Callable[[], Mapping[str, App]] = dict,
+        configured: Callable[[], Mapping[str, App]],
     ) -> None:
         self._apps = apps
         self._in_thread = in_thread

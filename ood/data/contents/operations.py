@@ -8,7 +8,7 @@ from functools import wraps
 from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.atomic import remedy
@@ -78,7 +78,6 @@ class DataService(TaskService):
 
     :param directory: directory for copies of sites on this machine, in ood's home.
     :param files: directory with all apps' files.
-    :param nodes: None if there is only the machine's own Node.
     :param merged: returns an existing app with another release.
     :param workers: returns the processes of a site, which may be suspended.
     :param alert: tells the administrator of a site that needs help.
@@ -93,15 +92,15 @@ class DataService(TaskService):
         *,
         data: IAppData,
         releases: IReleases,
-        nodes: INodeVersions | None = None,
+        nodes: INodeVersions,
         databases: IDatabases,
         certificates: ICertificateCopies,
         secrets: SiteSecrets,
         merged: Merged,
-        adopted: Adopted = lambda app, _: app,
+        adopted: Adopted,
         workers: Callable[[str], tuple[int, ...]],
-        commands: ICommands | None = None,
-        facts: Callable[[str, App], Awaitable[Facts]] = lambda *_: succeed(Facts()),
+        commands: ICommands,
+        facts: Callable[[str, App], Awaitable[Facts]],
         alert: Callable[[str, str], object],
         clock: IReactorTime,
         in_thread: InThread,

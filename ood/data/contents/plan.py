@@ -88,7 +88,7 @@ class Planner:
     store: IStore
     data: IAppData
     releases: IReleases
-    nodes: INodeVersions | None
+    nodes: INodeVersions
     merged: Merged
     in_thread: InThread
     interrupt: Event
@@ -175,7 +175,7 @@ class Planner:
     async def _with_node(self, app: App, saved: SavedDirectory, *, is_new: bool) -> App:
         """Install a saved site's Node; return its settings with that version."""
         version = app.node_version()
-        if self.nodes is None or not app.is_program or version in self.nodes.present():
+        if not app.is_program or version in self.nodes.present():
             return app
         if version == SYSTEM and not is_new:
             return app

@@ -109,7 +109,7 @@ class Replacer:
     undos: UndoSnapshots
     in_thread: InThread
     interrupt: Event
-    commands: ICommands | None = None
+    commands: ICommands
 
     log = Logger()
 
@@ -132,8 +132,8 @@ class Replacer:
             return document.with_app(name, app)
 
         await self.store.update(change)
-        if self.commands is not None:  # what they write from now on would be lost
-            await self.commands.end(name, f"the data of {name} is being replaced or moved")
+        # What commands write from now on would be lost.
+        await self.commands.end(name, f"the data of {name} is being replaced or moved")
         await self.apps.find(name).settled()
 
     async def resume(self, name: str, work: Replacement) -> list[str]:
