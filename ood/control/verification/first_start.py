@@ -100,8 +100,8 @@ class FirstStart:
         visitor: NewVisitor,
         home_pages: HomePages,
         *,
-        logins: Callable[[str], Mapping[str, str]] = lambda _: {},
-        latest_facts: Callable[[str, App], Facts | None] = lambda *_: None,
+        logins: Callable[[str], Mapping[str, str]],
+        latest_facts: Callable[[str, App], Facts | None],
     ) -> None:
         self._clock = clock
         self._events = events
