@@ -6,6 +6,7 @@ import.
 
 from __future__ import annotations
 
+from typing import Final
 from urllib.parse import quote
 
 from ood.errors import NotFoundError
@@ -48,7 +49,7 @@ TEXT_TYPE = "text/plain"
 
 EVENT_STREAM_TYPE = "text/event-stream"
 """Media type of server-sent events."""
-STATUS_EVENT = "status"
+STATUS_EVENT: Final = "status"
 """The event with the state of all apps, and then with its changes."""
 EVENTS_LAST_MAX = 1000
 """Maximum number of past events in one response: nearly all that are kept."""

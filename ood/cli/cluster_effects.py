@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 
 from ood.api.types import EFFECT_APPS_MAX
+from ood.cli.connection import responses
 from ood.cli.connection.client import ApiClient
+from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output
 from ood.cli.console.progress import Progress
 from ood.errors import OodError
@@ -19,11 +21,12 @@ async def report_effects(client: ApiClient, output: Output) -> bool:
     paths = sorted(client.effects)
     if len(paths) > EFFECT_APPS_MAX:
         paths = [paths[0].partition("?")[0]]
-    missed = []
+    missed: list[responses.EffectNotInEffect] = []
     try:
         with Progress(output.err, client.clock, "waiting for the other servers"):
             for path in paths:
-                answer = await client.ask("GET", path, timeout=ANSWER_SECONDS, prefix="")
+                request: Request[responses.Effect] = Request("GET", path, prefix="")
+                answer = await client.ask(request, timeout=ANSWER_SECONDS)
                 missed += [entry for entry in answer["notInEffect"] if entry not in missed]
     except OodError as error:
         missed.append({"machine": "", "reason": error.message})

@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.console.output import Output
 from ood.cli.console.prompts import ROOT, choose_user, confirm_root, is_interactive
 from ood.cli.deploying.source_options import given_variables, source_options
@@ -313,8 +313,8 @@ async def _init(session: CommandContext, name: str, values: Mapping[str, Any], f
 
     :param found: what was detected, and where; may be empty.
     """
-    configuration = await session.client.ask("POST", "/apps", {"name": name, **values})
-    changed: bool = configuration.get("changed", True)
+    configuration = await session.client.ask(routes.init_app(), {"name": name, **values})
+    changed = configuration.get("changed", True)
     if session.output.json:
         session.output.value({"name": name, **configuration})
         return changed
@@ -326,7 +326,7 @@ async def _init(session: CommandContext, name: str, values: Mapping[str, Any], f
         ("upstreams", ", ".join(one["address"] for one in configuration["upstreams"])),
         ("user", configuration["user"] or ""),
         ("port", str(configuration["port"] or "")),
-        ("schedule", configuration["schedule"] or ""),
+        ("schedule", configuration.get("schedule") or ""),
         ("domains", ", ".join(configuration["domains"])),
     ]
     session.output.say(
@@ -340,12 +340,12 @@ async def _init(session: CommandContext, name: str, values: Mapping[str, Any], f
     if changed and configuration["type"] == NODE:
         from ood.cli.deploying.first_deployment import offer_sleep
 
-        await offer_sleep(session, name, await session.client.ask("GET", app_path(name)))
+        await offer_sleep(session, name, await session.client.ask(routes.get_app(name)))
     show_unverified(session, configuration)
     return changed
 
 
-def _node(choice: Mapping[str, Any] | None) -> str:
+def _node(choice: Mapping[str, object] | None) -> str:
     """Describe the selected Node and why it was chosen; empty if irrelevant."""
     if choice is None:
         return ""
@@ -353,7 +353,7 @@ def _node(choice: Mapping[str, Any] | None) -> str:
     return f"{which} ({choice.get('lacking') or choice.get('because')})"
 
 
-def _command_line(configuration: Mapping[str, Any]) -> str:
+def _command_line(configuration: responses.App) -> str:
     interpreter = configuration["interpreter"]
     words = [configuration["script"] or "", *configuration["args"]]
     return " ".join(words if interpreter == "none" else [interpreter, *words])

@@ -9,6 +9,7 @@ import click
 from click.shell_completion import CompletionItem
 from click.types import StringParamType
 
+from ood.cli.connection import routes
 from ood.cli.session import CommandContext, invocation_of
 from ood.model.values.hostnames import parse_name
 
@@ -41,7 +42,7 @@ class AppName(NewAppName):
         names: list[str] = []
 
         async def ask(session: CommandContext) -> None:
-            answer = await session.client.ask("GET", "/apps", timeout=COMPLETION_SECONDS)
+            answer = await session.client.ask(routes.list_apps(), timeout=COMPLETION_SECONDS)
             names.extend(app["name"] for app in answer["apps"])
 
         # Shell completion can't display errors or ssh prompts.

@@ -2,25 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
+from ood.cli.connection import responses
 from ood.cli.session import Invocation
 
 NOT_SAVED = "Not in the backup"
 NOT_RESTORED = "Not restored"
 
 
-def gap_text(gap: Mapping[str, str], lead: str = NOT_SAVED) -> str:
+def gap_text(gap: responses.Gap, lead: str = NOT_SAVED) -> str:
     return f"{lead}: {gap['app'] or 'the settings'}: {gap['text'].rstrip('.')}"
 
 
-def gap_lines(gaps: Iterable[Mapping[str, str]], lead: str = NOT_SAVED) -> list[str]:
+def gap_lines(gaps: Iterable[responses.Gap], lead: str = NOT_SAVED) -> list[str]:
     """Return a line for each gap, with the command that helps."""
     return [gap_text(gap, lead) + (f" ({gap['hint']})" if gap["hint"] else "") for gap in gaps]
 
 
 def report_gaps(
-    invocation: Invocation, gaps: Iterable[Mapping[str, str]], lead: str = NOT_SAVED
+    invocation: Invocation, gaps: Iterable[responses.Gap], lead: str = NOT_SAVED
 ) -> None:
     """Name what a command has left out, and make its exit status say so. JSON has them already."""
     for line in gap_lines(gaps, lead):

@@ -9,6 +9,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
+from ood.cli.connection import routes
 from ood.cli.connection.access import ApiAccess
 from ood.cli.connection.client import connect
 from ood.errors import UnavailableError
@@ -21,7 +22,7 @@ class SilentTests(TestCase):
         with socket.create_server(("127.0.0.1", 0)) as sock:
             access = ApiAccess(Path("/home/of/ood"), sock.getsockname()[1], "token")
             try:
-                await connect(reactor, access).ask("GET", "/version", timeout=0.05)
+                await connect(reactor, access).ask(routes.get_version(), timeout=0.05)
             except UnavailableError as error:
                 return error.message
         return ""

@@ -10,6 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.connection.access import ApiError
+from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output
 from ood.cli.server import switchover
 from ood.cli.session import Invocation
@@ -36,8 +37,8 @@ class BusyServiceTests(SynchronousTestCase):
     def run_switch(self, switch: Any) -> None:
         self.switching: Deferred[None] = Deferred.fromCoroutine(switch())
 
-    async def ask(self, method: str, path: str, timeout: float | None) -> Any:
-        if path == "/renew":
+    async def ask(self, request: Request[object], timeout: float | None) -> Any:
+        if request.path == "/renew":
             if self.busy:
                 raise ApiError({"code": ConflictError.code, "message": "worker 0 of shop is busy"})
             self.done.append("renewed")

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from ood.api.openapi import openapi_document
+from tests.cli.generate import ALWAYS_SENT, ClientTypes
 from tests.compat.surface import RELEASED, arguments, needed, offers, released, resolve
 
 
@@ -24,7 +25,11 @@ def _called(name: str) -> str:
 def main() -> None:
     """Rewrite the recorded files."""
     document = openapi_document()
-    for name, found in (("api.txt", offers(document)), ("api-needed.txt", needed(document))):
+    for name, found in (
+        ("api.txt", offers(document)),
+        ("api-needed.txt", needed(document)),
+        (ALWAYS_SENT, sorted(ClientTypes(document).always_sent().items())),
+    ):
         _write(name, (f"{key}: {' '.join(sorted(words))}".rstrip() for key, words in found))
     _write("python.txt", [_called(line.partition("(")[0]) for line in released("python.txt")])
 

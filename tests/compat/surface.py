@@ -20,6 +20,12 @@ def released(name: str) -> list[str]:
     return (RELEASED / name).read_text(encoding="utf-8").splitlines()
 
 
+def released_words(name: str) -> dict[str, set[str]]:
+    """Parse a file in ``released/`` into a set of words for each name."""
+    parts = [line.rpartition(":" if line.endswith(":") else ": ") for line in released(name)]
+    return {name: set(words.split(" ")) - {""} for name, _, words in parts}
+
+
 def samples(metrics: str) -> set[str]:
     """Return the sample names in a ``/metrics`` page, each with its label names."""
     return {

@@ -117,6 +117,17 @@ def layer4_security() -> Schema:
     }
 
 
+def _statistics(*, of_server: bool) -> Schema:
+    number, flag = {"type": "integer"}, {"type": "boolean"}
+    totals = ("connections", "packets_in", "packets_out", "bytes_in", "bytes_out")
+    fields: Schema = {"applied": flag}
+    fields |= {total + rate: number for rate in ("", "_per_second") for total in totals}
+    if of_server:
+        fields |= dict.fromkeys(("weight_in_use", "active", "inactive", "persistent"), number)
+        fields |= {"up": flag, "check": text("Result of the last health check.")}
+    return object_of(fields, (), readOnly=True)
+
+
 def layer4_schemas() -> Schema:
     """Return the schemas to which the paths refer."""
     template = "#/components/schemas/L4{name}"
@@ -132,7 +143,7 @@ def layer4_schemas() -> Schema:
     for name in ("L4Service", "L4Server"):
         properties = schemas[name]["properties"]
         properties["id"] = {"type": "string", "readOnly": True}
-        properties["statistics"] = {"type": "object", "readOnly": True}
+        properties["statistics"] = _statistics(of_server=name == "L4Server")
     interface = "Instead of host: a network interface, whose IPv4 address is used."
     schemas["L4Service"]["properties"]["interface"] = text(interface, writeOnly=True)
     # a firewall mark has neither host nor port

@@ -65,6 +65,7 @@ FIELDS: Mapping[str, Schema] = {
     "WorkerStatus": {"machine": _MACHINE},
     "LogLine": {"machine": _MACHINE},
     "DeathReport": {"machine": _MACHINE},
+    "Resizing": {"machine": _MACHINE},
     "Refusal": {"machine": _MACHINE},
     "DeathList": {"silent": _list_of(TEXT, "unreachable servers, whose crashes are missing.")},
 }

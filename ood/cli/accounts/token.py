@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
-from urllib.parse import quote
 
 import click
 
 from ood.api.types import TOKEN_SECONDS_MAX
 from ood.cli.accounts.user import access_of
+from ood.cli.connection import responses, routes
 from ood.cli.console.input import seconds_up_to
 from ood.cli.console.text import moment
 from ood.cli.names import APP
@@ -27,7 +26,7 @@ token = group(
 subcommand = partial(command, parent=token)
 
 
-def _expiry(found: dict[str, Any]) -> str:
+def _expiry(found: responses.Token) -> str:
     if found["expired"]:
         return "expired"
     return moment(found["expires"]) if found["expires"] else "never"
@@ -36,7 +35,7 @@ def _expiry(found: dict[str, Any]) -> str:
 @subcommand("list", "ood token list")
 async def list_tokens(session: CommandContext) -> None:
     """List the tokens, without their secrets."""
-    answer = await session.client.ask("GET", "/tokens")
+    answer = await session.client.ask(routes.list_tokens())
     if session.output.json:
         session.output.value(answer)
     elif answer["tokens"]:
@@ -74,7 +73,7 @@ async def add(
     """Create a token, and print it once."""
     lifetime = {} if expires is None else {"seconds": expires}
     wanted = {"name": name, "apps": apps, "readOnly": read_only, **lifetime}
-    made = await session.client.ask("POST", "/tokens", wanted)
+    made = await session.client.ask(routes.add_token(), wanted)
     session.output.result(made, made["token"])
     if not session.output.json:
         session.output.flush()
@@ -86,5 +85,5 @@ async def add(
 @click.argument("name")
 async def revoke(session: CommandContext, name: str) -> None:
     """Revoke a token and close its open requests."""
-    await session.client.ask("DELETE", f"/tokens/{quote(name, safe='')}")
+    await session.client.ask(routes.revoke_token(name))
     session.output.result({"name": name, "revoked": True}, f"The token {name} is revoked.")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 from typing import Any
-from urllib.parse import quote
 
 import click
 
 from ood.api.types import LOOPBACK, UI_PATH
+from ood.cli.connection import responses, routes
 from ood.cli.console.prompts import read_password
 from ood.cli.names import APP
 from ood.cli.root import command, group
@@ -39,14 +39,10 @@ apps_option = click.option(
 )
 
 
-def _path(name: str) -> str:
-    return f"/users/{quote(name, safe='')}"
-
-
 @subcommand("list", "ood user list", "ood user list --json")
 async def list_users(session: CommandContext) -> None:
     """List all users."""
-    answer = await session.client.ask("GET", "/users")
+    answer = await session.client.ask(routes.list_users())
     if session.output.json:
         session.output.value(answer)
     elif answer["users"]:
@@ -56,7 +52,7 @@ async def list_users(session: CommandContext) -> None:
         session.output.advise("There are no users yet. To add one: ood user add NAME")
 
 
-def access_of(user: dict[str, Any]) -> str:
+def access_of(user: responses.User | responses.Token) -> str:
     if "apps" in user:
         role = "viewer" if user["readOnly"] else "developer"
         return f"{role} of {', '.join(user['apps']) or 'no app'}"
@@ -94,7 +90,7 @@ def add(
         wanted["readOnly"] = read_only
 
     async def work(session: CommandContext) -> None:
-        saved = await session.client.ask("PUT", _path(name), wanted)
+        saved = await session.client.ask(routes.put_user(name), wanted)
         if session.output.json:
             session.output.value(saved)
         else:
@@ -125,7 +121,7 @@ async def invite(
     """
     given = {"readOnly": read_only, "apps": apps or None}
     wanted = {key: value for key, value in given.items() if value is not None}
-    answer = await session.client.ask("POST", f"{_path(name)}/invitation", wanted)
+    answer = await session.client.ask(routes.invite_user(name), wanted)
     session.output.result(answer, answer["url"])
     if not session.output.json:
         session.output.remark(
@@ -138,6 +134,6 @@ async def invite(
 @click.argument("name")
 async def remove(session: CommandContext, name: str) -> None:
     """Remove a user and log them out."""
-    await session.client.ask("DELETE", _path(name))
+    await session.client.ask(routes.remove_user(name))
     text = f"{name} can no longer log in on this server."
     session.output.result({"name": name, "removed": True}, text)

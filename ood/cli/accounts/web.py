@@ -15,6 +15,7 @@ import click
 from twisted.internet.defer import Deferred
 
 from ood.api.types import LOOPBACK
+from ood.cli.connection import routes
 from ood.cli.root import command
 from ood.cli.session import CommandContext
 
@@ -33,7 +34,7 @@ RUNTIME = "XDG_RUNTIME_DIR"
 @click.option("--no-open", is_flag=True, help="Only print the link.")
 async def web_command(session: CommandContext, no_open: bool) -> None:
     """Open the web interface with a short-lived, single-use login link."""
-    login = await session.client.ask("POST", "/login-code")
+    login = await session.client.ask(routes.make_login_code())
     url = f"http://{LOOPBACK}:{session.client.port}{login['path']}"
     if session.output.json:
         session.output.value({"url": url, "seconds": login["seconds"]})

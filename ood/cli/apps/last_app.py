@@ -5,13 +5,14 @@ from __future__ import annotations
 from shlex import quote
 from urllib.parse import urlsplit
 
+from ood.cli.connection import routes
 from ood.cli.session import CommandContext
 from ood.model.apps.types import SITES
 
 
 async def remark_on_last_site(session: CommandContext) -> None:
     """Warn if the only remaining web app has no public name."""
-    apps = (await session.client.ask("GET", "/apps"))["apps"]
+    apps = (await session.client.ask(routes.list_apps()))["apps"]
     sites = [app for app in apps if app["type"] in SITES and not app.get("cloneOf")]
     if len(sites) != 1:
         return

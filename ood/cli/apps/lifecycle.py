@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from shlex import quote
-from typing import Any
 
 import click
 
-from ood.api.types import app_path
 from ood.cli.apps.last_app import remark_on_last_site
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
 from ood.cli.console.text import count, restart_line
@@ -18,7 +17,7 @@ from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.settings.config import note_readiness, set_config, show_problems
-from ood.cli.status.describe import Status, advice_line, closed_ports, one_line_status, with_parts
+from ood.cli.status.describe import advice_line, closed_ports, one_line_status, with_parts
 from ood.errors import NotFoundError, OodError
 from ood.model.apps.types import SITES
 from ood.model.remarks import EXPOSED, OPEN_PORTS, advice_code
@@ -30,7 +29,7 @@ CONFIRMED_ALIASES = frozenset(("destroy", "remove", "rm"))
 scripts written for earlier releases call it without.
 """
 
-Action = Callable[[CommandContext, str], Awaitable[Status]]
+Action = Callable[[CommandContext, str], Awaitable["responses.AppStatus"]]
 
 
 class SomeFailedError(OodError):
@@ -97,7 +96,7 @@ async def _select_apps(session: CommandContext, apps: Sequence[str], action: Act
     """Return the apps to act on; ``all`` selects those that the action would affect."""
     if tuple(apps) != (ALL,):
         return list(dict.fromkeys(apps))
-    known = (await session.client.ask("GET", "/apps"))["apps"]
+    known = (await session.client.ask(routes.list_apps()))["apps"]
     if any(one["name"] == ALL for one in known):
         return [ALL]
     chosen = [app for app in known if app["running"] is not (action is _start)]
@@ -106,32 +105,31 @@ async def _select_apps(session: CommandContext, apps: Sequence[str], action: Act
     return [app["name"] for app in chosen if app["type"] != "job" or app["name"] not in parts]
 
 
-async def _start(session: CommandContext, app: str) -> Status:
+async def _start(session: CommandContext, app: str) -> responses.AppStatus:
     with session.waiting(f"starting {app}"):
-        status: Status = await session.client.ask("POST", app_path(app, "start"))
+        status = await session.client.ask(routes.start_app(app))
     note_readiness(session, status)
-    if (status["certificate"] or {}).get("state") == "terms":
+    if status["certificate"] and status["certificate"]["state"] == "terms":
         from ood.cli.certs.commands import ask_for_terms
 
         await ask_for_terms(session)
     return status
 
 
-async def _stop(session: CommandContext, app: str) -> Status:
+async def _stop(session: CommandContext, app: str) -> responses.AppStatus:
     with session.waiting(f"stopping {app}"):
-        status: Status = await session.client.ask("POST", app_path(app, "stop"))
-    return status
+        return await session.client.ask(routes.stop_app(app))
 
 
-async def _restart(session: CommandContext, app: str, *, verify: bool) -> Status:
-    path = app_path(app, "restart") + ("" if verify else "?verify=false")
+async def _restart(session: CommandContext, app: str, *, verify: bool) -> responses.AppStatus:
+    request = routes.restart_app(app).with_query({} if verify else {"verify": "false"})
     with session.restarting(app, f"restarting {app}"):
-        status: Status = await session.client.ask("POST", path)
+        status = await session.client.ask(request)
     note_readiness(session, status)
     return status
 
 
-def _show(session: CommandContext, status: Status) -> None:
+def _show(session: CommandContext, status: responses.AppStatus) -> None:
     if session.output.json:
         session.output.value(status)
     else:
@@ -154,7 +152,7 @@ async def signal_command(session: CommandContext, app: str, signal: str) -> None
     The signal goes to every worker, but not to npm or a shell that started the worker. To stop an
     app, use ood stop.
     """
-    status = await session.client.ask("POST", app_path(app, "signal"), {"signal": signal})
+    status = await session.client.ask(routes.signal_app(app), {"signal": signal})
     session.output.result(status, f"{app} got the signal.")
 
 
@@ -178,7 +176,7 @@ async def scale_command(session: CommandContext, app: str, instances: str) -> No
     """
     with session.waiting(f"scaling {app} to {instances}"):
         body = {"instances": instances}
-        status = await session.client.ask("POST", app_path(app, "scale"), body)
+        status = await session.client.ask(routes.scale_app(app), body)
     _show(session, status)
     if not session.output.json:
         for advice in status.get("advice", ()):
@@ -186,7 +184,7 @@ async def scale_command(session: CommandContext, app: str, instances: str) -> No
                 await offer(session, app, advice)
 
 
-async def offer(session: CommandContext, app: str, advice: Mapping[str, Any]) -> None:
+async def offer(session: CommandContext, app: str, advice: responses.Advice) -> None:
     """Show a recommendation; apply it if the user agrees."""
     if not advice["key"] or not is_interactive(session.output):
         session.output.sentence(f"{app}: {advice_line(app, advice)}")
@@ -232,7 +230,7 @@ async def _confirm_delete(
     if not is_interactive(session.output):
         return True
     try:
-        name_and_parts = with_parts(await session.client.ask("GET", app_path(app)))
+        name_and_parts = with_parts(await session.client.ask(routes.get_app(app)))
     except ApiError as error:
         if if_exists and error.code == NotFoundError.code:
             return True
@@ -246,17 +244,17 @@ async def _confirm_delete(
 
 
 async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: bool) -> None:
-    query, changed = "?purge=true" if purge else "", True
+    query, changed = {"purge": "true"} if purge else {}, True
     guards: list[str] = []
     was_site = False
     try:
-        settings = await session.client.ask("GET", app_path(app, "config"))
+        settings = await session.client.ask(routes.get_app_config(app))
         was_site = settings["type"] in SITES
         guards = [
-            key for key in ("basicAuth", "allow", "deny", "clientCa", "rules") if settings[key]
+            key for key in ("basicAuth", "allow", "deny", "clientCa", "rules") if settings.get(key)
         ]
         with session.waiting(f"stopping {app}"):
-            await session.client.ask("DELETE", app_path(app) + query)
+            await session.client.ask(routes.delete_app(app).with_query(query))
     except ApiError as error:
         if not if_exists or error.code != NotFoundError.code:
             raise

@@ -6,7 +6,7 @@ from shlex import join
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import routes
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext
@@ -24,7 +24,7 @@ async def rename_command(session: CommandContext, app: str, name: str, redirect:
     """
     order = {"name": name, "redirect": redirect}
     with session.waiting(f"renaming {app}"):
-        renamed = await session.client.ask("POST", app_path(app, "rename"), order)
+        renamed = await session.client.ask(routes.rename_app(app), order)
     output = session.output
     if output.json:
         output.value(renamed)

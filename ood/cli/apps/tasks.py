@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from shlex import join, quote
-from typing import Any
 
 import click
 from twisted.internet.task import deferLater
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import Status, task_sentence, tasks
+from ood.cli.status.describe import task_sentence, tasks
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, WorkerError
 from ood.model.apps.program import SCHEDULE
 from ood.model.apps.tasks import name_for
@@ -90,7 +89,7 @@ async def add_job(
             hint = f"repeat the command with --name {name} to replace it, or with another name"
             raise ConflictError(f"{app} already has a cron job {name}", hint)
     await _set(session, app, CRON, name, job)
-    _report(session, await session.client.ask("GET", app_path(app)), CRON, name)
+    _report(session, await session.client.ask(routes.get_app(app)), CRON, name)
 
 
 @command("run", "ood cron run example.com invoices", parent=cron)
@@ -100,7 +99,7 @@ async def run_job(session: CommandContext, app: str, name: str) -> None:
     """Run a cron job now, and show the result if it finishes within 5 seconds."""
     await _check_exists(session, app, CRON, name)
     with session.waiting(f"running {name}"):
-        status = await session.client.ask("POST", f"{app_path(app, CRON)}/{name}/run")
+        status = await session.client.ask(routes.run_job(app, name))
     _report(session, status, CRON, name)
     if not session.output.json:
         session.output.advise(
@@ -150,9 +149,11 @@ def _shell_command(words: Sequence[str]) -> str:
     return words[0] if len(words) == 1 else join(words)
 
 
-async def _configured(session: CommandContext, app: str, kind: str) -> Mapping[str, Any]:
-    settings = await session.client.ask("GET", app_path(app, "config"))
-    return settings.get(SETTINGS[kind]) or {}
+async def _configured(
+    session: CommandContext, app: str, kind: str
+) -> Mapping[str, responses.AppCronJob | str]:
+    settings = await session.client.ask(routes.get_app_config(app))
+    return settings.get("cronJobs", {}) if kind == CRON else settings.get("backgroundWorkers", {})
 
 
 async def _check_exists(session: CommandContext, app: str, kind: str, name: str) -> None:
@@ -162,7 +163,7 @@ async def _check_exists(session: CommandContext, app: str, kind: str, name: str)
 
 
 async def _set(session: CommandContext, app: str, kind: str, name: str, value: object) -> None:
-    await session.client.ask("PATCH", app_path(app), {f"{SETTINGS[kind]}.{name}": value})
+    await session.client.ask(routes.change_app(app), {f"{SETTINGS[kind]}.{name}": value})
 
 
 async def _remove(session: CommandContext, app: str, kind: str, name: str) -> None:
@@ -172,45 +173,46 @@ async def _remove(session: CommandContext, app: str, kind: str, name: str) -> No
     session.output.result({"name": name, "removed": True}, text)
 
 
-def _find(app: Status, kind: str, name: str) -> Status:
+def _find(app: responses.AppStatus, kind: str, name: str) -> responses.TaskStatus | None:
     """Return a task's status; empty if no machine has reported it yet."""
-    return next((task for task in tasks(app) if (task["kind"], task["name"]) == (kind, name)), {})
+    return next((task for task in tasks(app) if (task["kind"], task["name"]) == (kind, name)), None)
 
 
-def _state(app: Status, task: Status) -> str:
+def _state(app: responses.AppStatus, task: responses.TaskStatus | None) -> str:
     return task_sentence(app, task) if task else "has not started yet"
 
 
-async def _watch_start(session: CommandContext, app: str, name: str) -> Status:
+async def _watch_start(session: CommandContext, app: str, name: str) -> responses.AppStatus:
     """Return the app's status once a background worker is online, or takes long to start."""
     clock = session.client.clock
     deadline = clock.seconds() + WATCHED_SECONDS
     while True:
-        status: Status = await session.client.ask("GET", app_path(app))
+        status = await session.client.ask(routes.get_app(app))
         task = _find(status, WORKER, name)
-        if task.get("state") in {"online", "stopped"} or clock.seconds() > deadline:
+        if (task and task["state"] in {"online", "stopped"}) or clock.seconds() > deadline:
             return status
-        if any(process["restarts"] for process in task.get("workers", ())):
+        if task and any(process["restarts"] for process in task["workers"]):
             reason = f"the background worker {name} of {app} was added, but exits when it starts"
             raise WorkerError(reason, f"see: ood why {quote(app)}")
         await deferLater(clock, POLL_SECONDS)
 
 
-def _report(session: CommandContext, app: Status, kind: str, name: str) -> None:
+def _report(session: CommandContext, app: responses.AppStatus, kind: str, name: str) -> None:
     task = _find(app, kind, name)
     state = _state(app, task) if app["running"] else "starts with the app"
-    session.output.result({"name": name, **task}, f"{app['name']}, {kind} {name}: {state}.")
+    session.output.result({"name": name, **(task or {})}, f"{app['name']}, {kind} {name}: {state}.")
 
 
 async def _list(session: CommandContext, app: str, kind: str, adding: str) -> None:
-    output, status = session.output, await session.client.ask("GET", app_path(app))
+    output, status = session.output, await session.client.ask(routes.get_app(app))
     entries, rows = [], []
     columns = ("name", "schedule", "command") if kind == CRON else ("name", "command")
     for name, value in sorted((await _configured(session, app, kind)).items()):
         task = _find(status, kind, name)
-        entry = {"name": name, **(value if kind == CRON else {"command": value}), **task}
+        configured = {"command": value} if isinstance(value, str) else dict(value)
+        entry = {"name": name, **configured, **(task or {})}
         entries.append(entry)
-        rows.append([*(entry[column] for column in columns), _state(status, task)])
+        rows.append([*(str(entry[column]) for column in columns), _state(status, task)])
     if output.json:
         output.value({"tasks": entries})
     elif rows:

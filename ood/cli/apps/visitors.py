@@ -5,11 +5,10 @@ from __future__ import annotations
 from functools import partial
 from shlex import quote
 from typing import Any
-from urllib.parse import urlencode
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import routes
 from ood.cli.console.prompts import read_password
 from ood.cli.names import APP
 from ood.cli.root import command, group
@@ -55,7 +54,7 @@ async def maintain(session: CommandContext, app: str, *, on: bool, message: str,
     body: dict[str, Any] = {"on": on}
     if on:
         body |= {"message": message, "hold": f"{hold}s" if hold.isdigit() else hold}
-    status = await session.client.ask("POST", app_path(app, "maintenance"), body)
+    status = await session.client.ask(routes.maintain_app(app), body)
     if session.output.json:
         session.output.value(status)
     elif on:
@@ -92,14 +91,15 @@ async def set_password(session: CommandContext, app: str, user: str, secret: str
 
     from ood.model.http.passwords import SALT_BYTES, make_hash
 
-    path = app_path(app)
     if secret is None:
-        users = (await session.client.ask("GET", app_path(app, "config")))["basicAuth"]
+        config = await session.client.ask(routes.get_app_config(app))
+        # The setting is hidden from developers; the service refuses their change below.
+        users = config.get("basicAuth", [user])
         if user not in users:
             known = ", ".join(users) or "none"
             raise NotFoundError(f"there is no user {user}", f"users of {app}: {known}")
     stored = None if secret is None else make_hash(secret.encode(), secrets.token_bytes(SALT_BYTES))
-    values = await session.client.ask("PATCH", path, {f"basicAuth.{user}": stored})
+    values = await session.client.ask(routes.change_app(app), {f"basicAuth.{user}": stored})
     if secret is None and user in values["basicAuth"]:
         raise ConflictError(
             f"{user} can still log in to {app}, with the password in the project's settings",
@@ -138,8 +138,8 @@ async def clear_command(session: CommandContext, app: str, path: str) -> None:
 
     Deployments and restarts also clear the cache.
     """
-    query = f"?{urlencode({'path': path})}" if path else ""
-    status = await session.client.ask("DELETE", f"{app_path(app, 'cache')}{query}")
+    query = {"path": path} if path else {}
+    status = await session.client.ask(routes.clear_cache(app).with_query(query))
     done = (
         f"{path} is no longer in the cache of {app}." if path else f"The cache of {app} is empty."
     )

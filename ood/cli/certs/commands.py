@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import click
 
-from ood.api.types import certificate_path
+from ood.cli.connection import responses, routes
+from ood.cli.connection.requests import Request
 from ood.cli.console.prompts import confirm, is_interactive
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
@@ -30,19 +29,18 @@ subcommand = partial(command, parent=cert)
 
 COLUMNS = ("name", "state", "until", "source", "apps", "issuer")
 """Columns of ``ood cert list``."""
-Value = Mapping[str, Any]
 
 
-def _expiry_date(one: Value) -> str:
+def _expiry_date(one: responses.CertificateStatus) -> str:
     return (one["notAfter"] or "").partition("T")[0]
 
 
-def _problem(one: Value) -> str:
+def _problem(one: responses.CertificateStatus) -> str:
     again = f"; next try {one['nextTry']}" if one["nextTry"] else ""
     return f"{one['trouble']}{again}"
 
 
-def _show(session: CommandContext, one: Value) -> None:
+def _show(session: CommandContext, one: responses.CertificateStatus) -> None:
     if session.output.json:
         session.output.value(one)
         return
@@ -68,18 +66,18 @@ async def ask_for_terms(session: CommandContext) -> None:
     """
     if not is_interactive(session.output):
         return
-    settings = await session.client.ask("GET", "/settings")
+    settings = await session.client.ask(routes.get_settings())
     if settings["acmeAgreeTos"] is not None:
         return
     session.output.say("HTTPS: ood can get a free certificate automatically, from")
     session.output.say(f"  {settings['acmeDirectory']}")
     terms = ""
     with suppress(OodError):  # the service may be older than this command
-        terms = (await session.client.ask("GET", "/terms"))["url"]
+        terms = (await session.client.ask(routes.get_terms()))["url"]
     if terms:
         session.output.say(f"Its terms: {terms}")
     accepted = confirm("Have you read the terms of this CA, and do you accept them?")
-    await session.client.ask("PATCH", "/settings", {"acmeAgreeTos": accepted})
+    await session.client.ask(routes.change_settings(), {"acmeAgreeTos": accepted})
     if accepted:
         session.output.advise("The certificate is being requested; see: ood cert list")
     else:
@@ -89,7 +87,7 @@ async def ask_for_terms(session: CommandContext) -> None:
 @subcommand("list", "ood cert list", "ood cert list --json")
 async def list_command(session: CommandContext) -> None:
     """Show all certificates, and the names that have none."""
-    answer = await session.client.ask("GET", "/certificates")
+    answer = await session.client.ask(routes.list_certificates())
     if session.output.json:
         session.output.value(answer)
         return
@@ -118,7 +116,7 @@ async def list_command(session: CommandContext) -> None:
 @click.argument("name")
 async def show_command(session: CommandContext, name: str) -> None:
     """Show the certificate that is served for NAME."""
-    _show(session, await session.client.ask("GET", certificate_path(name)))
+    _show(session, await session.client.ask(routes.get_certificate(name)))
 
 
 @subcommand(
@@ -155,7 +153,7 @@ def add_command(
     body = {name: path for name, path in named if path}
 
     async def work(session: CommandContext) -> None:
-        _show(session, await session.client.ask("POST", "/certificates", body))
+        _show(session, await session.client.ask(routes.add_certificate(), body))
 
     invocation.run(work)
 
@@ -164,19 +162,21 @@ def add_command(
 @click.argument("name")
 async def renew_command(session: CommandContext, name: str) -> None:
     """Renew the certificate of NAME now; the old one is used until then."""
-    await _replace(session, name, "renew")
+    await _replace(session, name, routes.renew_certificate(name))
 
 
 @subcommand("revoke", "ood cert revoke example.com")
 @click.argument("name")
 async def revoke_command(session: CommandContext, name: str) -> None:
     """Get a certificate with a new key, then have the CA revoke the old one."""
-    await _replace(session, name, "revoke")
+    await _replace(session, name, routes.revoke_certificate(name))
 
 
-async def _replace(session: CommandContext, name: str, action: str) -> None:
+async def _replace(
+    session: CommandContext, name: str, request: Request[responses.CertificateStatus]
+) -> None:
     with session.waiting(f"renewing {name}"):
-        found = await session.client.ask("POST", certificate_path(name, action))
+        found = await session.client.ask(request)
     _show(session, found)
 
 
@@ -184,5 +184,5 @@ async def _replace(session: CommandContext, name: str, action: str) -> None:
 @click.argument("name")
 async def remove_command(session: CommandContext, name: str) -> None:
     """Remove a certificate from ood; your own files are kept."""
-    await session.client.ask("DELETE", certificate_path(name))
+    await session.client.ask(routes.remove_certificate(name))
     session.output.result({"removed": name, "changed": True}, f"{name} was removed.")

@@ -8,11 +8,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from shlex import quote
-from typing import Any
-from urllib.parse import quote as url_quote
+from typing import Any, cast
 
 import click
 
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.input import STDIN, read_file, read_line, read_text
 from ood.cli.console.text import count
@@ -21,16 +21,10 @@ from ood.cli.session import CommandContext, DegradedError, Invocation
 from ood.common.atomic import remedy, replace_file
 from ood.errors import OodError
 
-Value = Mapping[str, Any]
-
-
 COLUMNS = ("name", "address", "role", "state", "version")
 
 
 LEAVE = "sudo ood cluster leave --force"
-
-
-ADDRESSES = "/cluster/addresses"
 
 
 ADD_SECONDS = 60.0
@@ -77,7 +71,7 @@ APPS = click.option(
 async def status(session: CommandContext) -> None:
     """Show the cluster's servers and whether it has quorum."""
     output = session.output
-    status = await session.client.ask("GET", "/cluster")
+    status = await session.client.ask(routes.get_cluster())
     machines = status["machines"]
     if output.json:
         output.value(status)
@@ -90,7 +84,7 @@ async def status(session: CommandContext) -> None:
         raise DegradedError
 
 
-def _row(one: Value, status: Value) -> list[str]:
+def _row(one: responses.MachineStatus, status: responses.ClusterStatus) -> list[str]:
     name = f"{one['name']} (here)" if one["here"] else one["name"]
     state = "online" if one["answering"] else "unreachable"
     if status["removed"] and one["here"]:
@@ -100,7 +94,7 @@ def _row(one: Value, status: Value) -> list[str]:
     return [name, one["address"], "witness" if one["witness"] else "server", state, one["version"]]
 
 
-def _explain_status(status: Value) -> list[str]:
+def _explain_status(status: responses.ClusterStatus) -> list[str]:
     """Explain the machines' state to the administrator."""
     machines = status["machines"]
     needed = len(machines) // 2 + 1
@@ -123,7 +117,7 @@ def _explain_status(status: Value) -> list[str]:
         ]
     unreachable = [one["name"] for one in machines if not one["answering"]]
     spare = len(machines) - len(unreachable) - needed
-    lines = [f"{one['name']}: {text}" for one in machines for text in one["troubles"]]
+    lines = [f"{one['name']}: {text}" for one in machines for text in one.get("troubles", ())]
     if unreachable:
         remove = f"ood cluster remove {quote(unreachable[0])}"
         lines.append(
@@ -178,7 +172,7 @@ def create(invocation: Invocation, etcd: tuple[str, ...], **options: str | None)
         raise click.UsageError("--etcd-ca, --etcd-cert and --etcd-login need --etcd URL")
     contents = {name: read_text(path) for name, path in files.items() if path}
     body = {**_given(options), **contents, "etcd": etcd}
-    invocation.run(lambda session: create_cluster(session, "", body))
+    invocation.run(lambda session: create_cluster(session, routes.create_cluster(), body))
 
 
 @subcommand(
@@ -246,9 +240,9 @@ async def remove(session: CommandContext, machine: str) -> None:
     from ood.cli.cluster.forming import database_places
 
     with session.waiting(f"removing {machine}"):
-        apps = (await session.client.ask("GET", "/apps"))["apps"]
+        apps = (await session.client.ask(routes.list_apps()))["apps"]
         hosted = sorted({app for app, place in await database_places(session) if place == machine})
-        await session.client.ask("DELETE", f"/cluster/machines/{url_quote(machine, safe='')}")
+        await session.client.ask(routes.remove_machine(machine))
     stranded = [
         app["name"] for app in apps if [on["name"] for on in app.get("machines", ())] == [machine]
     ]
@@ -293,8 +287,8 @@ async def address(session: CommandContext, addresses: Sequence[str], off: bool) 
     for address in addresses:
         if off:
             with session.waiting(f"removing {address}"):
-                path = f"{ADDRESSES}/{url_quote(address.partition('/')[0], safe='')}"
-                await session.client.ask("DELETE", path, timeout=ADD_SECONDS)
+                request = routes.remove_address(address.partition("/")[0])
+                await session.client.ask(request, timeout=ADD_SECONDS)
         else:
             with session.waiting(f"assigning {address} to a server"):
                 await _add_address(session, address)
@@ -306,19 +300,21 @@ async def _add_address(session: CommandContext, address: str) -> None:
 
     body = {"address": address}
     try:
-        await session.client.ask("POST", ADDRESSES, body, timeout=ADD_SECONDS)
+        await session.client.ask(routes.add_address(), body, timeout=ADD_SECONDS)
     except ApiError as error:
         if error.code != NO_KEEPALIVED or session.is_remote:
             raise
         from ood.cli.packages import KEEPALIVED, install
 
         await install(session.output, KEEPALIVED, error)
-        await session.client.ask("POST", ADDRESSES, body, timeout=ADD_SECONDS)
+        await session.client.ask(routes.add_address(), body, timeout=ADD_SECONDS)
 
 
 async def _show_addresses(session: CommandContext) -> None:
     output = session.output
-    addresses = (await session.client.ask("GET", ADDRESSES, timeout=ADD_SECONDS))["addresses"]
+    addresses = (await session.client.ask(routes.list_addresses(), timeout=ADD_SECONDS))[
+        "addresses"
+    ]
     if output.json:
         output.value({"addresses": addresses})
     elif not addresses:
@@ -333,7 +329,7 @@ async def _show_addresses(session: CommandContext) -> None:
         raise DegradedError
 
 
-def _address_problems(addresses: Iterable[Value]) -> Iterable[str]:
+def _address_problems(addresses: Iterable[responses.AddressStatus]) -> Iterable[str]:
     """Return the distinct reasons why machines can't acquire addresses."""
     from ood.model.cluster.addresses import NO_KEEPALIVED
 
@@ -353,7 +349,7 @@ async def backup(session: CommandContext, file: str) -> None:
     It contains apps, settings and certificates with their keys, so nobody else must be able to
     read it. The apps' releases and data aren't included.
     """
-    content = await session.client.ask("GET", "/cluster/backup")
+    content = await session.client.ask(routes.get_cluster_backup())
     path = Path(file).absolute()
     try:
         replace_file(path, json.dumps(content).encode() + b"\n")
@@ -363,7 +359,7 @@ async def backup(session: CommandContext, file: str) -> None:
     if session.output.json:
         session.output.value({"file": str(path)})
         return
-    apps = count(len(content["document"]["apps"]), "app")
+    apps = count(len(cast("Mapping[str, object]", content["document"].get("apps", {}))), "app")
     session.output.say(f"{path} contains {apps}, all settings and certificates.")
     session.output.advise(
         f"To restore it on any server: sudo ood cluster restore {quote(str(path))}"
@@ -381,7 +377,7 @@ def restore(invocation: Invocation, file: str, **options: str | None) -> None:
     from ood.cli.cluster.forming import create_cluster
 
     body = {**_given(options), "backup": read_backup(file)}
-    invocation.run(lambda session: create_cluster(session, "/restore", body))
+    invocation.run(lambda session: create_cluster(session, routes.restore_cluster(), body))
 
 
 def read_backup(file: str) -> dict[str, Any]:

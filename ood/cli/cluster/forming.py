@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from shlex import quote
 from typing import Any
 
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
+from ood.cli.connection.requests import Request
 from ood.cli.console.prompts import ask_question, is_interactive, require_confirmation
 from ood.cli.session import CommandContext
 from ood.errors import OodError, UnavailableError
@@ -22,13 +24,13 @@ POLL_SECONDS = 0.2
 """Interval between checks."""
 RESTART = "sudo systemctl restart ood"
 
-Value = Mapping[str, Any]
 
-
-async def create_cluster(session: CommandContext, path: str, body: dict[str, Any]) -> None:
+async def create_cluster(
+    session: CommandContext, request: Request[responses.MembershipChange], body: dict[str, Any]
+) -> None:
     """Create a single-machine cluster, and show how to add the next machine."""
     with session.waiting("creating a cluster"):
-        await _become_member(session, f"/cluster{path}", body)
+        await _become_member(session, request, body)
     if not session.output.json:
         session.output.say("Created the cluster. To add another server, run this on it:")
     await invite(session)
@@ -41,7 +43,7 @@ async def create_cluster(session: CommandContext, path: str, body: dict[str, Any
 
 async def _show_local_apps(session: CommandContext) -> None:
     """List the apps that can't run on other machines."""
-    apps = (await session.client.ask("GET", "/apps"))["apps"]
+    apps = (await session.client.ask(routes.list_apps()))["apps"]
     names = [one["name"] for one in apps if not one["release"] and one["type"] != PROXY]
     if names:
         bound = f"{', '.join(names)}: on this server only, where the files are"
@@ -60,7 +62,7 @@ def _show_floating(session: CommandContext, addresses: Sequence[str], why: str) 
 
 async def join(session: CommandContext, body: dict[str, Any]) -> None:
     with session.waiting(f"joining the cluster of {body['host']}"):
-        status = await _become_member(session, "/cluster/join", body)
+        status = await _become_member(session, routes.join_cluster(), body)
     if session.output.json:
         session.output.value(status)
         return
@@ -71,7 +73,7 @@ async def join(session: CommandContext, body: dict[str, Any]) -> None:
 
 async def invite(session: CommandContext) -> None:
     """Show the command for another machine to join."""
-    invitation = await session.client.ask("POST", "/cluster/invitations")
+    invitation = await session.client.ask(routes.invite_machine())
     if session.output.json:
         session.output.value(invitation)
         return
@@ -94,10 +96,10 @@ async def leave(session: CommandContext, *, force: bool) -> None:
         floating = await _floating(session) if force else []
         elsewhere = await _apps_elsewhere(session) if force else set()
         was_removed = await _is_removed(session)
-        path = f"/cluster/leave?force={str(force).lower()}"
-        answer = await session.client.ask("POST", path)
+        request = routes.leave_cluster().with_query({"force": str(force).lower()})
+        answer = await session.client.ask(request)
         await _wait_for_restart(session, answer, lambda status: status is None)
-    apps = (await session.client.ask("GET", "/apps"))["apps"] if elsewhere or lacking else ()
+    apps = (await session.client.ask(routes.list_apps()))["apps"] if elsewhere or lacking else ()
     running = {app["name"] for app in apps if app["running"]}
     stopped = [app["name"] for app in apps if app["name"] in elsewhere]
     if session.output.json:
@@ -130,14 +132,14 @@ async def leave(session: CommandContext, *, force: bool) -> None:
 
 async def _is_removed(session: CommandContext) -> bool:
     with suppress(ApiError):
-        return bool((await session.client.ask("GET", "/cluster")).get("removed"))
+        return bool((await session.client.ask(routes.get_cluster())).get("removed"))
     return False
 
 
 async def database_places(session: CommandContext) -> list[tuple[str, str]]:
     """Return site and machine of each database of ood's; an empty machine means this one."""
     with suppress(ApiError):
-        found = (await session.client.ask("GET", "/databases"))["databases"]
+        found = (await session.client.ask(routes.list_databases()))["databases"]
         return [(one["app"], one["machine"]) for one in found if not one["external"]]
     return []
 
@@ -150,7 +152,7 @@ async def _confirm_taking_databases(session: CommandContext, hosted: Sequence[st
 
 async def _apps_elsewhere(session: CommandContext, *, only: bool = True) -> set[str]:
     """Return the names of the apps that run on other machines, with ``only`` not also here."""
-    status = await session.client.ask("GET", "/apps")
+    status = await session.client.ask(routes.list_apps())
     here = {machine["name"] for machine in status.get("machines", ()) if machine["here"]}
     return {
         app["name"]
@@ -163,32 +165,35 @@ async def _apps_elsewhere(session: CommandContext, *, only: bool = True) -> set[
 async def _floating(session: CommandContext) -> list[str]:
     """Return the cluster's floating addresses; none if this machine doesn't know them."""
     with suppress(ApiError):
-        answer = await session.client.ask("GET", "/cluster/addresses")
+        answer = await session.client.ask(routes.list_addresses())
         return [one["address"] for one in answer["addresses"]]
     return []
 
 
-def _is_member(status: Value | None) -> bool:
+def _is_member(status: responses.ClusterStatus | None) -> bool:
     return status is not None and bool(status["majority"])
 
 
-async def _become_member(session: CommandContext, path: str, body: dict[str, Any]) -> Value:
+async def _become_member(
+    session: CommandContext, request: Request[responses.MembershipChange], body: dict[str, Any]
+) -> responses.ClusterStatus:
     """Make this machine a member, and return the resulting cluster."""
     status = await _wait_for_restart(
-        session, await _post_with_prompts(session, path, body), _is_member
+        session, await _post_with_prompts(session, request, body), _is_member
     )
     assert status is not None, "it is a member"
     return status
 
 
-async def _post_with_prompts(session: CommandContext, path: str, body: dict[str, Any]) -> Value:
+async def _post_with_prompts(
+    session: CommandContext, request: Request[responses.MembershipChange], body: dict[str, Any]
+) -> responses.MembershipChange:
     """Repeat the request until the user has answered all questions and missing packages are
     installed.
     """
     while True:
         try:
-            answer: Value = await session.client.ask("POST", path, body)
-            return answer
+            return await session.client.ask(request, body)
         except ApiError as error:
             if error.code == NO_ETCD and not session.is_remote:
                 from ood.cli.packages import ETCD, install
@@ -199,8 +204,10 @@ async def _post_with_prompts(session: CommandContext, path: str, body: dict[str,
 
 
 async def _wait_for_restart(
-    session: CommandContext, answer: Value, done: Callable[[Value | None], bool]
-) -> Value | None:
+    session: CommandContext,
+    answer: responses.MembershipChange,
+    done: Callable[[responses.ClusterStatus | None], bool],
+) -> responses.ClusterStatus | None:
     """Wait until the service has restarted; return the cluster, None if there is none.
 
     :raises OodError: the wait timed out, or the service must be restarted first.
@@ -215,11 +222,11 @@ async def _wait_for_restart(
     while True:
         failure: OodError | None = None
         try:
-            status = await session.client.ask("GET", "/cluster", timeout=READY_SECONDS_MAX)
+            status = await session.client.ask(routes.get_cluster(), timeout=READY_SECONDS_MAX)
         except OodError as error:
             status, failure = None, None if error.code == "not_found" else error
         if failure is None and done(status):
-            return status  # type: ignore[no-any-return]
+            return status
         if clock.seconds() > deadline:
             raise failure or UnavailableError(
                 "the cluster has no quorum yet", "see: ood cluster, ood doctor"

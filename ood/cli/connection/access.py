@@ -9,14 +9,14 @@ from __future__ import annotations
 import json
 import os
 import pwd
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 from shlex import quote
-from typing import Any
 
 from ood.api.types import DEFAULT_PORT
+from ood.cli.connection import responses
 from ood.common.paths import (
     ADDRESS_FILE,
     DOCUMENT_FILE,
@@ -39,7 +39,7 @@ class ApiError(OodError):
     :ivar step: the step of a long operation that has failed.
     """
 
-    def __init__(self, error: Mapping[str, Any], step: str = "") -> None:
+    def __init__(self, error: responses.ErrorBody, step: str = "") -> None:
         super().__init__(str(error.get("message", "")), str(error.get("hint", "")))
         if "remedies" in error:  # an older service sends only the hint
             self.set_remedies(

@@ -12,7 +12,7 @@ import pwd
 import socket
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, cast, overload
 from urllib.parse import quote, urlencode
 
 from treq.client import HTTPClient
@@ -38,13 +38,18 @@ from ood.api.types import (
     PREFIX,
     USER_HEADER,
 )
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiAccess, ApiError, NoAccessError, is_taken, not_running
+from ood.cli.connection.requests import ProgressRequest, Request
 from ood.common.clock import MonotonicClock
 from ood.errors import OodError, UnavailableError
 from ood.net.responses import causes, receive_body
 
 if TYPE_CHECKING:
     from ood.cli.connection.ssh import SshTunnel
+
+T = TypeVar("T")
+T_contra = TypeVar("T_contra", contravariant=True)
 
 CONNECT_SECONDS = 5.0
 """Timeout for connecting to the local service."""
@@ -118,6 +123,16 @@ def _user() -> str:
         return f"user {os.getuid()}"
 
 
+class ProgressListener(Protocol[T_contra]):
+    """Receives an operation's steps, and then its result or its error."""
+
+    def on_step(self, step: responses.Step) -> None: ...
+
+    def on_result(self, result: T_contra) -> None: ...
+
+    def on_error(self, error: responses.ErrorBody) -> None: ...
+
+
 class ApiClient:
     """Sends requests to the API.
 
@@ -136,57 +151,80 @@ class ApiClient:
         self.effects: set[str] = set()
 
     async def ask(
-        self,
-        method: str,
-        path: str,
-        body: object = None,
-        timeout: float | None = None,
-        prefix: str = PREFIX,
-    ) -> Any:
-        """Return the API's response to a request below ``prefix``.
+        self, request: Request[T], body: object = None, timeout: float | None = None
+    ) -> T:
+        """Return the API's response to a request.
 
         :raises OodError: the request was refused, or the service isn't running.
         """
-        response = await self._send(method, prefix + path, body, timeout=timeout)
+        path = request.prefix + request.path
+        response = await self._send(request.method, path, body, timeout=timeout)
         content = await self._translating_errors(response.content())
         value = self._read(response.code, content)
         self._note_effect(response)
-        return value
+        return cast(T, value)
 
-    async def stream(
-        self, method: str, path: str, body: object, line: Callable[[dict[str, Any]], None]
+    async def follow(
+        self, request: ProgressRequest[T], body: object, listener: ProgressListener[T]
     ) -> None:
-        """Send a request, and call ``line`` with each object in the response as it arrives."""
-        last: dict[str, Any] = {}
+        """Start an operation, and pass each line of its response to ``listener`` as it arrives."""
+        has_failed = False
 
-        def decoded(text: bytes) -> None:
-            nonlocal last
-            last = json.loads(text)  # noqa: TID251 - the API's answer
-            line(last)
+        def received(text: bytes) -> None:
+            nonlocal has_failed
+            event = json.loads(text)  # noqa: TID251 - the API's answer
+            has_failed = "error" in event
+            if has_failed:
+                listener.on_error(event["error"])
+            elif "step" in event:
+                listener.on_step(event)
+            else:
+                listener.on_result(event.get("result", event))
 
-        response = await self._lines(method, path, body, decoded)
-        if "error" not in last:
+        response = await self._lines(request.method, request.path, body, received)
+        if not has_failed:
             self._note_effect(response)
+
+    async def follow_log(
+        self, app: str, query: Mapping[str, str], on_line: Callable[[responses.LogLine], None]
+    ) -> None:
+        """Call ``on_line`` with each line of an app's log, until the stream ends."""
+        request = routes.read_log(app).with_query({**query, "follow": "true"})
+
+        def received(text: bytes) -> None:
+            on_line(json.loads(text))  # noqa: TID251 - the API's answer
+
+        await self._lines(request.method, request.path, None, received)
 
     def _note_effect(self, response: Any) -> None:
         for name in (EFFECT_HEADER, EFFECT_HEADER_ALIAS):
             self.effects.update(response.headers.getRawHeaders(name, ()))
 
+    @overload
     async def events(
-        self, query: Mapping[str, str], event: Callable[[str, dict[str, Any]], None]
-    ) -> None:
-        """Call ``event`` with the kind and data of each server-sent event, until the stream
-        ends.
-        """
-        kind = ""
+        self,
+        kind: Literal["status"],
+        app: str | None,
+        on_event: Callable[[responses.StatusChange], None],
+    ) -> None: ...
+
+    @overload
+    async def events(
+        self, kind: Literal["restart"], app: str | None, on_event: Callable[[responses.Event], None]
+    ) -> None: ...
+
+    async def events(self, kind: str, app: str | None, on_event: Callable[[T], None]) -> None:
+        """Call ``on_event`` with each server-sent event of one kind, until the stream ends."""
+        query = {"kinds": kind, **({"app": app} if app else {})}
+        current_kind = ""
 
         def line(text: bytes) -> None:
-            nonlocal kind
+            nonlocal current_kind
             name, _, value = text.partition(b": ")
             if name == b"event":
-                kind = value.decode()
-            elif name == b"data":
-                event(kind, json.loads(value))  # noqa: TID251 - the API's answer
+                current_kind = value.decode()
+            elif name == b"data" and current_kind == kind:
+                on_event(json.loads(value))  # noqa: TID251 - the API's answer
 
         await self._lines("GET", f"/events?{urlencode(query)}", None, line)
 
@@ -247,7 +285,7 @@ class ApiClient:
                 "ood closed the connection", "it may have just stopped; to check: ood status"
             ) from error
 
-    def _read(self, status: int, content: bytes) -> Any:
+    def _read(self, status: int, content: bytes) -> object:
         if status == 204:
             return None
         try:
@@ -260,6 +298,6 @@ class ApiClient:
         if status == 401:
             raise self._wrong_token()
         error = value.get("error") if isinstance(value, dict) else None
-        if isinstance(error, str):
-            error = {"message": error}
-        raise ApiError(error if isinstance(error, dict) else {"message": f"status {status}"})
+        if not isinstance(error, dict):  # the balancer's routes send only a message
+            error = {"message": error if isinstance(error, str) else f"status {status}"}
+        raise ApiError(cast("responses.ErrorBody", error))

@@ -8,7 +8,7 @@ import re
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from shutil import get_terminal_size
-from typing import Any, TextIO
+from typing import TextIO
 
 from ood.cli.console.text import HANG, one_line, visible, with_sudo, wrap_sentence
 from ood.errors import OodError, advice_lines
@@ -67,10 +67,10 @@ class Output:
         for line in sentence_lines(self.out, visible(adapt_sudo(text)), hang):
             self.out.write(line + "\n")
 
-    def value(self, value: Any, *, indent: int | None = 2) -> None:
+    def value(self, value: object, *, indent: int | None = 2) -> None:
         self.out.write(json.dumps(value, indent=indent) + "\n")
 
-    def result(self, value: Any, *lines: str) -> None:
+    def result(self, value: object, *lines: str) -> None:
         """Write ``value`` for programs, or ``lines`` for people."""
         if self.json:
             self.value(value)

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from shutil import get_terminal_size
-from typing import Any, TextIO
+from typing import Generic, TextIO, TypeVar
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
+from ood.cli.connection import responses
 from ood.cli.connection.access import ApiError
 from ood.cli.connection.client import ApiClient
 from ood.cli.console.output import Output, is_terminal
 from ood.cli.console.text import decimal_size, duration, visible
 from ood.errors import OodError, UnavailableError
+
+T = TypeVar("T")
 
 FIRST_SECONDS = 0.5
 """Delay before the line appears."""
@@ -100,17 +103,16 @@ def restarting(
             yield
         return
 
-    def on_event(kind: str, event: Mapping[str, Any]) -> None:
-        if kind == "restart":
-            data = event["data"]
-            done = f"{data['done']} of {data['workers']} done" if data["done"] else ""
-            detail = ", ".join(filter(None, (data.get("doing"), done)))
-            progress.now(f"{what}: {detail}" if detail else what)
+    def on_event(event: responses.Event) -> None:
+        data = event["data"]
+        done = f"{data['done']} of {data['workers']} done" if data["done"] else ""
+        detail = ", ".join(str(text) for text in (data.get("doing"), done) if text)
+        progress.now(f"{what}: {detail}" if detail else what)
 
     async def follow() -> None:
         # Without progress events, the restart still takes place.
         with suppress(OodError, CancelledError):
-            await client.events({"kinds": "restart", "app": app}, on_event)
+            await client.events("restart", app, on_event)
 
     events = Deferred.fromCoroutine(follow())
     with progress:
@@ -120,7 +122,7 @@ def restarting(
             events.cancel()
 
 
-class Steps:
+class Steps(Generic[T]):
     """Shows the steps of a long-running operation in the service.
 
     :ivar step: the current one.
@@ -132,29 +134,30 @@ class Steps:
         self._plain = not is_terminal(output.err) and not output.json
         self.progress = Progress(output.err, clock, what, self._remind if self._plain else None)
         self._what, self._line = what, ""
-        self._tasks: Sequence[Mapping[str, Any]] = ()
+        self._tasks: Sequence[responses.TaskProgress] = ()
         self.step = ""
-        self.result: Mapping[str, Any] | None = None
+        self.result: T | None = None
         self.error: ApiError | None = None
 
-    def take(self, event: dict[str, Any]) -> None:
-        if "error" in event:
-            self.error = ApiError(event["error"], self.step)
-        elif "step" not in event:
-            self.result = event.get("result", event)
+    def on_step(self, step: responses.Step) -> None:
+        if step["step"] != self.step and self._plain:
+            self._print(step["elapsedMs"] / 1000, step["step"])
+        self.step = step["step"]
+        if "tasks" in step:
+            if len(step["tasks"]) > len(self._tasks):
+                self._line = ""
+            self._tasks = step["tasks"]
         else:
-            if event["step"] != self.step and self._plain:
-                self._print(event["elapsedMs"] / 1000, event["step"])
-            self.step = event["step"]
-            if "tasks" in event:
-                if len(event["tasks"]) > len(self._tasks):
-                    self._line = ""
-                self._tasks = event["tasks"]
-            else:
-                self._line = event["line"]
-            self._update()
+            self._line = step["line"]
+        self._update()
 
-    def finished(self) -> Mapping[str, Any]:
+    def on_result(self, result: T) -> None:
+        self.result = result
+
+    def on_error(self, error: responses.ErrorBody) -> None:
+        self.error = ApiError(error, self.step)
+
+    def finished(self) -> T:
         """Return the result, once the stream has ended.
 
         :raises OodError: the operation failed.
@@ -181,7 +184,7 @@ class Steps:
         self._output.remark(f"{seconds:6.1f} s  {text}")
 
 
-def task_figures(task: Mapping[str, Any]) -> str:
+def task_figures(task: responses.TaskProgress) -> str:
     """Describe a task's progress, as in ``1.2 GB of 4.3 GB, 12,000 files, 2m 10s left``."""
     parts = []
     if task["totalBytes"]:

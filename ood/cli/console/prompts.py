@@ -6,12 +6,12 @@ import os
 import select
 import signal
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any
 
 import click
 
+from ood.cli.connection import responses
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output, is_terminal, sentence_lines
 from ood.cli.console.text import visible
@@ -81,7 +81,7 @@ def interruptible_prompt() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def choose(question: str, choices: Sequence[Mapping[str, Any]]) -> str:
+def choose(question: str, choices: Sequence[responses.ErrorBodyChoice]) -> str:
     """Return the answer to a question; a number selects one of ``choices``.
 
     The prompt blocks, because nothing else happens in this process.

@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from datetime import datetime
 from shlex import quote
 from textwrap import wrap
-from typing import Any
 
 from ood.cli.sections import SECTIONS
 from ood.text.encoding import without_colours
@@ -86,7 +85,7 @@ def restart_line(name: str) -> str:
     return f"restart it to apply changed settings: ood restart {quote(name)}"
 
 
-def format_value(value: Any) -> str:
+def format_value(value: object) -> str:
     """Format a configured value as ``--set`` accepts it."""
     if value is None:
         return ""

@@ -6,14 +6,15 @@ import os
 import shlex
 import shutil
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any
 
 import click
 
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
+from ood.cli.connection.requests import ProgressRequest
 from ood.cli.console.input import STDIN, absolute, read_line, read_text
 from ood.cli.console.text import count, decimal_size, moment
 from ood.cli.data.backup_api import ask_with_key, follow
@@ -67,22 +68,22 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
     from ood.model.data.backups import OFF
 
     if to == OFF:
-        status = await session.client.ask("PUT", "/backups/place", {"place": OFF})
+        status = await session.client.ask(routes.set_backup_place(), {"place": OFF})
         if session.output.json:
             session.output.value(status)
             return
         session.output.advise("Backups are off. To turn them on again: ood backup --to REPOSITORY")
         return
-    before = await session.client.ask("GET", "/backups")
+    before = await session.client.ask(routes.get_backups())
     place = absolute(to) or before["place"]
     await install_restic(session, place)
     if place != OFF and (to or key_file or not before["wanted"]):
         body = {"place": place, "key": read_key_file(key_file)}
         with session.waiting(f"preparing {place}"):
-            await session.client.ask("PUT", "/backups/place", body)
+            await session.client.ask(routes.set_backup_place(), body)
         if not session.output.json:
             _show_new_key(session, place)
-    status = await _follow_with_gaps(session, "/backups")
+    status = await _follow_with_gaps(session, routes.make_backup())
     if session.output.json:
         session.output.value(status)
         report_gaps(session.invocation, status.get("gaps", ()))
@@ -108,7 +109,7 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
 async def _other_servers(session: CommandContext) -> list[str]:
     """Return the other machines of the cluster that run sites; each has backups of its own."""
     try:
-        machines = (await session.client.ask("GET", "/cluster"))["machines"]
+        machines = (await session.client.ask(routes.get_cluster()))["machines"]
     except ApiError:  # there is no cluster
         return []
     return [found["name"] for found in machines if not (found["here"] or found["witness"])]
@@ -122,10 +123,10 @@ async def list_backups(session: CommandContext, place: str | None, key_file: str
     await install_restic(session, place or "")
     if place or key_file:
         body = {"place": absolute(place) or "", "key": read_key_file(key_file)}
-        found = (await ask_with_key(session, "/backups/saved", body))["backups"]
+        found = (await ask_with_key(session, routes.find_backups(), body))["backups"]
     else:
         with session.waiting("reading the list of backups"):
-            found = (await session.client.ask("GET", "/backups/saved"))["backups"]
+            found = (await session.client.ask(routes.list_backups()))["backups"]
     if session.output.json:
         session.output.value({"backups": found})
         return
@@ -154,7 +155,7 @@ async def list_backups(session: CommandContext, place: str | None, key_file: str
 @subcommand("check", "sudo ood backup check")
 async def check(session: CommandContext) -> None:
     """Test whether the newest backup can be restored, without affecting any app."""
-    status = await _follow_with_gaps(session, "/backups/check")
+    status = await _follow_with_gaps(session, routes.check_backup())
     text = "A test restore of each app's newest backup succeeded."
     if names := ", ".join(status.get("onlyRead", ())):
         text = (
@@ -262,7 +263,7 @@ def _read_key(session: CommandContext, place: str) -> str:
 
 
 async def show_key(session: CommandContext) -> None:
-    place = (await session.client.ask("GET", "/backups"))["place"]
+    place = (await session.client.ask(routes.get_backups()))["place"]
     key = _read_key(session, place)
     session.output.result({"place": place, "key": key}, key)
 
@@ -283,14 +284,16 @@ def read_key_file(path: str | None) -> str:
     return text
 
 
-async def _follow_with_gaps(session: CommandContext, path: str) -> Mapping[str, Any]:
+async def _follow_with_gaps(
+    session: CommandContext, request: ProgressRequest[responses.BackupStatus]
+) -> responses.BackupStatus:
     """Run a backup or its test; if it fails for some sites, still show what the others lack."""
     try:
-        return await follow(session, path)
+        return await follow(session, request)
     except ApiError:
         if not session.output.json:
             with suppress(OodError):
-                status = await session.client.ask("GET", "/backups")
+                status = await session.client.ask(routes.get_backups())
                 report_gaps(session.invocation, status.get("gaps", ()))
         raise
 

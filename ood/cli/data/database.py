@@ -14,8 +14,8 @@ from typing import Any
 import click
 
 from ood.analyzer.blocking import analyse
-from ood.api.types import app_path
 from ood.cli.apps.relay import READ_BYTES
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.input import STDIN
 from ood.cli.console.output import is_terminal
@@ -73,14 +73,10 @@ ENGINE_OPTION = click.option(
 )
 
 
-def _path(app: str, engine: str, action: str = "") -> str:
-    return "/".join(filter(None, (app_path(app, "databases"), engine, action)))
-
-
 @subcommand("list", "ood database list", "ood database list --json")
 async def list_databases(session: CommandContext) -> None:
     """List the databases of all apps."""
-    answer = await session.client.ask("GET", "/databases")
+    answer = await session.client.ask(routes.list_databases())
     if session.output.json:
         session.output.value(answer)
     elif answer["databases"]:
@@ -96,17 +92,17 @@ async def list_databases(session: CommandContext) -> None:
         session.output.advise("No app has a database. To add one: ood database add APP postgres")
 
 
-def _has_name(entry: Mapping[str, Any]) -> bool:
+def _has_name(entry: responses.Database) -> bool:
     """Redis has numbers instead, which its URLs may leave out."""
     return bool(entry["database"]) and not entry["database"].isdecimal()
 
 
-def _server(one: Mapping[str, Any]) -> str:
-    host: str = one["machine"] or one["host"]
+def _server(one: responses.Database) -> str:
+    host = one["machine"] or one["host"]
     return f"{host}:{one['port']}" if one["port"] else host
 
 
-def _note(one: Mapping[str, Any]) -> str:
+def _note(one: responses.Database) -> str:
     remarks = {"external": "external", "deleted": "app deleted", "moved": "app moved"}
     return ", ".join(text for key, text in remarks.items() if one.get(key))
 
@@ -149,7 +145,7 @@ def add(
 
 async def _create_tables(session: CommandContext, app: str) -> None:
     try:
-        steps = await run_deployment(session, app_path(app, "deploy"), {"repeat": True})
+        steps = await run_deployment(session, routes.deploy_app(app), {"repeat": True})
     except OodError as error:
         if error.code == OtherSourcesError.code:
             session.invocation.is_incomplete = True
@@ -162,13 +158,13 @@ async def _create_tables(session: CommandContext, app: str) -> None:
             f"The database was added, but has no tables yet. To try again: ood update {quote(app)}"
         )
         raise
-    assert steps.result is not None, "it succeeded"
-    if not steps.result["running"]:
-        await show_readiness(session, steps.result)
+    status = steps.finished()["app"]
+    if not status["running"]:
+        await show_readiness(session, status)
     elif session.output.json:
-        note_readiness(session, steps.result)
+        note_readiness(session, status)
     else:
-        show_release(session, steps.result)
+        show_release(session, status)
 
 
 async def provide_databases(
@@ -200,7 +196,9 @@ def _offer_databases(session: CommandContext, app: str, values: Mapping[str, Any
     missing = [need.engine for need in needs if is_required(facts.databases, need, dead)]
     if missing and is_interactive(session.output):
         asked = question(missing)
-        return choose(asked.message, [vars(one) for one in asked.choices])
+        return choose(
+            asked.message, [{"value": one.value, "text": one.text} for one in asked.choices]
+        )
     for need in () if session.output.json else needs:
         session.output.sentence(f"  {as_note(unmet_suggestion(facts.databases, app, need))}")
     return ""
@@ -212,17 +210,15 @@ async def add_database(
     wanted: Mapping[str, Any],
     *,
     silent: bool = False,
-) -> Mapping[str, Any]:
+) -> responses.Database:
     """Add a database to an app; report and return the result."""
     from ood.cli.packages import install_missing
 
-    path = app_path(app, "databases")
-    added: Mapping[str, Any]
     try:
-        added = await session.client.ask("POST", path, wanted)
+        added = await session.client.ask(routes.add_database(app), wanted)
     except ApiError as error:
         await install_missing(session.invocation, error)
-        added = await session.client.ask("POST", path, wanted)
+        added = await session.client.ask(routes.add_database(app), wanted)
     if silent:
         return added
     variables = (
@@ -273,13 +269,15 @@ def dump(invocation: Invocation, app: str, file: str | None, engine: str | None)
 
 def _program(
     invocation: Invocation, app: str, engine: str | None, *, dumps: bool
-) -> Mapping[str, Any]:
-    found: list[Mapping[str, Any]] = []
+) -> responses.ClientProgram:
+    found: list[responses.ClientProgram] = []
 
     async def work(session: CommandContext) -> None:
         kind = await _engine_in_use(session, app, engine)
-        query = "?dumps=true" if dumps else ""
-        found.append(await session.client.ask("GET", _path(app, kind, "program") + query))
+        query = {"dumps": "true"} if dumps else {}
+        found.append(
+            await session.client.ask(routes.get_database_program(app, kind).with_query(query))
+        )
 
     invocation.run(work)
     return found[0]
@@ -297,13 +295,13 @@ async def _engine_in_use(session: CommandContext, app: str, engine: str | None) 
     return str(found["engine"])
 
 
-async def _find(session: CommandContext, app: str, engine: str | None) -> Mapping[str, Any]:
+async def _find(session: CommandContext, app: str, engine: str | None) -> responses.Database:
     """Return an app's only database, or the one in ``engine``.
 
     :raises OodError: no database matches, or several do.
     """
-    answer = await session.client.ask("GET", "/databases")
-    found: list[Mapping[str, Any]] = [
+    answer = await session.client.ask(routes.list_databases())
+    found = [
         entry
         for entry in answer["databases"]
         if entry["app"] == app and engine in {None, entry["engine"]}
@@ -314,7 +312,7 @@ async def _find(session: CommandContext, app: str, engine: str | None) -> Mappin
     if not found:
         which = f" in {engine}" if engine else ""
         hint = f"to add one: ood database add {quote(app)} {quote(engine or 'postgres')}"
-        apps = (await session.client.ask("GET", "/apps"))["apps"]
+        apps = (await session.client.ask(routes.list_apps()))["apps"]
         parts = [part for one in apps if one["name"] == app for part in one.get("parts", ())]
         for part in (entry["app"] for entry in answer["databases"] if entry["app"] in parts):
             hint = f"its component {part} has one; repeat the command with that name"
@@ -348,12 +346,12 @@ def load(
     with _on_disk(file, invocation) as path:
 
         async def work(session: CommandContext) -> None:
-            route = _path(app, await _engine_in_use(session, app, engine), "content")
+            request = routes.replace_database(app, await _engine_in_use(session, app, engine))
 
-            async def attempt(anyway: bool) -> Any:
+            async def attempt(anyway: bool) -> responses.Replaced:
                 with session.unstoppable("The load", app), session.waiting(f"loading {file}"):
                     body = {"path": path, "overwrite": anyway}
-                    return await session.client.ask("PUT", route, body)
+                    return await session.client.ask(request, body)
 
             replaced = await overwriting(session, overwrite, attempt)
             source = "the dump" if file == STDIN else file
@@ -413,10 +411,10 @@ def remove(
             question = f"Detach {what}?" if found["external"] else question
             require_confirmation(session.output, question, _line(words, overwrite=overwrite))
 
-        async def attempt(anyway: bool) -> Any:
+        async def attempt(anyway: bool) -> responses.Replaced:
             with session.unstoppable("The removal", app), session.waiting(f"removing {what}"):
-                route = _path(app, found["engine"], "remove")
-                return await session.client.ask("POST", route, {"overwrite": anyway})
+                request = routes.remove_database_with_copy(app, found["engine"])
+                return await session.client.ask(request, {"overwrite": anyway})
 
         removed = await overwriting(session, overwrite, attempt)
         done = f"Detached {what}." if found["external"] else f"Removed {what} with all its data."

@@ -15,12 +15,13 @@ import secrets
 import stat
 import subprocess
 import termios
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Any
 
 from ood.cli.apps.relay import Stream, own_terminal, relay
+from ood.cli.connection import responses
 from ood.cli.console.input import STDIN, read_text
 from ood.common import userfiles
 from ood.common.atomic import remedy
@@ -48,8 +49,6 @@ REDIS_ERROR = re.compile(
 REDIS_ERROR_BYTES_MAX = 1024
 """Output to keep for an error that arrives in two pieces."""
 
-Program = Mapping[str, Any]
-"""A :class:`~ood.model.logins.ClientProgram` as the API returns it."""
 Watch = Callable[[int, bytes], bytes]
 """``watch(target, data)`` sees each piece of a client's output, and returns it."""
 
@@ -60,7 +59,7 @@ class ProgramError(OodError):
     code = "database"
 
 
-def run_shell(program: Program) -> None:
+def run_shell(program: responses.ClientProgram) -> None:
     """Run a client on this process's terminal, or on the statements in its standard input.
 
     :raises ProgramError: it has failed, and has shown why.
@@ -74,7 +73,7 @@ def run_shell(program: Program) -> None:
     _check(program, status, b"")
 
 
-def write_dump(program: Program, file: str | None) -> list[str]:
+def write_dump(program: responses.ClientProgram, file: str | None) -> list[str]:
     """Write a dump to a file, which is only replaced by a complete one; None is standard output.
 
     :return: sentences on what it may lack.
@@ -135,7 +134,7 @@ def _replacing(file: str) -> Iterator[int]:
             os.unlink(name, dir_fd=above)
 
 
-def _run_script(program: Program) -> int:
+def _run_script(program: responses.ClientProgram) -> int:
     """Run a client on this process's standard input; return its status."""
     client = os.path.basename(program["arguments"][0])
     if client == "mongosh":  # its prompt would go on after errors, and exit with 0
@@ -159,7 +158,11 @@ def _run_script(program: Program) -> int:
 
 
 def _run(
-    program: Program, stdin: int, stdout: int, stderr: int, watch: Watch = lambda _, data: data
+    program: responses.ClientProgram,
+    stdin: int,
+    stdout: int,
+    stderr: int,
+    watch: Watch = lambda _, data: data,
 ) -> int:
     """Run a client without a terminal; return its status. One for SQL can't start programs.
 
@@ -183,13 +186,13 @@ def _run(
         return client.wait()
 
 
-def _dump_once(program: Program, output: int) -> None:
+def _dump_once(program: responses.ClientProgram, output: int) -> None:
     if altered := _dump(program, output):
         reason = f"the dump may lack rows: {', '.join(altered)} changed while it was written"
         raise ProgramError(reason, "try again after the migration, or dump into a FILE")
 
 
-def _dump_undisturbed(program: Program, file: int) -> list[str]:
+def _dump_undisturbed(program: responses.ClientProgram, file: int) -> list[str]:
     altered: list[str] = []
     for _ in range(ATTEMPTS):
         os.ftruncate(file, 0)
@@ -199,14 +202,14 @@ def _dump_undisturbed(program: Program, file: int) -> list[str]:
     return doubts(altered)
 
 
-def _dump(program: Program, output: int) -> list[str]:
+def _dump(program: responses.ClientProgram, output: int) -> list[str]:
     """Write a dump; return the tables that were altered meanwhile."""
     before = _layout(program)
     _run_checked(program, subprocess.DEVNULL, output)
     return altered_tables(before, _layout(program))
 
 
-def _layout(program: Program) -> list[str]:
+def _layout(program: responses.ClientProgram) -> list[str]:
     if not (query := program.get("layout")):
         return []
     with open(file_with(query["text"].encode()), "rb") as text, open(file_with(b""), "rb") as lines:
@@ -214,7 +217,7 @@ def _layout(program: Program) -> list[str]:
         return content_of(lines.fileno()).decode(errors="replace").splitlines()
 
 
-def _run_checked(program: Program, stdin: int, stdout: int) -> None:
+def _run_checked(program: responses.ClientProgram, stdin: int, stdout: int) -> None:
     errors = file_with(b"")
     try:
         _check(program, _run(program, stdin, stdout, errors), content_of(errors))
@@ -222,7 +225,7 @@ def _run_checked(program: Program, stdin: int, stdout: int) -> None:
         os.close(errors)
 
 
-def _run_on_terminal(program: Program) -> int:
+def _run_on_terminal(program: responses.ClientProgram) -> int:
     """Run a client on a terminal of its own, which is connected to this one; return its status."""
 
     def take_terminal() -> None:
@@ -239,7 +242,7 @@ def _run_on_terminal(program: Program) -> int:
 
 
 @contextmanager
-def _started(program: Program, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
+def _started(program: responses.ClientProgram, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
     """Start a client in a session of its own, with its secret in an anonymous file."""
     secret = file_with(program["secret"].encode())
     try:
@@ -276,7 +279,7 @@ def _working_directory(user: userfiles.Identity) -> str:
     return "/"
 
 
-def _check(program: Program, status: int, errors: bytes) -> None:
+def _check(program: responses.ClientProgram, status: int, errors: bytes) -> None:
     if status:
         why = " ".join(errors.decode("utf-8", "replace").split())
         name = os.path.basename(program["arguments"][0])

@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
 from ood.cli.console.text import age, decimal_size, moment
@@ -19,8 +20,6 @@ from ood.cli.session import CommandContext
 from ood.cli.status.describe import shared_remarks
 from ood.common.clock import wall_time
 from ood.errors import OodError, UnsafeError
-
-Answer = Mapping[str, Any]
 
 
 class Restoration:
@@ -36,7 +35,7 @@ class Restoration:
     async def unpack(self) -> None:
         """Write a site's files into a directory."""
         await self._plan()
-        result = await follow(self._session, "/backups/restore", self._order)
+        result = await follow(self._session, routes.restore_backup(), self._order)
         text = f"{self._order['directory']} contains {result['sites'][0]} {_as_of(result['time'])}."
         self._output.result(result, text)
         report_gaps(self._session.invocation, result["gaps"])
@@ -51,7 +50,7 @@ class Restoration:
         question = f"Restore {what}? If it still exists, ood moves it aside and restarts the app."
         if not yes and not confirm(question, default=True):
             raise click.Abort
-        result = await follow(self._session, "/backups/restore", self._order)
+        result = await follow(self._session, routes.restore_backup(), self._order)
         self._output.result(result, f"Restored {what}.")
         self._report_gaps(result)
         replaced = result["results"][site["name"]]
@@ -76,19 +75,19 @@ class Restoration:
             await self._show(result)
         _raise_problems(result)
 
-    async def _plan(self) -> Answer:
+    async def _plan(self) -> responses.RestorePlan:
         """Return the plan, and keep to its backups, even if another one is made meanwhile."""
-        plan = await ask_with_key(self._session, "/backups/plan", self._order)
+        plan = await ask_with_key(self._session, routes.plan_restore(), self._order)
         self._order |= {"machine": plan["machine"], "until": plan["until"]}
         return plan
 
-    async def _confirm(self, plan: Answer) -> None:
+    async def _confirm(self, plan: responses.RestorePlan) -> None:
         """Show what will be restored, and ask for confirmation.
 
         :raises UnconfirmedError: something would be replaced, and the user can't be prompted.
         """
         replaced = [site["name"] for site in plan["sites"] if site["exists"]]
-        if plan["settings"] and (await self._session.client.ask("GET", "/apps"))["apps"]:
+        if plan["settings"] and (await self._session.client.ask(routes.list_apps()))["apps"]:
             replaced.append("the settings")
         if not is_interactive(self._output) and not replaced:
             return
@@ -100,11 +99,11 @@ class Restoration:
         if not confirm(f"Restore now?{kept}", default=True):
             raise click.Abort
 
-    async def _attempt(self) -> Answer:
+    async def _attempt(self) -> responses.Restored:
         """Run the restore; if it is of one site, again once its obstacle is removed."""
         while True:
             try:
-                return await follow(self._session, "/backups/restore", self._order)
+                return await follow(self._session, routes.restore_backup(), self._order)
             except ApiError as error:
                 packages = error.error.get("packages")
                 unsafe = self._order["sites"] if error.code == UnsafeError.code else ()
@@ -142,7 +141,7 @@ class Restoration:
         self._order["overwrite"] += accepted
         return bool(accepted)
 
-    async def _show(self, result: Answer) -> None:
+    async def _show(self, result: responses.Restored) -> None:
         output = self._output
         if output.json:
             output.value(result)
@@ -155,17 +154,17 @@ class Restoration:
         self._report_gaps(result)
         # Where directories overlap, the last replacement has to be undone first.
         for replaced in reversed(result["results"].values()):
-            show_replaced(self._session, {**replaced, "gaps": ()})
-        apps = (await self._session.client.ask("GET", "/apps"))["apps"]
+            show_replaced(self._session, {**replaced, "gaps": []})
+        apps = (await self._session.client.ask(routes.list_apps()))["apps"]
         for text in shared_remarks(app for app in apps if app["name"] in result["sites"]):
             output.sentence(text)
 
-    def _report_gaps(self, result: Answer) -> None:
+    def _report_gaps(self, result: responses.Restored) -> None:
         report_gaps(self._session.invocation, result["gaps"])
         report_gaps(self._session.invocation, result["unrestored"], NOT_RESTORED)
 
 
-def _raise_problems(result: Answer) -> None:
+def _raise_problems(result: responses.Restored) -> None:
     problems = [f"{name} could not be restored: {why}" for name, why in result["failed"].items()]
     problems += (
         f"{name} was restored, but {why} (see: ood why {shlex.quote(name)})"
@@ -181,7 +180,7 @@ def _as_of(time: str) -> str:
     return f"as of {moment(time)} ({age(time, wall_time())} old)"
 
 
-def _described(plan: Answer) -> Iterator[str]:
+def _described(plan: responses.RestorePlan) -> Iterator[str]:
     yield f"From the backups of {plan['label']}:"
     for site in plan["sites"]:
         part = f", a component of {site['partOf']}" if site["partOf"] else ""
@@ -200,7 +199,7 @@ def _restored(times: Mapping[str, str]) -> Iterator[str]:
         yield f"Restored{' from an older backup,' if number else ''} {_as_of(time)}: {sites}"
 
 
-def _unchanged(answer: Answer) -> Iterator[str]:
+def _unchanged(answer: responses.RestorePlan | responses.Restored) -> Iterator[str]:
     """Yield lines about the apps that a plan or a result leaves unchanged."""
     if answer["done"]:
         yield (
@@ -214,14 +213,17 @@ def _unchanged(answer: Answer) -> Iterator[str]:
         )
 
 
-def _merged(first: Answer, second: Answer) -> Answer:
+def _merged(first: responses.Restored, second: responses.Restored) -> responses.Restored:
     """Combine the results of two attempts; only the second one's failures count."""
     return {
         **second,
-        **{
-            key: first[key] + second[key]
-            for key in ("sites", "replaced", "notes", "gaps", "unrestored")
-        },
-        **{key: first[key] | second[key] for key in ("times", "results", "otherParts")},
+        "sites": first["sites"] + second["sites"],
+        "replaced": first["replaced"] + second["replaced"],
+        "notes": first["notes"] + second["notes"],
+        "gaps": first["gaps"] + second["gaps"],
+        "unrestored": first["unrestored"] + second["unrestored"],
+        "times": first["times"] | second["times"],
+        "results": first["results"] | second["results"],
+        "otherParts": first["otherParts"] | second["otherParts"],
         "done": first["done"],
     }

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import takewhile
 from shlex import quote
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.progress import Steps, restarting
 from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
 from ood.cli.console.text import age
-from ood.cli.data.snapshots import Snapshot, app_and_parts, ask_snapshots, occasion, taken_at
+from ood.cli.data.snapshots import app_and_parts, ask_snapshots, occasion, taken_at
 from ood.cli.deploying.deploy import show_release
 from ood.cli.names import APP
 from ood.cli.omissions import NOT_RESTORED, report_gaps
@@ -93,13 +93,13 @@ async def rollback_command(
 
 async def _rollback(session: CommandContext, app: str, body: Mapping[str, object]) -> None:
     client, what = session.client, f"rolling {app} back"
-    steps = Steps(session.output, client.clock, what)
+    steps: Steps[responses.ChangedStatus] = Steps(session.output, client.clock, what)
     with restarting(client, session.output.err, app, what, steps.progress):
-        await client.stream("POST", f"{app_path(app, 'rollback')}?steps=true", body, steps.take)
+        await client.follow(routes.rollback_app(app), body, steps)
     status = steps.finished()
     show_release(session, status)
-    if status.get("replaced"):
-        show_replaced(session, status["replaced"])
+    if replaced := status.get("replaced"):
+        show_replaced(session, replaced)
 
 
 async def overwriting(
@@ -121,7 +121,7 @@ async def overwriting(
 
 
 def show_replaced(
-    session: CommandContext, replaced: Mapping[str, Any], lead: str = NOT_RESTORED
+    session: CommandContext, replaced: responses.Replaced, lead: str = NOT_RESTORED
 ) -> None:
     """Show the remarks on a replacement of data, what it has left out, and how to undo it."""
     report_gaps(session.invocation, replaced["gaps"], lead)
@@ -136,8 +136,8 @@ def show_replaced(
 def _confirmed(
     session: CommandContext,
     app: str,
-    snapshots: Sequence[Snapshot],
-    snapshot: Snapshot,
+    snapshots: Sequence[responses.Snapshot],
+    snapshot: responses.Snapshot,
     *,
     yes: bool,
 ) -> bool:
@@ -147,17 +147,19 @@ def _confirmed(
     """
     output, apps = session.output, " with ".join(filter(None, app_and_parts(app, snapshot)))
     release = f"release {snapshot['release']}" if snapshot["release"] else "its own directory"
-    what = "its database" if snapshot["partial"] else f"{release} and its data"
+    what = "its database" if snapshot.get("partial") else f"{release} and its data"
     what = (
-        what if snapshot["partial"] or app in (snapshot["apps"] or [app]) else "its code and data"
+        what
+        if snapshot.get("partial") or app in (snapshot.get("apps") or [app])
+        else "its code and data"
     )
-    reason = f", {occasion(snapshot)}" if snapshot["reason"] else ""
+    reason = f", {occasion(snapshot)}" if snapshot.get("reason") else ""
     output.remark(
         f"{apps} will be rolled back to {what} from {taken_at(snapshot)}{reason}. Data written in "
         f"the {age(snapshot['time'], wall_time())} since then will be replaced; ood keeps a "
         "snapshot of it. Visitors wait during the switch."
     )
-    for gap in snapshot["gaps"]:
+    for gap in snapshot.get("gaps", ()):
         output.remark(f"Not in that snapshot: {gap['text']}")
     if excluded := snapshot.get("excluded"):
         output.remark(f"Excluded from that snapshot, and left unchanged: {', '.join(excluded)}")
@@ -177,7 +179,7 @@ def _confirmed(
             f"The failed update at {taken_at(failed)} may have changed that data. For the data "
             f"from before it: {command_for(app, failed['name'])}"
         )
-    elif snapshot["kind"] == FAILED and (
+    elif snapshot.get("kind") == FAILED and (
         failed := _failed_before(app, snapshots, snapshot, until={UPDATE})
     ):
         output.remark(
@@ -201,33 +203,41 @@ def _confirmed(
 
 
 def _failed_before(
-    app: str, snapshots: Sequence[Snapshot], snapshot: Snapshot, until: set[str]
-) -> Snapshot | None:
+    app: str, snapshots: Sequence[responses.Snapshot], snapshot: responses.Snapshot, until: set[str]
+) -> responses.Snapshot | None:
     """Return the snapshot of the first failed migration that an update's snapshot follows.
 
     :param until: the kinds of commands that end the search, if they had all of the site's data.
     """
 
-    def ends(other: Snapshot) -> bool:
-        return other["kind"] in until and not other["partial"] and app in (other["apps"] or [app])
+    def ends(other: responses.Snapshot) -> bool:
+        return (
+            other.get("kind") in until
+            and not other.get("partial")
+            and app in (other.get("apps") or [app])
+        )
 
-    if snapshot["kind"] == REPLACED:
+    if snapshot.get("kind") == REPLACED:
         return None
     older = snapshots[snapshots.index(snapshot) + 1 :]
     series = takewhile(lambda other: not ends(other), older)
-    return next((other for other in reversed([*series]) if other["kind"] == FAILED), None)
+    return next((other for other in reversed([*series]) if other.get("kind") == FAILED), None)
 
 
-def _failed_since(snapshots: Sequence[Snapshot], snapshot: Snapshot) -> Snapshot | None:
+def _failed_since(
+    snapshots: Sequence[responses.Snapshot], snapshot: responses.Snapshot
+) -> responses.Snapshot | None:
     """Return the first snapshot of the latest updates, if they failed without a migration."""
-    newer = [other for other in snapshots[: snapshots.index(snapshot)] if other["kind"] != MANUAL]
-    series = [*takewhile(lambda other: other["kind"] == UNSTARTED, newer)]
+    newer = [
+        other for other in snapshots[: snapshots.index(snapshot)] if other.get("kind") != MANUAL
+    ]
+    series = [*takewhile(lambda other: other.get("kind") == UNSTARTED, newer)]
     return series[-1] if series else None
 
 
 def _chosen(
-    app: str, snapshots: Sequence[Snapshot], release: str | None, name: str | None
-) -> Snapshot:
+    app: str, snapshots: Sequence[responses.Snapshot], release: str | None, name: str | None
+) -> responses.Snapshot:
     """Return the snapshot with a name, or the one of a release, or the default.
 
     :raises NotFoundError: there is none.
@@ -242,12 +252,12 @@ def _chosen(
         automatic = (
             snapshot
             for snapshot in snapshots
-            if snapshot["kind"] != MANUAL and not snapshot["partial"]
+            if snapshot.get("kind") != MANUAL and not snapshot.get("partial")
         )
         found = [snapshot for snapshot in automatic if snapshot["release"] == wanted]
         # After failed updates, the default is the one of these that they haven't damaged.
-        own = (snapshot for snapshot in found if app in (snapshot["apps"] or [app]))
-        failures = takewhile(lambda snapshot: snapshot["kind"] in {FAILED, UNSTARTED}, own)
+        own = (snapshot for snapshot in found if app in (snapshot.get("apps") or [app]))
+        failures = takewhile(lambda snapshot: snapshot.get("kind") in {FAILED, UNSTARTED}, own)
         found, what = (
             [snapshot for snapshot in failures if snapshot["previous"]] or found,
             f"of {release}",

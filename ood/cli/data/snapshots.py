@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
 from shlex import join, quote
-from typing import Any
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.console.progress import Steps
 from ood.cli.console.prompts import require_confirmation
 from ood.cli.console.text import decimal_size, local_time
@@ -19,8 +18,6 @@ from ood.cli.root import command, group
 from ood.cli.session import CommandContext
 from ood.errors import NotFoundError
 from ood.model.copies import MANUAL, REPLACED, rollback_command
-
-Snapshot = Mapping[str, Any]
 
 snapshots = group(
     "snapshots",
@@ -54,13 +51,15 @@ async def copies_command(session: CommandContext, app: str) -> None:
 @click.argument("app", type=APP)
 async def take(session: CommandContext, app: str) -> None:
     """Take a snapshot of an app and its components, kept until you remove it."""
-    output, path = session.output, f"{app_path(app, 'copies')}?steps=true"
-    steps = Steps(output, session.client.clock, f"taking a snapshot of {app}")
+    output = session.output
+    steps: Steps[responses.Snapshot] = Steps(
+        output, session.client.clock, f"taking a snapshot of {app}"
+    )
     session.invocation.if_interrupted = (
         f"The snapshot continues in the background; see: {_listing(app)}"
     )
     with steps.progress:
-        await session.client.stream("POST", path, None, steps.take)
+        await session.client.follow(routes.take_snapshot(app), None, steps)
     taken = steps.finished()
     output.result(taken, f"Took snapshot {taken['name']} of {app} ({decimal_size(taken['size'])}).")
     report_gaps(session.invocation, taken["gaps"], "Not in the snapshot")
@@ -82,21 +81,20 @@ async def remove(session: CommandContext, app: str, name: str, *, yes: bool) -> 
     output, snapshot = session.output, by_name[name]
     if not yes:
         output.remark(f"That snapshot is from {taken_at(snapshot)}, {occasion(snapshot)}.")
-        if snapshot["kind"] == REPLACED or snapshot.get("hasLosses"):
+        if snapshot.get("kind") == REPLACED or snapshot.get("hasLosses"):
             output.remark("It may contain data that exists nowhere else.")
         if snapshot["previous"]:
             output.remark("It is the snapshot that a rollback with --data restores.")
         line = join(("ood", "snapshots", "remove", app, name))
         require_confirmation(output, "Remove it permanently?", line)
     with session.waiting(f"removing snapshot {name}"):
-        await session.client.ask("DELETE", f"{app_path(app, 'copies')}/{name}")
+        await session.client.ask(routes.remove_snapshot(app, name))
     output.result({"name": name, "removed": True}, f"Removed snapshot {name} of {app}.")
 
 
-async def ask_snapshots(session: CommandContext, app: str) -> Sequence[Snapshot]:
-    answer = await session.client.ask("GET", app_path(app, "copies"))
-    found: Sequence[Snapshot] = answer["copies"]
-    return found
+async def ask_snapshots(session: CommandContext, app: str) -> Sequence[responses.Snapshot]:
+    answer = await session.client.ask(routes.list_copies(app))
+    return answer["copies"]
 
 
 async def _show(session: CommandContext, app: str) -> None:
@@ -112,35 +110,35 @@ async def _show(session: CommandContext, app: str) -> None:
         output.sentence(f"To restore one: {rollback_command(app, example['name'])}")
 
 
-def _row(app: str, snapshot: Snapshot) -> list[str]:
+def _row(app: str, snapshot: responses.Snapshot) -> list[str]:
     reason, size = occasion(snapshot), decimal_size(snapshot["size"])
     if snapshot.get("inProgress"):
         size = "in progress"
-    elif snapshot["gaps"]:
+    elif snapshot.get("gaps"):
         reason += " (incomplete)"
     return [snapshot["name"], taken_at(snapshot), reason, _content(app, snapshot), size]
 
 
-def _content(app: str, snapshot: Snapshot) -> str:
+def _content(app: str, snapshot: responses.Snapshot) -> str:
     own, parts = app_and_parts(app, snapshot)
-    if snapshot["partial"]:
+    if snapshot.get("partial"):
         return f"the database of {parts}" if parts else "its database"
     return ", ".join(filter(None, (own and (snapshot["release"] or "its own directory"), parts)))
 
 
-def app_and_parts(app: str, snapshot: Snapshot) -> tuple[str, str]:
+def app_and_parts(app: str, snapshot: responses.Snapshot) -> tuple[str, str]:
     """Return the app's name if the snapshot contains it, and the parts that it contains."""
-    apps = snapshot["apps"] or [app]
+    apps = snapshot.get("apps") or [app]
     return app if app in apps else "", ", ".join(other for other in apps if other != app)
 
 
-def occasion(snapshot: Snapshot) -> str:
-    if snapshot["kind"] == MANUAL:
+def occasion(snapshot: responses.Snapshot) -> str:
+    if snapshot.get("kind") == MANUAL:
         return "taken manually"
-    return f"before {snapshot['reason'] or 'an update or a restore'}"
+    return f"before {snapshot.get('reason') or 'an update or a restore'}"
 
 
-def taken_at(snapshot: Snapshot) -> str:
+def taken_at(snapshot: responses.Snapshot) -> str:
     return f"{local_time(snapshot['time']):%Y-%m-%d %H:%M:%S}"
 
 

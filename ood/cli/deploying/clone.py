@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import routes
 from ood.cli.deploying.deploy import run_deployment, show_release, unisolated_option
 from ood.cli.names import APP, KeyAndValue
 from ood.cli.root import command
@@ -48,7 +48,7 @@ async def clone_command(session: CommandContext, app: str, name: str, **options:
     order = {key: options[key] for key in ("ref", "refresh", "unisolated") if options[key]}
     order |= {key: not options[f"no_{key}"] for key in ("data", "secrets", "start")}
     order |= {"name": name, "config": dict(options["settings"])}
-    steps = await run_deployment(session, app_path(app, "clones"), order)
+    steps = await run_deployment(session, routes.clone_app(app), order)
     cloned, output = steps.finished(), session.output
     if output.json:
         output.value({**cloned, "notes": steps.notes})

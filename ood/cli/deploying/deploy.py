@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 from shlex import quote
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 import msgspec
 from twisted.internet.defer import CancelledError
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
+from ood.cli.connection.requests import ProgressRequest
 from ood.cli.console.input import absolute
 from ood.cli.console.progress import Steps
 from ood.cli.console.prompts import ask_question, confirm, is_interactive
@@ -35,8 +36,10 @@ from ood.model.deployment.release import (
 )
 from ood.model.plan import Entry, PlanChanges
 
+T = TypeVar("T")
 
-class DeployProgress(Steps):
+
+class DeployProgress(Steps[T]):
     """Shows the steps of a deployment, whose result is the app's state.
 
     :param path: the request's path.
@@ -52,7 +55,7 @@ class DeployProgress(Steps):
     ) -> None:
         super().__init__(session.output, session.client.clock, "deploying")
         self.app, self.order = order.get("name") or path.split("/")[2], order
-        self.changed, self.migrated = True, False
+        self.migrated = False
         self.notes: list[str] = []
         self._is_new = path.endswith("/init") and not seen
         self._seen = seen
@@ -60,32 +63,28 @@ class DeployProgress(Steps):
         self._plans: list[PlanChanges] = []
         self._is_below_plan = False  # where a note would pass for a line of the plan
 
-    def outcome(self) -> dict[str, Any]:
-        """Return the app's state, with what the deployment has reported."""
-        assert self.result is not None, "it succeeded"
+    def json_fields(self: DeployProgress[responses.Deployed]) -> dict[str, object]:
+        """Return the fields that ``--json`` adds to the status of the deployed app."""
         plans = {"planChanges": msgspec.to_builtins(self._plans)} if self._plans else {}
-        return {**self.result, "changed": self.changed, "notes": self.notes, **plans}
+        return {"changed": self.finished().get("changed", True), "notes": self.notes, **plans}
 
-    def take(self, event: dict[str, Any]) -> None:
-        if "app" in event:
-            self.result = event["app"]
-            self.changed = event.get("changed", True)
-        elif "plan" in event:
-            self._take_plan(msgspec.convert(event["plan"], PlanChanges))
-        elif event.get("note"):
-            self.notes.append(event["note"])
+    def on_step(self, step: responses.Step) -> None:
+        if "plan" in step:
+            self._take_plan(msgspec.convert(step["plan"], PlanChanges))
+        elif note := step.get("note"):
+            self.notes.append(note)
             if not self._output.json:
                 self.progress.clear()
                 if self._is_below_plan:
                     self._output.say("Notes:")
                     self._is_below_plan = False
-                self._output.sentence(f"  {event['note']}")
+                self._output.sentence(f"  {note}")
                 self._output.flush()
         else:
-            super().take(event)
-            if self._shows_log and event.get("line"):
+            super().on_step(step)
+            if self._shows_log and step["line"]:
                 self.progress.clear()
-                self._output.err.write(f"{'':10}{visible(event['line'])}\n")
+                self._output.err.write(f"{'':10}{visible(step['line'])}\n")
             self._is_below_plan = False
             self.migrated |= self.step.startswith(MIGRATING)
 
@@ -103,14 +102,14 @@ class DeployProgress(Steps):
 
 async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
     """:param order: parameters for the API, with the source as it was typed."""
-    path, body = app_path(app, "deploy"), with_source(session, order)
+    request, body = routes.deploy_app(app), with_source(session, order)
     async with AsyncExitStack() as stack:
         if session.invocation.is_by_url and (body["source"] or "").startswith("/"):
             from ood.cli.deploying.upload import uploaded
 
             body["source"] = await stack.enter_async_context(uploaded(session, body["source"]))
-        steps = await run_deployment(session, path, body)
-    show_release(session, steps.outcome())
+        steps = await run_deployment(session, request, body)
+    show_release(session, steps.finished()["app"], steps.json_fields())
 
 
 def with_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, Any]:
@@ -124,26 +123,27 @@ def with_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, 
 
 async def run_deployment(
     session: CommandContext,
-    path: str,
+    request: ProgressRequest[T],
     body: dict[str, Any],
     *,
     seen: Sequence[Entry] = (),
     installs: bool = True,
-) -> DeployProgress:
+) -> DeployProgress[T]:
     """Create a release or plan one, prompting for answers as needed.
 
     :param installs: whether to install missing system packages.
     :raises OodError: the deployment failed, or the user can't be prompted.
     """
+    path = request.path
     installed: list[list[str]] = []
     asks = path.endswith("/deploy") and "snapshot" not in body and is_interactive(session.output)
     clones = path.endswith(("/clones", "/rehearsal")) and is_interactive(session.output)
     if asks:
         body = {**body, "snapshot": SNAPSHOT_REQUIRED}
     while True:
-        steps = DeployProgress(session, path, body, seen)
+        steps: DeployProgress[T] = DeployProgress(session, path, body, seen)
         try:
-            await _attempt(session, path, steps)
+            await _attempt(session, request, steps)
         except ApiError as error:  # it came before the first step
             if not (asks or clones):
                 raise
@@ -173,17 +173,19 @@ def _predates_snapshot_option(error: ApiError) -> bool:
     return any(fault["key"] == "snapshot" for fault in error.error.get("faults", ()))
 
 
-async def _attempt(session: CommandContext, path: str, steps: DeployProgress) -> None:
+async def _attempt(
+    session: CommandContext, request: ProgressRequest[T], steps: DeployProgress[T]
+) -> None:
     app = steps.app
     try:
         with steps.progress:
-            await session.client.stream("POST", path, steps.order, steps.take)
+            await session.client.follow(request, steps.order, steps)
     except CancelledError:
         if steps.step in UNCANCELLABLE_STEPS:
             session.output.remark(
                 f"The deployment will finish anyway; see: ood releases {quote(app)}"
             )
-        elif path.endswith("/deploy"):
+        elif request.path.endswith("/deploy"):
             session.output.remark("Cancelled; the current release stays in use")
             if steps.migrated:
                 session.output.remark(
@@ -208,10 +210,14 @@ def _remote_source(source: str | None) -> str | None:
     raise LocalOnlyError(f"{source} is a local path, but ood runs on a remote server", hint)
 
 
-def show_release(session: CommandContext, status: Mapping[str, Any]) -> None:
+def show_release(
+    session: CommandContext,
+    status: responses.AppStatus,
+    json_fields: Mapping[str, object] | None = None,
+) -> None:
     note_readiness(session, status)
     if session.output.json:
-        session.output.value(status)
+        session.output.value({**status, **(json_fields or {})})
         return
     release = f"release {status['release']}" if status["release"] else "its own directory"
     if session.output.terminal:
@@ -287,8 +293,8 @@ def deploy_command(invocation: Invocation, /, app: str, *, on_push: bool, **opti
 
 async def deploy_on_push(session: CommandContext, app: str) -> None:
     """Enable deployment of pushes, and show the webhook's configuration."""
-    hook = await session.client.ask("GET", app_path(app, "push-hook"))
-    changed = await session.client.ask("PATCH", app_path(app), {"onPush": True})
+    hook = await session.client.ask(routes.get_push_hook(app))
+    changed = await session.client.ask(routes.change_app(app), {"onPush": True})
     output = session.output
     if output.json:
         output.value({**hook, "changed": changed["changed"]})
@@ -299,7 +305,7 @@ async def deploy_on_push(session: CommandContext, app: str) -> None:
     output.sentence(f"To turn it off: ood config -a {quote(app)} --unset onPush")
 
 
-def show_webhook(session: CommandContext, hook: dict[str, str], events: str) -> None:
+def show_webhook(session: CommandContext, hook: responses.PushHook, events: str) -> None:
     output = session.output
     output.say("Add this webhook to the repository (GitHub, GitLab, Bitbucket, Gitea, Forgejo):")
     output.say(f"  URL     {hook['url']}")
@@ -346,7 +352,7 @@ async def update_command(session: CommandContext, app: str, **options: bool) -> 
 
 
 async def _rehearse(session: CommandContext, app: str, *, unisolated: bool) -> None:
-    steps = await run_deployment(session, app_path(app, "rehearsal"), {"unisolated": unisolated})
+    steps = await run_deployment(session, routes.rehearse_update(app), {"unisolated": unisolated})
     output = session.output
     if output.json:
         output.value(steps.finished())
@@ -361,7 +367,7 @@ async def _rehearse(session: CommandContext, app: str, *, unisolated: bool) -> N
 @click.argument("app", type=APP)
 async def releases_command(session: CommandContext, app: str) -> None:
     """Show an app's releases, newest first."""
-    answer = await session.client.ask("GET", app_path(app, "releases"))
+    answer = await session.client.ask(routes.list_releases(app))
     if session.output.json:
         session.output.value(answer)
     elif answer["releases"]:

@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.console.prompts import ROOT, confirm_root, is_interactive
 from ood.cli.deploying.deploy import run_deployment, with_source
 from ood.cli.deploying.plan_review import Reviewed, review
@@ -47,7 +47,7 @@ def init_from_source(
     invocation.run(work)
 
 
-async def offer_sleep(session: CommandContext, app: str, status: Mapping[str, Any]) -> None:
+async def offer_sleep(session: CommandContext, app: str, status: responses.AppStatus) -> None:
     """If memory is short, offer to let a new app sleep while it has no visitors."""
     for advice in status.get("advice", ()):
         if advice["key"] == "instances":
@@ -62,22 +62,22 @@ async def _init(
     output = session.output
     body = with_source(session, order)
     body, seen = await review(session, app, body) if reviews else Reviewed(body)
-    steps = await run_deployment(session, app_path(app, "init"), body, seen=seen)
-    assert steps.result is not None, "it succeeded"
+    steps = await run_deployment(session, routes.init_app_from(app), body, seen=seen)
+    status = steps.finished()["app"]
     if output.json:
-        output.value(steps.outcome())
-        if not steps.result["running"] and steps.result["job"] is None:
-            await show_readiness(session, steps.result)
-    elif steps.result["job"] is not None:
-        output.say(f"{app} is ready: {job_sentence(steps.result)}")
-    elif steps.result["running"]:
-        output.say(f"{app} is running: {' '.join(steps.result['urls'][:1])}")
+        output.value({**status, **steps.json_fields()})
+        if not status["running"] and status["job"] is None:
+            await show_readiness(session, status)
+    elif status["job"] is not None:
+        output.say(f"{app} is ready: {job_sentence(status)}")
+    elif status["running"]:
+        output.say(f"{app} is running: {' '.join(status['urls'][:1])}")
     else:
-        await offer_sleep(session, app, steps.result)
-        await show_readiness(session, steps.result)
+        await offer_sleep(session, app, status)
+        await show_readiness(session, status)
 
 
-async def show_readiness(session: CommandContext, status: Mapping[str, Any]) -> None:
+async def show_readiness(session: CommandContext, status: responses.AppStatus) -> None:
     """Say whether a stopped app can be started, or what its database lacks.
 
     A missing database leaves the exit status at 0: scripts go on with ``&& ood database add``.
@@ -92,26 +92,28 @@ async def show_readiness(session: CommandContext, status: Mapping[str, Any]) -> 
 
 async def _lack(session: CommandContext, app: str, start: str, *, is_part: bool) -> str:
     """Describe what the build of an app has found missing; empty if nothing."""
-    releases = (await session.client.ask("GET", app_path(app, "releases")))["releases"]
-    current: Mapping[str, Any] = next((record for record in releases if record["current"]), {})
+    releases = (await session.client.ask(routes.list_releases(app)))["releases"]
+    current = next((record for record in releases if record["current"]), None)
+    if current is None:
+        return ""
     subject = f"its component {app}" if is_part else "it"
     # SQL comes last, because adding it builds the app, which may need the others.
     missing = sorted(current.get("missingDatabases", ()), key=lambda engine: engine in SQL)
     if missing:
-        known = (await session.client.ask("GET", "/databases"))["databases"]
+        known = (await session.client.ask(routes.list_databases()))["databases"]
         added = {database["engine"] for database in known if database["app"] == app}
         missing = [engine for engine in missing if engine not in added]
     if missing and not is_part:
         from ood.model.apps.tasks import replace_part_command
 
-        settings = await session.client.ask("GET", app_path(app, "config"))
+        settings = await session.client.ask(routes.get_app_config(app))
         if command := replace_part_command(app, settings):
             return f"deployed, but lacks the database of {settings['partOf']}. Next: {command}"
     if missing:
         titles = " and ".join(TITLES[engine] for engine in missing)
         adding = " && ".join(f"ood database add {quote(app)} {quote(engine)}" for engine in missing)
         return f"deployed, but {subject} seems to need {titles}. Next: {adding} && {start}"
-    if (current.get("tables") or {}).get("failure"):
+    if (setup := current.get("tables")) and setup["failure"]:
         session.invocation.is_incomplete = True
         tables = f"the tables of {subject}" if is_part else "its tables"
         return f"not ready: {tables} are not set up. If they are created at startup: {start}"

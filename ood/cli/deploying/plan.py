@@ -7,14 +7,15 @@ import os
 import secrets
 from collections.abc import Mapping
 from shlex import quote
-from typing import Any
+from typing import Any, TypeVar, cast
 
 import click
 import msgspec
 from click.shell_completion import CompletionItem
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
+from ood.cli.connection.requests import ProgressRequest
 from ood.cli.console.output import Output
 from ood.cli.deploying.deploy import run_deployment, with_source
 from ood.cli.deploying.plan_text import INDENT, plans_in, show_entries, show_suggestions
@@ -25,6 +26,8 @@ from ood.cli.session import CommandContext, Invocation
 from ood.model.deployment.release import PLANNING
 from ood.model.logins import DATABASE
 from ood.model.plan import COMMANDS, SKIP, SKIPPABLE, Plan
+
+T = TypeVar("T")
 
 UNNAMED = "APP"
 """Stands for the name of the app in the plan of a source."""
@@ -60,9 +63,9 @@ def plan_command(invocation: Invocation, /, app: str, *, current: bool, **option
         if current:
             await _show_current(session, name)
             return
-        apps = {one["name"] for one in (await session.client.ask("GET", "/apps"))["apps"]}
+        apps = {one["name"] for one in (await session.client.ask(routes.list_apps()))["apps"]}
         if name not in apps and options["source"]:
-            result = await _dry_run(session, app_path(name, "first-plan"), order)
+            result = await _dry_run(session, routes.plan_new_app(name), order)
             _show(session.output, name, plans_in(result), is_new=True)
         elif name not in apps and (":" in app or "/" in app or os.path.exists(app)):
             await _show_unnamed(session, {**order, "source": app})
@@ -85,28 +88,31 @@ def _order(options: Mapping[str, Any]) -> dict[str, Any]:
     return order
 
 
-async def _dry_run(session: CommandContext, path: str, order: Mapping[str, Any]) -> Any:
-    return (await run_deployment(session, path, with_source(session, order), installs=False)).result
+async def _dry_run(
+    session: CommandContext, request: ProgressRequest[responses.Plans], order: Mapping[str, Any]
+) -> responses.Plans:
+    steps = await run_deployment(session, request, with_source(session, order), installs=False)
+    return steps.finished()
 
 
 async def _show_unnamed(session: CommandContext, order: Mapping[str, Any]) -> None:
     name = f"plan-{secrets.token_hex(4)}"  # no other dry run or deleted app has it
     try:
-        result = await _dry_run(session, app_path(name, "first-plan"), order)
+        result = await _dry_run(session, routes.plan_new_app(name), order)
     except ApiError as error:
         raise ApiError(_unnamed(error.error, name)) from None
     _show(session.output, UNNAMED, plans_in(_unnamed(result, name)), is_new=True)
 
 
-def _unnamed(answer: object, name: str) -> Any:
-    return json.loads(json.dumps(answer).replace(name, UNNAMED))  # noqa: TID251 - ood's own
+def _unnamed(answer: T, name: str) -> T:
+    return cast(T, json.loads(json.dumps(answer).replace(name, UNNAMED)))  # noqa: TID251 - ood's own
 
 
 async def _show_next(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
     output = session.output
-    has_release = (await session.client.ask("GET", app_path(app)))["release"]
+    has_release = (await session.client.ask(routes.get_app(app)))["release"]
     try:
-        result = await _dry_run(session, app_path(app, "plan"), order)
+        result = await _dry_run(session, routes.plan_deployment(app), order)
     except ApiError as error:
         if order or not has_release or error.step.endswith(PLANNING):
             raise
@@ -120,14 +126,14 @@ async def _show_next(session: CommandContext, app: str, order: Mapping[str, Any]
 
 
 async def _show_current(session: CommandContext, app: str) -> None:
-    status = await session.client.ask("GET", app_path(app))
+    status = await session.client.ask(routes.get_app(app))
     if not status["release"] and not session.output.json:
         session.output.sentence(
             f"{app} has no release, so only its settings apply: ood config -a {quote(app)}"
         )
         return
     plans = {
-        name: msgspec.convert(await session.client.ask("GET", app_path(name, "plan")), Plan)
+        name: msgspec.convert(await session.client.ask(routes.get_plan(name)), Plan)
         for name in (app, *status.get("parts", ()))
     }
     _show(session.output, app, plans, is_current=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from ood.api.types import app_path
+from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
 from ood.cli.console.prompts import ask_line, ask_secret, confirm, interruptible_prompt, is_attended
@@ -48,14 +48,14 @@ class Reviewed(NamedTuple):
 
 async def review(session: CommandContext, app: str, order: Order) -> Reviewed:
     """Show the plan of a new app until the user accepts it."""
-    output, path = session.output, app_path(app, "first-plan")
+    output, request = session.output, routes.plan_new_app(app)
     try:
-        run = await run_deployment(session, path, order)
+        run = await run_deployment(session, request, order)
     except ApiError as error:
         if error.code not in LEFT_TO_INIT:
             raise
         return Reviewed(order)
-    plans, asks = plans_in(run.result), is_attended()
+    plans, asks = plans_in(run.finished()), is_attended()
     _show(output, app, plans)
     prompt = "Press Enter to accept, or type a number or a setting to change"
     answer = ""
@@ -65,11 +65,11 @@ async def review(session: CommandContext, app: str, order: Order) -> Reviewed:
         corrected = _corrected(output, run.order, _changeable(app, plans), answer)
         if corrected != run.order:
             try:
-                run = await run_deployment(session, path, corrected)
+                run = await run_deployment(session, request, corrected)
             except ApiError as error:
                 output.remark(f"Not changed: {error.message}")
             else:
-                plans = plans_in(run.result)
+                plans = plans_in(run.finished())
                 _show(output, app, plans)
         answer = ask_line(prompt)
     return Reviewed(run.order, [entry for plan in plans.values() for entry in plan.entries])

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from shlex import quote
-from typing import Any
 
 import msgspec
 
+from ood.cli.connection import responses
 from ood.cli.console.output import Output
 from ood.cli.console.text import visible
 from ood.model.plan import DATABASE, KINDS, SETTING, VARIABLE, Entry, Plan, PlanChanges, Suggestion
@@ -21,9 +21,8 @@ _KIND_WIDTH = max(map(len, KINDS))
 _SEPARATORS = {DATABASE: " -> ", VARIABLE: "=", SETTING: " "}
 
 
-def plans_in(result: Mapping[str, Any] | None) -> dict[str, Plan]:
+def plans_in(result: responses.Plans) -> dict[str, Plan]:
     """Return the plans in the result of a dry run, by app."""
-    assert result is not None, "it succeeded"
     return msgspec.convert(result["plans"], dict[str, Plan])
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.console.input import STDIN, read_line
 from ood.cli.console.prompts import ask_secret, confirm, is_interactive
 from ood.cli.console.text import moment
@@ -35,8 +35,8 @@ preview.implied = "list"
 @click.argument("app", type=APP)
 async def list_previews(session: CommandContext, app: str) -> None:
     """List an app's previews, with their password."""
-    config, output = await session.client.ask("GET", app_path(app, "config")), session.output
-    apps = (await session.client.ask("GET", "/apps"))["apps"]
+    config, output = await session.client.ask(routes.get_app_config(app)), session.output
+    apps = (await session.client.ask(routes.list_apps()))["apps"]
     found = [status for status in apps if status.get("previewOf") == app]
     if output.json:
         output.value({"previews": found, **_login(config)})
@@ -49,16 +49,16 @@ async def list_previews(session: CommandContext, app: str) -> None:
         _show_login(session, config)
 
 
-def _row(status: dict[str, Any]) -> list[str]:
+def _row(status: responses.AppStatus) -> list[str]:
     address = next(iter(status["urls"]), status["name"])
     return [status["previewBranch"], address, status["state"], moment(status["previewExpires"])]
 
 
-def _login(config: dict[str, Any]) -> dict[str, Any]:
+def _login(config: responses.App) -> dict[str, str | None]:
     return {"user": USER, "password": config.get("previewPassword")}
 
 
-def _show_login(session: CommandContext, config: dict[str, Any]) -> None:
+def _show_login(session: CommandContext, config: responses.App) -> None:
     session.output.say(f"  User      {USER}")
     session.output.say(f"  Password  {config['previewPassword']}")
 
@@ -88,8 +88,8 @@ async def enable(session: CommandContext, app: str, *, forge_token: bool, **opti
     Options that you omit keep their current values.
     """
     client, output = session.client, session.output
-    hook = await client.ask("GET", app_path(app, "push-hook"))
-    config = await client.ask("GET", app_path(app, "config"))
+    hook = await client.ask(routes.get_push_hook(app))
+    config = await client.ask(routes.get_app_config(app))
     options["branches"] = options["branches"] or config.get("previewBranches") or "*"
     options["unisolated"] = options["unisolated"] or None
     changes = {
@@ -103,7 +103,8 @@ async def enable(session: CommandContext, app: str, *, forge_token: bool, **opti
         output.value({**hook, **_login(config), "changed": config["changed"]})
         return
     data, secrets = (
-        "with" if config[f"preview{key}"] else "without" for key in ("Data", "Secrets")
+        "with" if is_cloned else "without"
+        for is_cloned in (config["previewData"], config["previewSecrets"])
     )
     output.sentence(
         f"Branches that match {', '.join(config['previewBranches'])} get a clone of "
@@ -115,20 +116,20 @@ async def enable(session: CommandContext, app: str, *, forge_token: bool, **opti
     output.sentence("Previews need a wildcard DNS record; see: ood help previews")
 
 
-async def _change(session: CommandContext, app: str, changes: dict[str, Any]) -> Any:
+async def _change(session: CommandContext, app: str, changes: dict[str, Any]) -> responses.App:
     try:
-        return await session.client.ask("PATCH", app_path(app), changes)
+        return await session.client.ask(routes.change_app(app), changes)
     except OodError as error:
         may_ask = error.code == UnisolatedError.code and is_interactive(session.output)
         if not (may_ask and confirm(f"{error.message}. Continue anyway?")):
             raise
-    return await session.client.ask("PATCH", app_path(app), {**changes, "previewUnisolated": True})
+    return await session.client.ask(routes.change_app(app), {**changes, "previewUnisolated": True})
 
 
 @command("disable", "ood preview disable shop.example", parent=preview)
 @click.argument("app", type=APP)
 async def disable(session: CommandContext, app: str) -> None:
     """Turn previews off, and remove them with their data."""
-    config = await session.client.ask("PATCH", app_path(app), {"previewBranches": None})
+    config = await session.client.ask(routes.change_app(app), {"previewBranches": None})
     text = f"Previews of {app} are off; any that exist are being removed."
     session.output.result({"changed": config["changed"]}, text)

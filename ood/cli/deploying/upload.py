@@ -10,6 +10,7 @@ from tempfile import TemporaryFile
 from typing import IO
 
 from ood.api.types import UPLOAD_PIECE_BYTES
+from ood.cli.connection import responses, routes
 from ood.cli.console.text import decimal_size
 from ood.cli.session import CommandContext
 from ood.common.programs import run_program
@@ -31,33 +32,34 @@ async def uploaded(session: CommandContext, path: str) -> AsyncIterator[str]:
         with TemporaryFile() if is_directory else open(path, "rb") as file:
             if is_directory:
                 _pack(path, file)
-            target, source = await _send(session, f"{name}.tar.gz" if is_directory else name, file)
+            upload = await _send(session, f"{name}.tar.gz" if is_directory else name, file)
     except OSError as error:
         raise OodError(f"can't upload {error.filename or path}: {error.strerror}") from None
     try:
-        yield source
+        yield upload["path"]
     except OodError:  # not after Ctrl-C, when no request can be sent; uploads expire
-        await _remove(session, target)
+        await _remove(session, upload)
         raise
-    await _remove(session, target)
+    await _remove(session, upload)
 
 
-async def _remove(session: CommandContext, target: str) -> None:
+async def _remove(session: CommandContext, upload: responses.Upload) -> None:
     with suppress(OodError):
-        await session.client.ask("DELETE", target)
+        await session.client.ask(routes.remove_upload(upload["upload"]))
 
 
-async def _send(session: CommandContext, name: str, file: IO[bytes]) -> tuple[str, str]:
-    """Return the upload's path in the API, and on the server."""
+async def _send(session: CommandContext, name: str, file: IO[bytes]) -> responses.Upload:
     size = file.seek(0, os.SEEK_END)
     file.seek(0)
-    upload = await session.client.ask("POST", "/uploads", {"name": name, "size": size})
-    target = f"/uploads/{upload['upload']}"
+    upload = await session.client.ask(routes.begin_upload(), {"name": name, "size": size})
+    request = routes.add_to_upload(upload["upload"])
     if not session.output.json:
         session.output.remark(f"Uploading {name} ({decimal_size(size)})")
     for offset in range(0, size, UPLOAD_PIECE_BYTES):
-        await session.client.ask("PUT", f"{target}?offset={offset}", file.read(UPLOAD_PIECE_BYTES))
-    return target, upload["path"]
+        await session.client.ask(
+            request.with_query({"offset": offset}), file.read(UPLOAD_PIECE_BYTES)
+        )
+    return upload
 
 
 def _pack(directory: str, file: IO[bytes]) -> None:

@@ -25,7 +25,7 @@ def check_apps(facts: MachineFacts) -> Iterator[Finding]:
 def check_names(facts: MachineFacts) -> Iterator[Finding]:
     """Check that each public name resolves to this machine or to a cluster member."""
     addresses, target = facts.addresses, "this server"
-    for one in facts.cluster.get("machines", ()):
+    for one in facts.members:
         addresses, target = (
             addresses | {one["address"], *one.get("addresses", ())},
             "a cluster member",

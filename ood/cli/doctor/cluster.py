@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from shlex import quote
-from typing import Any
 
+from ood.cli.connection import responses
 from ood.cli.console.text import count
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
 
@@ -19,8 +19,8 @@ failure.
 
 def check_majority(facts: MachineFacts) -> Iterator[Finding]:
     """Check that the cluster has a quorum, and would keep it if another machine failed."""
-    machines = facts.cluster.get("machines", ())
-    if not machines:
+    machines = facts.members
+    if facts.cluster is None or not machines:
         return
     total, needed = len(machines), len(machines) // 2 + 1
     unreachable = [one["name"] for one in machines if not one["answers"]]
@@ -45,7 +45,7 @@ def check_majority(facts: MachineFacts) -> Iterator[Finding]:
 
 def check_data(facts: MachineFacts) -> Iterator[Finding]:
     """Check that no app that runs on several machines keeps data in local files."""
-    servers = [one["name"] for one in facts.cluster.get("machines", ()) if not one["witness"]]
+    servers = [one["name"] for one in facts.members if not one["witness"]]
     for name, app in facts.configured.items():
         if app.is_program and app.shared and len(app.machines or servers) > 1:
             text = f"{name} has separate files on each server: {', '.join(app.shared)}"
@@ -57,7 +57,7 @@ def check_machines(facts: MachineFacts) -> Iterator[Finding]:
     """Check that cluster programs run everywhere, clocks and versions agree, and member
     certificates aren't about to expire.
     """
-    for one in facts.cluster.get("machines", ()):
+    for one in facts.members:
         listed = one["name"] in facts.subjects("cluster")
         for text in () if listed else one.get("troubles", ()):
             fix = f"on {one['name']}, see: journalctl -u ood -n 50"
@@ -85,7 +85,7 @@ def check_floating(facts: MachineFacts) -> Iterator[Finding]:
             )
 
 
-def _clock(one: Mapping[str, Any]) -> Iterator[Finding]:
+def _clock(one: responses.MachineListMachine) -> Iterator[Finding]:
     ahead = one["clockAheadMs"]
     if abs(ahead) > CLOCK_SKEW_MS_MAX:
         how = "ahead of" if ahead > 0 else "behind"
@@ -93,7 +93,7 @@ def _clock(one: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(WARN, "clock", text, "on both servers: timedatectl set-ntp true")
 
 
-def _version(one: Mapping[str, Any], facts: MachineFacts) -> Iterator[Finding]:
+def _version(one: responses.MachineListMachine, facts: MachineFacts) -> Iterator[Finding]:
     if facts.service_version and one["version"] != facts.service_version:
         text = (
             f"{one['name']} runs ood {one['version']}, but this server runs {facts.service_version}"
@@ -101,7 +101,7 @@ def _version(one: Mapping[str, Any], facts: MachineFacts) -> Iterator[Finding]:
         yield Finding(WARN, "version", text, "install the same version on all servers")
 
 
-def _certificate(one: Mapping[str, Any], days: int) -> Iterator[Finding]:
+def _certificate(one: responses.MachineListMachine, days: int) -> Iterator[Finding]:
     if days < EXPIRY_WARNING_DAYS:
         text = f"the cluster certificate of {one['name']} expires in {count(days, 'day')}"
         fix = f"on {one['name']}, restart ood; if that doesn't renew it: journalctl -u ood -n 50"

@@ -5,17 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import asdict
-from typing import Any
+from typing import TypeVar
 
+from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
+from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output, adapt_sudo
 from ood.cli.console.text import count
 from ood.cli.doctor import apps, cluster, confinement, exposure, firewall, machine, service
-from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
+from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts, ServiceAnswers
 from ood.cli.doctor.gather import gather
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import OodError
+
+T = TypeVar("T")
 
 CHECKS: tuple[Callable[[MachineFacts], Iterator[Finding]], ...] = (
     service.check_service,
@@ -80,30 +84,35 @@ class UnhealthyError(OodError):
     code = "unhealthy"
 
 
-def ask(invocation: Invocation) -> tuple[dict[str, Any], OodError | None]:
+def ask(invocation: Invocation) -> tuple[ServiceAnswers, OodError | None]:
     """Query the service; return its answers, and the error if the query failed."""
-    answers: dict[str, Any] = {}
+    answers: ServiceAnswers = {}
 
     async def work(session: CommandContext) -> None:
 
-        client = session.client
-        version = await client.ask("GET", "/version", timeout=ANSWER_SECONDS)
-        answers["version"] = version["ood"]
-        answers["settings"] = await client.ask("GET", "/settings", timeout=ANSWER_SECONDS)
-        for what in ("problems", "apps", "certificates"):
-            with suppress(ApiError):  # the service may lack this route
-                answers.update(await client.ask("GET", f"/{what}", timeout=ANSWER_SECONDS))
+        async def get(request: Request[T]) -> T:
+            return await session.client.ask(request, timeout=ANSWER_SECONDS)
+
+        is_cluster = False
+        answers["version"] = (await get(routes.get_version()))["ood"]
+        answers["settings"] = await get(routes.get_settings())
+        with suppress(ApiError):  # the service may lack this route, or one of those below
+            answers["problems"] = (await get(routes.list_problems()))["problems"]
+        with suppress(ApiError):
+            apps = await get(routes.list_apps())
+            answers["apps"], is_cluster = apps["apps"], "machines" in apps
+        with suppress(ApiError):
+            answers["certificates"] = (await get(routes.list_certificates()))["certificates"]
         with suppress(OodError):
-            answers["backups"] = await client.ask("GET", "/backups", timeout=ANSWER_SECONDS)
-            answers.update(await client.ask("GET", "/backups/gaps", timeout=ANSWER_SECONDS))
+            answers["backups"] = await get(routes.get_backups())
+            answers["gaps"] = (await get(routes.list_backup_gaps()))["gaps"]
         with suppress(OodError):
-            path = "/databases/connections"
-            answers.update(await client.ask("GET", path, timeout=ANSWER_SECONDS))
+            answers["connections"] = (await get(routes.list_connections()))["connections"]
         with suppress(OodError):
-            answers["confinement"] = await client.ask("GET", "/confinement", timeout=ANSWER_SECONDS)
-        if "machines" in answers:
-            answers["cluster"] = await client.ask("GET", "/machines", timeout=ANSWER_SECONDS)
-            answers.update(await client.ask("GET", "/cluster/addresses", timeout=ANSWER_SECONDS))
+            answers["confinement"] = await get(routes.get_confinement())
+        if is_cluster:
+            answers["cluster"] = await get(routes.list_machines())
+            answers["addresses"] = (await get(routes.list_addresses()))["addresses"]
 
     try:
         invocation.run(work)

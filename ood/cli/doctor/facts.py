@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any
+from typing import Any, TypedDict
 
+from ood.cli.connection import responses
 from ood.cli.console.text import local_time
 from ood.common.clock import wall_time
 from ood.model.document import App, Document
@@ -98,6 +99,22 @@ class Unit:
     keeps: bool = False
 
 
+class ServiceAnswers(TypedDict, total=False):
+    """The service's responses to ``ood doctor``; a key is absent if its request has failed."""
+
+    version: str
+    settings: responses.Settings
+    problems: list[responses.Problem]
+    apps: list[responses.AppStatus]
+    certificates: list[responses.CertificateStatus]
+    backups: responses.BackupStatus
+    gaps: list[responses.Gap]
+    connections: list[responses.Connections]
+    confinement: responses.ConfinementStatus
+    cluster: responses.MachineList
+    addresses: list[responses.AddressStatus]
+
+
 @dataclass(frozen=True)
 class MachineFacts:
     """All facts about a machine.
@@ -151,14 +168,14 @@ class MachineFacts:
     service_fix: str = ""
     forbidden: bool = False
     service_pids: tuple[int, ...] = ()
-    statuses: tuple[Mapping[str, Any], ...] = ()
-    problems: tuple[Mapping[str, Any], ...] = ()
-    cluster: Mapping[str, Any] = field(default_factory=dict)
-    floating: tuple[Mapping[str, Any], ...] = ()
-    certificates: tuple[Mapping[str, Any], ...] = ()
-    backups: Mapping[str, Any] = field(default_factory=dict)
-    gaps: tuple[Mapping[str, str], ...] = ()
-    connections: tuple[Mapping[str, Any], ...] = ()
+    statuses: tuple[responses.AppStatus, ...] = ()
+    problems: tuple[responses.Problem, ...] = ()
+    cluster: responses.MachineList | None = None
+    floating: tuple[responses.AddressStatus, ...] = ()
+    certificates: tuple[responses.CertificateStatus, ...] = ()
+    backups: responses.BackupStatus | None = None
+    gaps: tuple[responses.Gap, ...] = ()
+    connections: tuple[responses.Connections, ...] = ()
     confinement: ConfinementStatus | None = None
     forwarder: str = ""
     ssh_users: frozenset[str] = frozenset()
@@ -188,6 +205,11 @@ class MachineFacts:
     def configured(self) -> Mapping[str, App]:
         """The apps in the document; none if it couldn't be read."""
         return self.document.apps if self.document else {}
+
+    @property
+    def members(self) -> Sequence[responses.MachineListMachine]:
+        """The cluster's members; none on a standalone server."""
+        return self.cluster["machines"] if self.cluster else ()
 
     def subjects(self, kind: str) -> set[str]:
         """Return the subjects of one kind of problems, which other checks needn't repeat."""

@@ -20,8 +20,17 @@ import msgspec
 import psutil
 
 from ood import __version__
+from ood.cli.connection import responses
 from ood.cli.connection.access import NoAccessError
-from ood.cli.doctor.facts import AppFacts, DiskSpace, ListeningPort, MachineFacts, Ownership, Unit
+from ood.cli.doctor.facts import (
+    AppFacts,
+    DiskSpace,
+    ListeningPort,
+    MachineFacts,
+    Ownership,
+    ServiceAnswers,
+    Unit,
+)
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import (
     ADDRESS_FILE,
@@ -66,7 +75,7 @@ TIMEX_BYTES = 512
 """Upper bound on the size of the kernel's struct timex."""
 
 
-def gather(home: Path, answers: Mapping[str, Any], fault: OodError | None) -> MachineFacts:
+def gather(home: Path, answers: ServiceAnswers, fault: OodError | None) -> MachineFacts:
     """:param answers: the service's answers: ``version``, ``settings``, ``apps``, ``certificates``,
         ``cluster``, ``addresses``, ``backups``, ``gaps``, ``connections``, ``confinement``.
     :param fault: why there are none.
@@ -77,7 +86,7 @@ def gather(home: Path, answers: Mapping[str, Any], fault: OodError | None) -> Ma
     if document and machine:  # apps on other machines are checked there
         here = {name: app for name, app in document.apps.items() if runs_on(app, machine)}
         document = msgspec.structs.replace(document, apps=here)
-    ports = service_ports(document or Document(), answers.get("settings", {}))
+    ports = service_ports(document or Document(), answers.get("settings"))
     listening = listeners()
     pids = _service_pids(home / ADDRESS_FILE, listening.get(ports["apiPort"])) if answers else ()
     apps = document.apps if document else {}
@@ -96,10 +105,10 @@ def gather(home: Path, answers: Mapping[str, Any], fault: OodError | None) -> Ma
         service_pids=pids,
         statuses=tuple(answers.get("apps", ())),
         problems=tuple(answers.get("problems", ())),
-        cluster=answers.get("cluster", {}),
+        cluster=answers.get("cluster"),
         floating=tuple(answers.get("addresses", ())),
         certificates=tuple(answers.get("certificates", ())),
-        backups=answers.get("backups", {}),
+        backups=answers.get("backups"),
         connections=tuple(answers.get("connections", ())),
         confinement=msgspec.convert(answers.get("confinement"), ConfinementStatus | None),
         forwarder=_forwarder(),
@@ -170,11 +179,14 @@ def local_machine(path: Path) -> Machine | None:
         return None
 
 
-def service_ports(document: Document, effective: Mapping[str, Any]) -> dict[str, int]:
+def service_ports(document: Document, effective: responses.Settings | None) -> dict[str, int]:
     """Return the service's ports: the actual ones, or those that it would choose."""
     http, https = document.settings.ports(root=os.geteuid() == 0)
-    configured = {"httpPort": http, "httpsPort": https, "apiPort": document.settings.api_port}
-    ports = {key: int(effective.get(key, port)) for key, port in configured.items()}
+    ports = {
+        "httpPort": effective["httpPort"] if effective else http,
+        "httpsPort": effective["httpsPort"] if effective else https,
+        "apiPort": effective["apiPort"] if effective else document.settings.api_port,
+    }
     return {key: port for key, port in ports.items() if port}
 
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from shlex import quote
-from typing import Any
 
+from ood.cli.connection import responses
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, ListeningPort, MachineFacts
 from ood.cli.omissions import gap_text
 from ood.cli.status.command import backup_sentence, backups_failing
@@ -197,7 +197,7 @@ def check_certificates(facts: MachineFacts) -> Iterator[Finding]:
         yield Finding(level, "certificate", text, fix)
 
 
-def _certificate(one: Mapping[str, Any], days: int | None) -> tuple[str, str]:
+def _certificate(one: responses.CertificateStatus, days: int | None) -> tuple[str, str]:
     name, state = one["name"], one["state"]
     problem = f": {one['trouble']}" if one.get("trouble") else ""
     # a CA's certificates are renewed in time, so few remaining days don't matter
@@ -223,7 +223,7 @@ def check_states(facts: MachineFacts) -> Iterator[Finding]:
         name = status["name"]
         # Certificates and the service's error pages have their own checks.
         trouble = [text for text in status["trouble"] if text not in common]
-        checked = {**status, "certificate": None, "trouble": trouble}
+        checked: responses.AppStatus = {**status, "certificate": None, "trouble": trouble}
         if name in unexplained and not is_healthy(checked, facts.problems):
             problems = "; ".join(trouble)
             text = f"{name} is {status['state']}{f': {problems}' if problems else ''}"
@@ -287,7 +287,10 @@ def check_connections(facts: MachineFacts) -> Iterator[Finding]:
     """Check that no site uses nearly all the database connections that it may."""
     for site in facts.connections:
         if site["used"] >= site["limit"] * CONNECTIONS_SHARE:
-            text = "{app} uses {used} of its {limit} connections to {title}".format_map(site)
+            text = (
+                f"{site['app']} uses {site['used']} of its {site['limit']} connections "
+                f"to {site['title']}"
+            )
             yield Finding(
                 WARN,
                 "database",
@@ -298,8 +301,7 @@ def check_connections(facts: MachineFacts) -> Iterator[Finding]:
 
 def check_backups(facts: MachineFacts) -> Iterator[Finding]:
     """Check that backups work, and contain everything that the sites need."""
-    state = facts.backups.get("state")
-    if state in {"good", "waiting"}:
+    if facts.backups and facts.backups["state"] in {"good", "waiting"}:
         yield Finding(OK, "backup", backup_sentence(facts.backups, facts.now))
     elif facts.backups and backups_failing(facts.backups, facts.problems):
         yield Finding(WARN, "backup", backup_sentence(facts.backups, facts.now), "sudo ood backup")

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any
-from urllib.parse import quote, unquote
+from typing import Any, TypeVar
 
 import click
 
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
+from ood.cli.connection.requests import Request
 from ood.cli.console.input import read_text
 from ood.cli.lb.options import (
     FROM_JSON,
@@ -24,18 +26,20 @@ from ood.cli.lb.options import (
     server_and_service,
     server_fields,
     service_fields,
-    service_path,
+    service_id,
 )
-from ood.cli.lb.tables import Value, draining_status, show_server_table, show_table
+from ood.cli.lb.tables import draining_status, show_server_table, show_table
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
+
+T = TypeVar("T")
 
 WATCH_SECONDS = 2.0
 """Interval at which the kernel updates its rates."""
 SHORTEST_WATCH_SECONDS = 0.2
 """Minimum refresh interval; faster updates would be unreadable."""
 
-STATISTICS = "?statistics=true"
+STATISTICS = {"statistics": "true"}
 
 
 CLEAR_SCREEN = "\x1b[H\x1b[2J"
@@ -59,7 +63,7 @@ subcommand = partial(command, parent=lb)
 @subcommand("show-services", "ood lb show-services", "ood lb show-services --json")
 async def show_services(session: CommandContext) -> None:
     """Show all services and servers with their counters."""
-    services = await _ask(session, "GET", f"/services{STATISTICS}")
+    services = await _ask(session, routes.list_services().with_query(STATISTICS))
     show_table(session.output, services, await _draining(session))
 
 
@@ -67,8 +71,8 @@ async def show_services(session: CommandContext) -> None:
 @SERVICE
 def show_service(invocation: Invocation, **given: Any) -> None:
     """Show one service and its servers."""
-    path = service_path(given)
-    invocation.run(lambda session: _show_service(session, path))
+    service = service_id(given)
+    invocation.run(lambda session: _show_service(session, service))
 
 
 @subcommand(
@@ -88,7 +92,7 @@ def add_service(invocation: Invocation, service: str | None, **given: Any) -> No
     body = service_fields(given)
     if not body.get("mark") and not ("port" in body and {"host", "interface"} & set(body)):
         raise click.UsageError("missing address: specify it with -O and -R, or -j")
-    invocation.run(lambda session: _add(session, "/services", body))
+    invocation.run(lambda session: _add(session, routes.add_service(), body))
 
 
 @subcommand(
@@ -106,34 +110,34 @@ def set_service(invocation: Invocation, **given: Any) -> None:
     Only the given fields change; with -j, the others are reset to their defaults.
     """
     whole = given["value"] is not None
-    path = service_path(given)
+    service = service_id(given)
     body = service_fields(given)
     if not body:
         raise click.UsageError("nothing to change: use an option such as -s wlc, or -j")
-    invocation.run(lambda session: _change_service(session, path, body, whole=whole))
+    invocation.run(lambda session: _change_service(session, service, body, whole=whole))
 
 
 @subcommand("remove-service", "ood lb remove-service -O 203.0.113.10 -R 80")
 @SERVICE
 def remove_service(invocation: Invocation, **given: Any) -> None:
     """Drain and remove a service."""
-    path = service_path(given)
-    invocation.run(lambda session: _remove(session, path))
+    service = service_id(given)
+    invocation.run(lambda session: _remove(session, service))
 
 
 @subcommand("set-services", "ood lb set-services -j @services.json", "ood lb set-services -j '[]'")
 @JSON_LIST
 def set_services(invocation: Invocation, value: Any) -> None:
     """Replace all services; after an error nothing is changed."""
-    invocation.run(lambda session: _replace(session, "/services", value))
+    invocation.run(lambda session: _replace(session, routes.set_services(), value))
 
 
 @subcommand("show-servers", "ood lb show-servers tcp-203_0_113_10-80")
 @SERVICE
 def show_servers(invocation: Invocation, **given: Any) -> None:
     """Show the servers of a service."""
-    path = service_path(given)
-    invocation.run(lambda session: _show_servers(session, path))
+    service = service_id(given)
+    invocation.run(lambda session: _show_servers(session, service))
 
 
 @subcommand("show-server", "ood lb show-server tcp-203_0_113_10-80 10_0_0_11-8080")
@@ -142,8 +146,8 @@ def show_servers(invocation: Invocation, **given: Any) -> None:
 @SERVER
 def show_server(invocation: Invocation, **given: Any) -> None:
     """Show one server of a service."""
-    name, path = server_and_service(given)
-    invocation.run(lambda session: _show_servers(session, path, name))
+    name, service = server_and_service(given)
+    invocation.run(lambda session: _show_servers(session, service, name))
 
 
 @subcommand(
@@ -157,11 +161,11 @@ def show_server(invocation: Invocation, **given: Any) -> None:
 @SERVER_FIELDS
 def add_server(invocation: Invocation, **given: Any) -> None:
     """Add a server to a service."""
-    path = service_path(given)
+    service = service_id(given)
     from ood.model.services import ANY_FORWARDER
 
     body = {"forwarder": ANY_FORWARDER, **server_fields(given)}  # the API chooses one that works
-    invocation.run(lambda session: _add(session, f"{path}/servers", body))
+    invocation.run(lambda session: _add(session, routes.add_server(service), body))
 
 
 @subcommand(
@@ -175,11 +179,11 @@ def add_server(invocation: Invocation, **given: Any) -> None:
 @SERVER_FIELDS
 def set_server(invocation: Invocation, **given: Any) -> None:
     """Change a server; with weight 0 it keeps its connections and gets no new ones."""
-    name, path = server_and_service(given)
+    name, service = server_and_service(given)
     body = fields(given)
     if not body:
         raise click.UsageError("nothing to change: use an option such as -w 0")
-    invocation.run(lambda session: _change_server(session, path, name, body))
+    invocation.run(lambda session: _change_server(session, service, name, body))
 
 
 @subcommand("remove-server", "ood lb remove-server tcp-203_0_113_10-80 10_0_0_11-8080")
@@ -188,8 +192,8 @@ def set_server(invocation: Invocation, **given: Any) -> None:
 @SERVER
 def remove_server(invocation: Invocation, **given: Any) -> None:
     """Drain a server and remove it from a service."""
-    name, path = server_and_service(given)
-    invocation.run(lambda session: _remove(session, f"{path}/servers", name))
+    name, service = server_and_service(given)
+    invocation.run(lambda session: _remove(session, service, name))
 
 
 @subcommand("set-servers", "ood lb set-servers tcp-203_0_113_10-80 -j @servers.json")
@@ -197,8 +201,8 @@ def remove_server(invocation: Invocation, **given: Any) -> None:
 @SERVICE
 def set_servers(invocation: Invocation, value: Any, **given: Any) -> None:
     """Replace all servers of a service; after an error nothing is changed."""
-    path = service_path(given)
-    invocation.run(lambda session: _replace(session, f"{path}/servers", value))
+    service = service_id(given)
+    invocation.run(lambda session: _replace(session, routes.set_servers(service), value))
 
 
 @subcommand(
@@ -233,7 +237,7 @@ async def watch(session: CommandContext, interval: float, count: int | None) -> 
     """Show all services and keep updating until Ctrl-C."""
     shown = 0
     while True:
-        services = await _ask(session, "GET", f"/services{STATISTICS}")
+        services = await _ask(session, routes.list_services().with_query(STATISTICS))
         if session.output.json:
             session.output.value(services, indent=None)
         else:
@@ -263,55 +267,67 @@ def _hint(message: str) -> str:
     return next((hint for begin, hint in hints.items() if message.startswith(begin)), "")
 
 
-async def _ask(session: CommandContext, method: str, path: str, body: object = None) -> Any:
+async def _ask(session: CommandContext, request: Request[T], body: object = None) -> T:
     try:
-        return await session.client.ask(method, path, body, prefix="")
+        return await session.client.ask(request, body)
     except ApiError as error:
         error.hint = error.hint or _hint(error.message)
         raise
 
 
-async def _add(session: CommandContext, path: str, body: Value) -> None:
-    answer = await _ask(session, "POST", path, dict(body))
+async def _add(
+    session: CommandContext,
+    request: Request[responses.L4Service | responses.L4Server],
+    body: Mapping[str, Any],
+) -> None:
+    answer = await _ask(session, request, dict(body))
     session.output.result(answer, f"{answer['id']} is configured.")
 
 
-async def _change_service(session: CommandContext, path: str, body: Value, *, whole: bool) -> None:
+async def _change_service(
+    session: CommandContext, service: str, body: Mapping[str, Any], *, whole: bool
+) -> None:
     """Change some fields of a service, or with ``whole`` replace it."""
-    current = {} if whole else await _ask(session, "GET", path)
-    changed = {**current, **body}
+    current = None if whole else await _ask(session, routes.get_service(service))
+    changed: dict[str, Any] = {**(current or {}), **body}
     if changed.get("check"):
-        changed["check"] = merged_check(current.get("check"), changed["check"])
-    answer = await _ask(session, "PUT", path, changed)
+        changed["check"] = merged_check(current.get("check") if current else None, changed["check"])
+    answer = await _ask(session, routes.set_service(service), changed)
     session.output.result(answer, f"Changed {answer['id']}.")
 
 
-async def _change_server(session: CommandContext, path: str, name: str, body: Value) -> None:
+async def _change_server(
+    session: CommandContext, service: str, name: str, body: Mapping[str, Any]
+) -> None:
     """Change some fields of the server ``name`` of a service."""
-    server_path = f"{path}/servers/{quote(name, safe='')}"
-    current = await _ask(session, "GET", server_path)
-    answer = await _ask(session, "PUT", server_path, {**current, **body})
+    reading = routes.get_server(service, name)
+    current = await _ask(session, reading)
+    answer = await _ask(session, routes.set_server(service, name), {**current, **body})
     text = f"Changed {answer['id']}."
     if not answer["weight"] and not session.output.json:
-        numbers = (await _ask(session, "GET", f"{server_path}{STATISTICS}"))["statistics"]
+        numbers = (await _ask(session, reading.with_query(STATISTICS)))["statistics"]
         text = f"{answer['id']} gets no new connections; {numbers.get('active', 0)} left."
     session.output.result(answer, text)
 
 
-async def _replace(session: CommandContext, path: str, values: object) -> None:
-    answer = await _ask(session, "PUT", path, values)
+async def _replace(
+    session: CommandContext,
+    request: Request[Sequence[responses.L4Service | responses.L4Server]],
+    values: object,
+) -> None:
+    answer = await _ask(session, request, values)
     names = ", ".join(value["id"] for value in answer)
     session.output.result(answer, f"Configured: {names}" if names else "There are none left.")
 
 
-async def _remove(session: CommandContext, path: str, name: str = "") -> None:
+async def _remove(session: CommandContext, service: str, name: str = "") -> None:
     """Remove a service, or the server ``name`` of one; a missing one isn't an error."""
-    service = unquote(path.split("/")[2])
     existed = any(
         one["id"] == service and name in {"", *(server["id"] for server in one["servers"])}
-        for one in await _ask(session, "GET", "/services")
+        for one in await _ask(session, routes.list_services())
     )
-    answer = await _ask(session, "DELETE", f"{path}/{quote(name, safe='')}" if name else path)
+    request = routes.remove_server(service, name) if name else routes.remove_service(service)
+    answer = await _ask(session, request)
     missing = f"server {name} of {service}" if name else f"service {service}"
     done = f"Removed {name or service}." if existed else f"There is no {missing}."
     session.output.result(answer, done)
@@ -321,28 +337,30 @@ async def _remove(session: CommandContext, path: str, name: str = "") -> None:
                 session.output.say(f"{server['server']} of {draining_status(server)}")
 
 
-async def _draining(session: CommandContext, service: str = "") -> list[Value]:
+async def _draining(session: CommandContext, service: str = "") -> list[responses.L4Draining]:
     """Return the servers that are being drained, of one service or of all."""
     try:
-        found = await _ask(session, "GET", "/services/draining")
+        found = await _ask(session, routes.list_draining())
     except ApiError:  # a service that has not been restarted since an update knows no such route
         return []
     return [server for server in found if service in {"", server["service"]}]
 
 
-async def _show_service(session: CommandContext, path: str) -> None:
-    service = await _ask(session, "GET", f"{path}{STATISTICS}")
+async def _show_service(session: CommandContext, name: str) -> None:
+    service = await _ask(session, routes.get_service(name).with_query(STATISTICS))
     if session.output.json:
         session.output.value(service)
     else:
         show_table(session.output, [service], await _draining(session, service["id"]))
 
 
-async def _show_servers(session: CommandContext, path: str, name: str = "") -> None:
+async def _show_servers(session: CommandContext, service: str, name: str = "") -> None:
     """Show the servers of a service, or only the one called ``name``."""
-    server_path = f"{path}/servers/{quote(name, safe='')}" if name else f"{path}/servers"
-    answer = await _ask(session, "GET", f"{server_path}{STATISTICS}")
-    if session.output.json:
-        session.output.value(answer)
+    if name:
+        servers = [await _ask(session, routes.get_server(service, name).with_query(STATISTICS))]
     else:
-        show_server_table(session.output, [answer] if name else answer)
+        servers = await _ask(session, routes.list_servers(service).with_query(STATISTICS))
+    if session.output.json:
+        session.output.value(servers[0] if name else servers)
+    else:
+        show_server_table(session.output, servers)

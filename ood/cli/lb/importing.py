@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+from ood.cli.connection import routes
 from ood.cli.console.text import count
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import InvalidError, OodError
@@ -75,10 +76,10 @@ def _notes(file: str, imported: Imported) -> list[str]:
 
 async def _add(session: CommandContext, services: list[Fields]) -> None:
     """Add services atomically."""
-    current = await session.client.ask("GET", "/services", prefix="")
+    current = await session.client.ask(routes.list_services())
     by_id = {service["id"]: service for service in current}
     new = {read_service(service).id: service for service in services}
-    answer = await session.client.ask("PUT", "/services", [*{**by_id, **new}.values()], prefix="")
+    answer = await session.client.ask(routes.set_services(), [*{**by_id, **new}.values()])
     if session.output.json:
         session.output.value(answer)
         return

@@ -6,10 +6,10 @@ import re
 import shlex
 from collections.abc import Callable
 from typing import Any, TypeVar
-from urllib.parse import quote
 
 import click
 
+from ood.cli.connection import responses
 from ood.cli.console.input import STDIN, read_bytes
 from ood.cli.names import APP
 from ood.errors import NotFoundError
@@ -194,7 +194,7 @@ SERVER_FIELDS = options(
 )
 
 
-def service_path(given: Options) -> str:
+def service_id(given: Options) -> str:
     from ood.model.services import Service, shortest
 
     host, port = given.pop("host", None), given.pop("port", None)
@@ -205,7 +205,7 @@ def service_path(given: Options) -> str:
         raise click.UsageError("specify the service by its ID or with -O and -R, not both")
     if named is None:
         named = Service(host=shortest(host), port=port, type=kind or "tcp").id
-    return f"/services/{quote(named, safe='')}"
+    return str(named)
 
 
 def server_name(given: Options) -> str:
@@ -274,7 +274,7 @@ COMMON_CHECK_FIELDS = frozenset({"interval", "timeout", "retries", "rise", "port
 """Fields that remain when a check's type changes."""
 
 
-def merged_check(current: Any, check: Options) -> Options:
+def merged_check(current: responses.L4Check | None, check: Options) -> Options:
     """Apply changes to a check."""
     before = dict(current or {})
     if check.get("type", before.get("type", "tcp")) != before.get("type", "tcp"):
@@ -291,8 +291,8 @@ def server_fields(given: Options) -> Options:
 
 
 def server_and_service(given: Options) -> tuple[str, str]:
-    """Return the id of the selected server and the path of its service."""
+    """Return the IDs of the selected server and its service."""
     # with -O and -R a single argument is the server's id: the service needs none
     if given["host"] is not None and given["server"] is None:
         given["server"], given["service"] = given["service"], None
-    return server_name(given), service_path(given)
+    return server_name(given), service_id(given)

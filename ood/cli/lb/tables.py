@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
 
+from ood.cli.connection import responses
 from ood.cli.console.output import Output
 from ood.cli.console.text import count, size
 
@@ -31,10 +31,12 @@ SERVER_COLUMNS = COLUMNS[2:]
 NUMBERS = {*COLUMNS[4:-1]}
 """Right-aligned columns."""
 
-Value = Mapping[str, Any]
 
-
-def show_table(output: Output, services: Sequence[Value], draining: Sequence[Value] = ()) -> None:
+def show_table(
+    output: Output,
+    services: Sequence[responses.L4Service],
+    draining: Sequence[responses.L4Draining] = (),
+) -> None:
     """Show services with their servers, and servers that are being drained."""
     if output.json:
         output.value(services)
@@ -53,13 +55,13 @@ def show_table(output: Output, services: Sequence[Value], draining: Sequence[Val
             output.say(f"{server['server']} of {draining_status(server)}")
 
 
-def draining_status(server: Value) -> str:
+def draining_status(server: responses.L4Draining) -> str:
     """Describe the remaining connections of a server that is being drained."""
     connections, seconds = count(server["connections"], "connection"), server["seconds_left"]
     return f"{server['service']} is draining: {connections} left, for up to {seconds} s"
 
 
-def show_server_table(output: Output, servers: Sequence[Value]) -> None:
+def show_server_table(output: Output, servers: Sequence[responses.L4Server]) -> None:
     if servers:
         rows = [_row(_server_cells(server), SERVER_COLUMNS) for server in servers]
         output.table(SERVER_COLUMNS, rows, NUMBERS)
@@ -68,7 +70,7 @@ def show_server_table(output: Output, servers: Sequence[Value]) -> None:
         output.say("There are no servers.")
 
 
-def _rows(service: Value) -> Iterable[dict[str, str]]:
+def _rows(service: responses.L4Service) -> Iterable[dict[str, str]]:
     """Yield the cells of the service and of each of its servers."""
     yield {
         "service": service["id"],
@@ -86,12 +88,12 @@ def _row(cells: Mapping[str, str], columns: Sequence[str]) -> list[str]:
     return [cells.get(column, "") for column in columns]
 
 
-def _scheduler(service: Value) -> str:
+def _scheduler(service: responses.L4Service) -> str:
     persistence = service["persistence"]
     return f"{service['scheduler']} {persistence}s" if persistence else service["scheduler"]
 
 
-def _server_cells(server: Value) -> dict[str, str]:
+def _server_cells(server: responses.L4Server) -> dict[str, str]:
     numbers = server["statistics"]
     return {
         "server": server["id"],
@@ -104,7 +106,7 @@ def _server_cells(server: Value) -> dict[str, str]:
     }
 
 
-def _traffic(numbers: Value) -> dict[str, str]:
+def _traffic(numbers: responses.L4ServiceStatistics) -> dict[str, str]:
     return {
         "conns": str(numbers.get("connections", 0)),
         "conns/s": str(numbers.get("connections_per_second", 0)),
@@ -115,7 +117,7 @@ def _traffic(numbers: Value) -> dict[str, str]:
     }
 
 
-def _state(numbers: Value) -> str:
+def _state(numbers: responses.L4ServerStatistics) -> str:
     """Return the state; "away" means out of the engine, because it was drained or doesn't run."""
     if not numbers.get("up", True):
         return "down"
@@ -124,7 +126,7 @@ def _state(numbers: Value) -> str:
     return "up" if "up" in numbers else ""
 
 
-def _show_failures(output: Output, servers: Sequence[Value], suffix: str = "") -> None:
+def _show_failures(output: Output, servers: Sequence[responses.L4Server], suffix: str = "") -> None:
     for server in servers:
         if not server["statistics"].get("up", True):
             output.say(f"{server['id']}{suffix} is down: {server['statistics']['check']}")

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import socket
 import ssl
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from shlex import quote
-from typing import Any
+from typing import Final
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.threads import deferToThread
 from twisted.python.failure import Failure
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiAccess, ApiError
 from ood.cli.connection.client import ApiClient, connect
 from ood.cli.connection.ssh import SshTunnel
@@ -52,7 +52,7 @@ INTERNAL = "internal"
 """Code of an error that may occur after the cutover."""
 PASSTHROUGH = "passthrough"
 """Value of ``tls`` for a site that terminates TLS itself."""
-SETTINGS = ("acmeAgreeTos", "acmeEmail")
+SETTINGS: Final = ("acmeAgreeTos", "acmeEmail")
 """Settings for renewing certificates, copied unless the other machine has its own."""
 
 
@@ -89,7 +89,7 @@ async def move(session: CommandContext, peer: Peer, app: str) -> None:
     from twisted.internet import reactor
 
     there = connect(reactor, peer.access, peer.ssh)
-    steps = Steps(session.output, session.client.clock)
+    steps: Steps[responses.MoveState] = Steps(session.output, session.client.clock)
     move = _Move(session, peer, app, steps, there)
     with steps.progress:
         copy = await move.run()
@@ -103,15 +103,17 @@ class Side:
     :param host: the machine's name for ssh; empty for the local machine.
     """
 
-    def __init__(self, client: ApiClient, steps: Steps, app: str, host: str = "") -> None:
+    def __init__(
+        self, client: ApiClient, steps: Steps[responses.MoveState], app: str, host: str = ""
+    ) -> None:
         self._client = client
         self._steps = steps
-        self._path = app_path(app, "move")
+        self._app = app
         self._host = host
         self._begun: Deferred[None] = Deferred()
         self._stream: Deferred[None] | None = None
         self._left = False
-        self.result: Mapping[str, Any] | None = None
+        self.result: responses.MoveState | None = None
 
     async def begin(self, ended: Callable[[OodError], None]) -> None:
         """Begin the move.
@@ -120,7 +122,7 @@ class Side:
         :raises OodError: the machine refused the move.
         """
         order = {"arriving": bool(self._host)}
-        stream = self._client.stream("POST", self._path, order, self._on_event)
+        stream = self._client.follow(routes.move_app(self._app), order, self)
 
         def over(result: object) -> None:
             if self._left:
@@ -137,24 +139,27 @@ class Side:
         _ = self._stream.addBoth(over)
         await self._begun
 
-    def _on_event(self, event: dict[str, Any]) -> None:
-        if "result" in event:
-            self.result = event["result"]
-        elif "error" not in event and not self._begun.called:
+    def on_step(self, step: responses.Step) -> None:
+        if not self._begun.called:
             self._begun.callback(None)
-        self._steps.take(event)
+        self._steps.on_step(step)
 
-    async def step(self, step: str, **values: object) -> Mapping[str, Any]:
+    def on_result(self, result: responses.MoveState) -> None:
+        self.result = result
+
+    def on_error(self, error: responses.ErrorBody) -> None:
+        self._steps.on_error(error)
+
+    async def step(self, step: str, **values: object) -> responses.MoveState:
         """Execute the next step on the machine.
 
         :raises OodError: the step failed.
         """
         body = {"step": step, **values}
         try:
-            done: Mapping[str, Any] = await self._client.ask("POST", f"{self._path}/step", body)
+            return await self._client.ask(routes.continue_move(self._app), body)
         except OodError as error:
             raise self._labelled(error) from None
-        return done
 
     def _labelled(self, error: OodError) -> OodError:
         """Return ``error`` labelled with the machine that it came from."""
@@ -184,7 +189,12 @@ class Side:
 
 class _Move:
     def __init__(
-        self, session: CommandContext, peer: Peer, app: str, steps: Steps, there: ApiClient
+        self,
+        session: CommandContext,
+        peer: Peer,
+        app: str,
+        steps: Steps[responses.MoveState],
+        there: ApiClient,
     ) -> None:
         self._session = session
         self._peer = peer
@@ -194,13 +204,13 @@ class _Move:
         self._here = Side(session.client, steps, app)
         self._there = Side(there, steps, app, peer.ssh.host)
         self._has_cut_over = False
-        self._gaps: Sequence[Mapping[str, str]] = ()
+        self._gaps: Sequence[responses.Gap] = ()
         self._heartbeat = Periodic(session.client.clock, ALIVE_SECONDS, self._send_heartbeat)
 
-    async def run(self) -> Mapping[str, Any]:
+    async def run(self) -> responses.MoveState:
         """Run all steps, unless either machine drops out; return the final copy, with notes."""
         errors: list[OodError] = []
-        work: list[Deferred[Mapping[str, Any]]] = []
+        work: list[Deferred[responses.MoveState]] = []
 
         def ended(error: OodError) -> None:
             errors.append(error)
@@ -242,10 +252,10 @@ class _Move:
         heartbeat = Deferred.fromCoroutine(self._there.step(ALIVE))
         _ = heartbeat.addErrback(lambda _: None)  # the first request fails as well
 
-    async def _steps(self) -> Mapping[str, Any]:
+    async def _steps(self) -> responses.MoveState:
         here, there, ssh = self._here, self._there, self._peer.ssh
-        status = await self._session.client.ask("GET", app_path(self._app))
-        config = await self._session.client.ask("GET", app_path(self._app, "config"))
+        status = await self._session.client.ask(routes.get_app(self._app))
+        config = await self._session.client.ask(routes.get_app_config(self._app))
         first = await here.step(COPY)
         self._gaps = first.get("gaps", ())
         target = await there.step(RECEIVE, size=first["size"])
@@ -311,11 +321,11 @@ class _Move:
 
     async def _gain_trust(self, address: str) -> list[str]:
         """Make the other machine trust ``address`` as a proxy; return all that it trusts."""
-        known: list[str] = (await self._client.ask("GET", "/settings"))["trustedProxies"]
+        known = (await self._client.ask(routes.get_settings()))["trustedProxies"]
         if not address or is_among(address, known):
             return known
         try:
-            await self._client.ask("PATCH", "/settings", {"trustedProxies": [*known, address]})
+            await self._client.ask(routes.change_settings(), {"trustedProxies": [*known, address]})
         except ApiError as error:
             self._session.output.error(error, f"{address} was not added to trustedProxies: ")
             return known
@@ -323,19 +333,19 @@ class _Move:
 
     async def _configure(self) -> None:
         """Copy the settings for certificate renewal."""
-        here = await self._session.client.ask("GET", "/settings")
-        there = await self._client.ask("GET", "/settings")
+        here = await self._session.client.ask(routes.get_settings())
+        there = await self._client.ask(routes.get_settings())
         changes = {key: here[key] for key in SETTINGS if there[key] is None and here[key]}
         if changes:
-            await self._client.ask("PATCH", "/settings", changes)
+            await self._client.ask(routes.change_settings(), changes)
 
 
-def _guard_notes(config: Mapping[str, Any], untrusted: str) -> Iterator[str]:
+def _guard_notes(config: responses.App, untrusted: str) -> Iterator[str]:
     """Describe how the site's guards treat forwarded visitors differently.
 
     :param untrusted: the address from which they are forwarded, unless it is trusted there.
     """
-    if config["clientCa"]:
+    if config.get("clientCa"):
         yield (
             "all forwarded visitors are refused, because client certificates can't be forwarded: "
             "change the app's DNS records now"
@@ -347,13 +357,13 @@ def _guard_notes(config: Mapping[str, Any], untrusted: str) -> Iterator[str]:
         )
 
 
-def _name(status: Mapping[str, Any]) -> str:
+def _name(status: responses.AppStatus) -> str:
     """Return a name that a site's certificate is for; empty if it has none."""
-    names = (status["certificate"] or {}).get("names", ())
+    names = status["certificate"]["names"] if status["certificate"] else []
     return next((name for name in names if not name.startswith("*")), "")
 
 
-def check_reachable(address: str, target: Mapping[str, Any]) -> str:
+def check_reachable(address: str, target: responses.MoveState) -> str:
     """Connect to the other machine as visitors do; return this machine's address for that.
 
     :raises UnreachableError: the machine can't be reached from here.
@@ -369,7 +379,7 @@ def check_reachable(address: str, target: Mapping[str, Any]) -> str:
         ) from None
 
 
-def upstream_of(address: str, target: Mapping[str, Any], name: str) -> str:
+def upstream_of(address: str, target: responses.MoveState, name: str) -> str:
     """Return the upstream to forward visitors to; HTTPS if the site has a trusted certificate.
 
     :param name: a name in the site's certificate; may be empty, or :data:`PASSTHROUGH`.
@@ -386,13 +396,13 @@ def upstream_of(address: str, target: Mapping[str, Any], name: str) -> str:
 
 
 async def _show_result(
-    session: CommandContext, peer: Peer, app: str, copy: Mapping[str, Any]
+    session: CommandContext, peer: Peer, app: str, copy: responses.MoveState
 ) -> None:
-    status = await session.client.ask("GET", app_path(app))
+    status = await session.client.ask(routes.get_app(app))
     output = session.output
     if output.json:
         report_gaps(session.invocation, copy["gaps"])
-        output.value({**status, **{key: copy[key] for key in ("gaps", "notes", "undo")}})
+        output.value({**status, "gaps": copy["gaps"], "notes": copy["notes"], "undo": copy["undo"]})
         return
     host = peer.ssh.host
     output.sentence(f"{app} is on {host} now.")
@@ -414,7 +424,7 @@ async def _show_result(
     )
 
 
-def _depends_on_addresses(config: Mapping[str, Any]) -> bool:
+def _depends_on_addresses(config: responses.App) -> bool:
     from ood.model.schema import APP_KEYS
 
-    return any(config[name] for name, key in APP_KEYS.items() if key.by_address)
+    return any(config.get(name) for name, key in APP_KEYS.items() if key.by_address)

@@ -6,12 +6,12 @@ import os
 import subprocess
 import tempfile
 import time
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, BinaryIO
 
 from twisted.internet.threads import deferToThread
 
+from ood.cli.connection import responses
 from ood.cli.connection.ssh import SshTunnel
 from ood.common import activity
 from ood.errors import OodError
@@ -40,12 +40,12 @@ class TransferError(OodError):
     code = "transfer"
 
 
-def full_copy(copy: Mapping[str, Any]) -> tuple[str, ...]:
+def full_copy(copy: responses.MoveState) -> tuple[str, ...]:
     """Return tar's arguments for the initial, full copy."""
     return f"--directory={copy['directory']}", "."
 
 
-def incremental_copy(copy: Mapping[str, Any]) -> tuple[str, ...]:
+def incremental_copy(copy: responses.MoveState) -> tuple[str, ...]:
     """Return tar's arguments for an incremental copy."""
     lists = copy["lists"]
     names = ("--null", "--no-recursion", f"--files-from={lists}/{CHANGED}")

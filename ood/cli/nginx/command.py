@@ -6,12 +6,14 @@ from shlex import quote
 
 import click
 
-from ood.api.types import LOOPBACK, app_path
+from ood.api.types import LOOPBACK
+from ood.cli.connection import routes
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import ConflictError
 from ood.model.document import App
+from ood.model.http.rules import Redirect
 from ood.model.values.networks import is_among
 
 GUIDE = "see: ood help behind-nginx"
@@ -59,15 +61,16 @@ def nginx_command(invocation: Invocation, app: str) -> None:
 
 
 async def _print_server_block(session: CommandContext, name: str) -> None:
-    config = await session.client.ask("GET", app_path(name, "config"))
-    settings = await session.client.ask("GET", "/settings")
+    config = await session.client.ask(routes.get_app_config(name))
+    settings = await session.client.ask(routes.get_settings())
     if not (settings["httpPort"] and is_among(LOOPBACK, settings["trustedProxies"])):
         raise ConflictError(
             f"behind nginx, ood needs an httpPort, and {LOOPBACK} in trustedProxies", GUIDE
         )
-    if config["clientCa"] or config["tls"] == "passthrough":
+    if config.get("clientCa") or config["tls"] == "passthrough":
         raise ConflictError(f"{name} needs direct TLS connections, but nginx terminates TLS", GUIDE)
-    app = App(type=config["type"], domains=tuple(config["domains"]), redirects=config["redirects"])
+    redirects = dict.fromkeys(config["redirects"], Redirect(""))  # only their host names matter
+    app = App(type=config["type"], domains=tuple(config["domains"]), redirects=redirects)
     names = [host for host in app.hosts(name) if host != f"{name}.localhost"]
     if not names:
         raise ConflictError(

@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.prompts import ROOT
 from ood.cli.pm2.convert import Imported, translate
@@ -29,16 +29,16 @@ async def _add(session: CommandContext, one: Imported) -> None:
     requested one is unavailable.
     """
     try:
-        added = await session.client.ask("POST", "/apps", {"name": one.name, **one.values})
+        added = await session.client.ask(routes.init_app(), {"name": one.name, **one.values})
     except ApiError as error:
         faults = error.error.get("faults", ())
         if [fault.get("key") for fault in faults] != ["node"]:
             raise
         one.notes.append(f"interpreter: Node.js {one.values.pop('node')} is not available")
-        added = await session.client.ask("POST", "/apps", {"name": one.name, **one.values})
+        added = await session.client.ask(routes.init_app(), {"name": one.name, **one.values})
     one.changed = bool(added.get("changed", True))
     if one.changed and one.values.get("type") == JOB:  # it would start its schedule at once
-        await session.client.ask("POST", app_path(one.name, "stop"))
+        await session.client.ask(routes.stop_app(one.name))
 
 
 def _deduplicate_names(found: Sequence[Imported]) -> None:

@@ -8,7 +8,7 @@ from shlex import quote
 import click
 import msgspec
 
-from ood.api.types import app_path
+from ood.cli.connection import routes
 from ood.cli.console.output import Output
 from ood.cli.console.text import count, shortened
 from ood.cli.names import APP
@@ -61,7 +61,7 @@ async def audit_command(
     reports = []
     for name in names:
         with session.waiting(f"scanning {name}"):
-            answer = await session.client.ask("POST", app_path(name, "audit"), {})
+            answer = await session.client.ask(routes.audit_app(name), {})
         reports.append(msgspec.convert(answer, AuditReport))
         if not session.output.json:
             _show(session.output, reports[-1])
@@ -74,12 +74,12 @@ async def audit_command(
 
 
 async def _programs(session: CommandContext) -> list[str]:
-    apps = (await session.client.ask("GET", "/apps"))["apps"]
+    apps = (await session.client.ask(routes.list_apps()))["apps"]
     return [app["name"] for app in apps if app["type"] in PROGRAMS or app.get("release")]
 
 
 async def _acknowledge(session: CommandContext, app: str, typed: Sequence[str]) -> None:
-    report = msgspec.convert(await session.client.ask("GET", app_path(app, "audit")), AuditReport)
+    report = msgspec.convert(await session.client.ask(routes.get_audit(app)), AuditReport)
     known = {hole.advisory.lower(): hole.advisory for hole in report.holes}
     for name in typed:
         if name.lower() not in known:
@@ -87,9 +87,9 @@ async def _acknowledge(session: CommandContext, app: str, typed: Sequence[str]) 
                 f"{app} has no vulnerability {name}", f"to list them: ood audit {quote(app)}"
             )
     names = [known[name.lower()] for name in typed]
-    before = (await session.client.ask("GET", app_path(app, "config"))).get("acknowledged", ())
+    before = (await session.client.ask(routes.get_app_config(app))).get("acknowledged", ())
     after = list(dict.fromkeys((*before, *names)))
-    answer = await session.client.ask("PATCH", app_path(app), {"acknowledged": after})
+    answer = await session.client.ask(routes.change_app(app), {"acknowledged": after})
     if session.output.json:
         session.output.value({"acknowledged": after, "changed": answer["changed"]})
     else:

@@ -7,7 +7,7 @@ from shlex import quote
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import routes
 from ood.cli.console.prompts import require_confirmation
 from ood.cli.names import APP
 from ood.cli.root import command
@@ -29,7 +29,7 @@ async def dismiss_command(session: CommandContext, app: str, *, expected: bool) 
 
     A program that reappears is reported again, unless you use --expected.
     """
-    answer = await session.client.ask("POST", app_path(app, "dismiss"), {"expected": expected})
+    answer = await session.client.ask(routes.dismiss_signs(app), {"expected": expected})
     lines = [f"Dismissed: {app} {sign['cause']}" for sign in answer["signs"]]
     session.output.result(answer, *(lines or [f"{app} has no intrusion alerts."]))
 
@@ -53,11 +53,11 @@ async def rotate_secrets_command(
     output = session.output
     again = " ".join(("ood rotate-secrets", quote(app), *(f"--keep {quote(key)}" for key in keep)))
     if not yes:
-        await session.client.ask("GET", app_path(app))
+        await session.client.ask(routes.get_app(app))
         question = f"Rotate the secrets of {app}? Its visitors will probably be logged out."
         require_confirmation(output, question, again)
     with session.restarting(app, f"rotating the secrets of {app}"):
-        answer = await session.client.ask("POST", app_path(app, "renew-secrets"), {"keep": keep})
+        answer = await session.client.ask(routes.renew_secrets(app), {"keep": keep})
     if output.json:
         output.value(answer)
     else:

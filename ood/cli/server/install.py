@@ -240,7 +240,7 @@ def _check_ports(output: Output, home: Path, document: Document, machine: Machin
     listening, unit = machine.listeners(), machine.unit_state() or Unit(installed=False)
     own = {*process_tree(unit.pid), *([SYSTEMD_PID] if unit.keeps else [])}
     taken = {port: holder for port, holder in listening.items() if holder.pid not in own}
-    for key, port in service_ports(document, {}).items():
+    for key, port in service_ports(document, None).items():
         if port not in taken:
             continue
         if unit.installed and unit.active != "active":

@@ -6,6 +6,7 @@ import re
 import sys
 from pathlib import Path
 
+from ood.cli.connection import routes
 from ood.cli.connection.access import service_pid
 from ood.cli.console.output import Output
 from ood.cli.server.install import Machine
@@ -47,12 +48,12 @@ async def _refresh(invocation: Invocation) -> None:
     pid = service_pid(invocation.home_path)
     if pid is None or _is_outdated(pid):
         await service.switch(lambda: Machine().systemctl("restart", UNIT_NAME), renewable=True)
-    for app in (await service.ask("GET", "/apps"))["apps"]:
+    for app in (await service.ask(routes.list_apps()))["apps"]:
         pids = [worker["pid"] for worker in app["workers"] if worker["pid"]]
         family = processes.family(processes.table(), pids)
         if not app.get("job") and any(_is_outdated(process.pid) for process in family):
             try:
-                await service.ask("POST", f"/apps/{app['name']}/restart")
+                await service.ask(routes.restart_app(app["name"]))
             except OodError as error:
                 output.remark(f"ood: can't restart {app['name']}: {error}")
     if names := ", ".join(_outdated_programs()):

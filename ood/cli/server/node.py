@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from ood.cli.connection import routes
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext
@@ -27,7 +28,7 @@ async def node(session: CommandContext, app: str | None, update: bool) -> None:
 
 
 async def _show(session: CommandContext, app: str | None) -> None:
-    versions = (await session.client.ask("GET", "/node"))["versions"]
+    versions = (await session.client.ask(routes.list_node_versions()))["versions"]
     if app is not None:
         versions = [one for one in versions if app in one["apps"]]
     if session.output.json:
@@ -42,7 +43,7 @@ async def _show(session: CommandContext, app: str | None) -> None:
 
 async def _update(session: CommandContext, app: str | None) -> None:
     with session.waiting("updating Node.js"):
-        answer = await session.client.ask("POST", "/node/update", {"app": app})
+        answer = await session.client.ask(routes.update_node(), {"app": app})
     if session.output.json:
         changed = any(one["after"] != one["before"] for one in answer["updates"])
         session.output.value({**answer, "changed": changed})

@@ -12,6 +12,7 @@ from typing import Any
 
 import click
 
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.input import STDIN, read_line
 from ood.cli.console.output import Output
@@ -23,7 +24,6 @@ from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.monitoring.mail import ADDRESS, CA_CHARACTERS_MAX, NO_TLS, TLS_MODES, is_loopback
 from ood.model.monitoring.notify import mask
 
-TARGETS = "/notify/targets"
 TO_ADD = "ood notify add you@example.org"
 NOBODY = "No notification channels are configured, so nobody is notified of problems."
 UNDELIVERED = "undelivered"
@@ -52,9 +52,9 @@ async def list_targets(session: CommandContext, test: bool) -> None:
     if test:
         await _test(session)
         return
-    targets = (await session.client.ask("GET", TARGETS))["targets"]
+    targets = (await session.client.ask(routes.list_notify_targets()))["targets"]
     if session.output.json:
-        settings = await session.client.ask("GET", "/settings")
+        settings = await session.client.ask(routes.get_settings())
         session.output.value({"targets": settings["notify"], "status": targets})
     elif not targets:
         session.output.advise(f"{NOBODY} To add one: {TO_ADD}")
@@ -69,7 +69,7 @@ async def list_targets(session: CommandContext, test: bool) -> None:
                 )
 
 
-def _row(target: Mapping[str, Any]) -> list[str]:
+def _row(target: responses.TargetStatus) -> list[str]:
     events, apps = ",".join(target["events"]) or "default", ",".join(target["apps"]) or "all"
     filters = ["", ""] if target["kind"] == "heartbeat" else [events, apps]
     return [target["id"], target["target"], target["via"] or target["kind"], *filters]
@@ -77,7 +77,7 @@ def _row(target: Mapping[str, Any]) -> list[str]:
 
 async def _test(session: CommandContext) -> None:
     with session.waiting("sending test messages"):
-        results = (await session.client.ask("POST", "/notify/test"))["results"]
+        results = (await session.client.ask(routes.test_notifications()))["results"]
     lines = (f"{result['target']}: {result['error'] or 'sent'}" for result in results)
     session.output.result({"results": results}, *lines)
     failed = [result for result in results if result["error"]]
@@ -229,12 +229,12 @@ async def _add(session: CommandContext, values: Mapping[str, Any]) -> None:
         output.sentence(f"Added {added['target']}. {_outcome(added)}", hang=0)
 
 
-async def _post(session: CommandContext, values: Mapping[str, Any]) -> Any:
+async def _post(session: CommandContext, values: Mapping[str, Any]) -> responses.TargetStatus:
     with session.waiting("sending a test message"):
-        return await session.client.ask("POST", TARGETS, values)
+        return await session.client.ask(routes.add_notify_target(), values)
 
 
-def _outcome(added: Mapping[str, Any]) -> str:
+def _outcome(added: responses.TargetStatus) -> str:
     if added["kind"] == "heartbeat":
         return "The URL responded, and will be pinged twice a minute while ood is healthy."
     if added["kind"] != "email":
@@ -253,7 +253,7 @@ def _outcome(added: Mapping[str, Any]) -> str:
 @click.argument("target")
 async def remove(session: CommandContext, target: str) -> None:
     """Remove a notification channel by its address, URL, program or ID."""
-    targets = (await session.client.ask("GET", TARGETS))["targets"]
+    targets = (await session.client.ask(routes.list_notify_targets()))["targets"]
     shown = target
     with suppress(ValueError):
         if "://" not in target:
@@ -271,7 +271,7 @@ async def remove(session: CommandContext, target: str) -> None:
         hint = f"remove one by its ID ({', '.join(found)}); see: ood notify"
         raise ConflictError(f"{len(found)} channels have this address", hint)
     ((id_, name),) = found.items()
-    await session.client.ask("DELETE", f"{TARGETS}/{id_}")
+    await session.client.ask(routes.remove_notify_target(id_))
     is_last = all(other["id"] == id_ or other["kind"] == "heartbeat" for other in targets)
     line = f"Removed {name}.{' Nobody is notified of problems now.' if is_last else ''}"
     session.output.result({"removed": id_}, line)

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeVar, cast
 
 from twisted.internet.task import deferLater
 
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError, find_access, service_pid
 from ood.cli.connection.client import NEW_VERSION, connect
+from ood.cli.connection.requests import Request
 from ood.cli.console.progress import Progress
 from ood.cli.session import Invocation, run_coroutine
 from ood.common.clock import MonotonicClock
 from ood.common.paths import ADDRESS_FILE
 from ood.errors import ConflictError, OodError
 from ood.system.stalls import IDLE_SECONDS_MAX, StallTimer
+
+T = TypeVar("T")
 
 APPS_SECONDS_MAX = 90.0
 """Timeout for apps to be online again: some have to download their Node first."""
@@ -67,9 +71,9 @@ class Service:
         self._home = invocation.home_path
         self._err = invocation.output.err
 
-    async def ask(self, method: str, path: str, timeout: float | None = None) -> Any:
+    async def ask(self, request: Request[T], timeout: float | None = None) -> T:
         client = connect(self._reactor, find_access(self._home))
-        return await client.ask(method, path, timeout=timeout)
+        return await client.ask(request, timeout=timeout)
 
     async def switch(self, restart: Callable[[], None], renewable: bool) -> list[str]:
         """See :func:`bring_up`."""
@@ -82,7 +86,7 @@ class Service:
     async def online(self) -> set[str]:
         """Return the apps that are online; none if there is no service to ask."""
         try:
-            apps = (await self.ask("GET", "/apps", STATUS_SECONDS_MAX))["apps"]
+            apps = (await self.ask(routes.list_apps(), STATUS_SECONDS_MAX))["apps"]
         except OodError:
             return set()
         return {app["name"] for app in apps if app["state"] == "online"}
@@ -109,7 +113,7 @@ class Service:
         with Progress(self._err, self._clock, "waiting for ood to accept the update"):
             while True:
                 try:
-                    await self.ask("POST", "/renew")
+                    await self.ask(routes.renew_service())
                     return
                 except ApiError as error:
                     if error.code != ConflictError.code:
@@ -117,7 +121,7 @@ class Service:
                     if self._clock.seconds() > deadline:
                         error.with_details("the old version keeps running")
                         error.set_remedies("stop that app, or try again later")
-                        raise ApiError(error.json_fields()) from None
+                        raise ApiError(cast("responses.ErrorBody", error.json_fields())) from None
                 await deferLater(self._reactor, RETRY_SECONDS)
 
     def _announced(self) -> int:
@@ -136,7 +140,7 @@ class Service:
         with Progress(self._err, self._clock, "waiting for ood to respond"):
             while True:
                 try:
-                    await self.ask("GET", "/health", IDLE_SECONDS_MAX)
+                    await self.ask(routes.get_health(), IDLE_SECONDS_MAX)
                     return
                 except OodError:
                     if timer.has_expired():

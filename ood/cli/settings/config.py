@@ -9,12 +9,12 @@ from itertools import pairwise
 from pathlib import Path
 from shlex import quote
 from types import MappingProxyType
-from typing import Any
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import NotRunningError
+from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output
 from ood.cli.console.text import format_value, restart_line
 from ood.cli.help import OodCommand
@@ -177,8 +177,10 @@ def config_command(
 
 
 async def get_config(session: CommandContext, app: str | None, key: str) -> None:
-    path = app_path(app, "config") if app else "/settings"
-    values = await session.client.ask("GET", path)
+    request: Request[responses.App | responses.Settings] = (
+        routes.get_app_config(app) if app else routes.get_settings()
+    )
+    values = await session.client.ask(request)
     if key:
         value = _lookup(values, key)
         session.output.result(value, format_value(value))
@@ -186,7 +188,7 @@ async def get_config(session: CommandContext, app: str | None, key: str) -> None
         _show_values(session.output, values, values, _defaults(app=bool(app)))
 
 
-def _defaults(*, app: bool) -> Mapping[str, Any]:
+def _defaults(*, app: bool) -> Mapping[str, object]:
     """Return the defaults of an app's keys, or of the settings."""
     from ood.model.document import App, Settings
     from ood.model.schema import APP_KEYS, SETTINGS_KEYS
@@ -216,7 +218,7 @@ def reload_config(invocation: Invocation) -> None:
     """Make the service reload its configuration file; if it is down, just validate the file."""
 
     async def ask(session: CommandContext) -> None:
-        result = await session.client.ask("POST", "/settings/reload")
+        result = await session.client.ask(routes.reload_settings())
         show_warnings(session.output, result)
         if session.output.json:
             session.output.value(result)
@@ -255,33 +257,58 @@ async def set_config(
 
     :param secret: keys whose values must not be shown.
     """
-    path = app_path(app) if app else "/settings"
-    before = await session.client.ask("GET", path) if app else {}
+    client, output = session.client, session.output
     body = {**changes, "overwrite": True} if overwrite else dict(changes)
-    values = await session.client.ask("PATCH", path, body)
-    _show_values(session.output, values, [key for key in changes if key not in secret])
-    show_warnings(session.output, values)
-    if session.output.json:
-        return
-    if secret:
-        for verb, unset in (("Set", False), ("Removed", True)):
-            if keys := [key for key in secret if (changes[key] is None) == unset]:
-                session.output.sentence(f"{verb}: {', '.join(keys)}.")
-    _warn_of_missing_units(session.output, changes)
     if app:
-        status = await session.client.ask("GET", app_path(app))
-        if changes.keys() & {"port", "cwd"}:
-            show_problems(session, status)
-        if "cache" in changes:
-            _show_new_advice(session.output, before, status)
-        if rebuild := _redeploy_line(app, values, changes) or _rebuild_line(app, values, changes):
-            session.output.remark(rebuild)
-        elif status["pendingRestart"] and not before["pendingRestart"]:
-            session.output.remark(restart_line(app))  # else it may be due to another change
-    if app and "upstreams" in changes:
+        before = await client.ask(routes.get_app(app))
+        values = await client.ask(routes.change_app(app), body)
+        _show_changed(output, values, changes, secret)
+        if not output.json:
+            await _show_app_effects(session, before, values, changes)
+    else:
+        _show_changed(output, await client.ask(routes.change_settings(), body), changes, secret)
+        if not output.json:
+            await _show_service_effects(session, changes)
+
+
+def _show_changed(
+    output: Output,
+    values: responses.App | responses.Settings,
+    changes: Mapping[str, str | None],
+    secret: Collection[str],
+) -> None:
+    _show_values(output, values, [key for key in changes if key not in secret])
+    show_warnings(output, values)
+    if output.json:
+        return
+    for verb, unset in (("Set", False), ("Removed", True)):
+        if keys := [key for key in secret if (changes[key] is None) == unset]:
+            output.sentence(f"{verb}: {', '.join(keys)}.")
+    _warn_of_missing_units(output, changes)
+
+
+async def _show_app_effects(
+    session: CommandContext,
+    before: responses.AppStatus,
+    values: responses.App,
+    changes: Collection[str],
+) -> None:
+    app = before["name"]
+    status = await session.client.ask(routes.get_app(app))
+    if "port" in changes or "cwd" in changes:
+        show_problems(session, status)
+    if "cache" in changes:
+        _show_new_advice(session.output, before, status)
+    if rebuild := _redeploy_line(app, values, changes) or _rebuild_line(app, values, changes):
+        session.output.remark(rebuild)
+    elif status["pendingRestart"] and not before["pendingRestart"]:
+        session.output.remark(restart_line(app))  # else it may be due to another change
+    if "upstreams" in changes:
         show_unverified(session, values)
-    if not app:
-        _show_deferred(session, changes)
+
+
+async def _show_service_effects(session: CommandContext, changes: Mapping[str, str | None]) -> None:
+    _show_deferred(session, changes)
     if changes.get("webDomain"):
         from ood.cli.certs.commands import ask_for_terms
 
@@ -290,45 +317,49 @@ async def set_config(
         session.output.remark("To invite a developer: ood user invite NAME --app APP")
 
 
-def show_warnings(output: Output, result: Mapping[str, Any]) -> None:
+def show_warnings(
+    output: Output, result: responses.App | responses.Settings | responses.Reloaded
+) -> None:
     """Print what a change has opened, or fails to guard."""
     for warning in result.get("warnings", ()):
         output.remark(warning)
 
 
-def _redeploy_line(app: str, values: Mapping[str, Any], changes: Collection[str]) -> str:
+def _redeploy_line(app: str, values: responses.App, changes: Collection[str]) -> str:
     """Return the advice to deploy, if ``changes`` has settings of the plan."""
     keys = [key for key in changes if key in PLAN_SETTINGS]
-    if not keys or not values["changed"]:
+    if not keys or not values.get("changed", True):
         return ""
     takes = "takes" if len(keys) == 1 else "take"
-    verb = "update" if values["source"] else "deploy"
+    verb = "update" if values.get("source") else "deploy"
     return f"{', '.join(keys)} {takes} effect with the next deployment: ood {verb} {quote(app)}"
 
 
-def _rebuild_line(app: str, values: Mapping[str, Any], changes: Collection[str]) -> str:
+def _rebuild_line(app: str, values: responses.App, changes: Collection[str]) -> str:
     """Return the advice to build again, if ``changes`` has variables that a restart can't apply."""
     names = [key.removeprefix("env.") for key in changes if key.startswith("env.")]
     built_in = ", ".join(
         filter(is_built_in, (*names, *(values["env"] if "env" in changes else ())))
     )
-    if not built_in or not values["changed"]:
+    if not built_in or not values.get("changed", True):
         return ""
     text, quoted = f"{built_in} must be set at build time; to rebuild the app", quote(app)
-    if values["source"]:
+    if values.get("source"):
         return f"{text}: ood update {quoted}"
     if values["release"] or values["type"] == STATIC:
         return f"{text}: ood deploy {quoted} --build"
     return f"{text}: ood run {quoted} -- npm run build && ood restart {quoted}"
 
 
-def _show_new_advice(output: Output, before: Mapping[str, Any], after: Mapping[str, Any]) -> None:
+def _show_new_advice(
+    output: Output, before: responses.AppStatus, after: responses.AppStatus
+) -> None:
     for advice in after.get("advice", ()):
         if advice not in before.get("advice", ()):
             output.remark(advice["text"])
 
 
-def show_unverified(session: CommandContext, configuration: Mapping[str, Any]) -> None:
+def show_unverified(session: CommandContext, configuration: responses.App) -> None:
     """Warn of servers whose certificates aren't verified."""
     for one in configuration["upstreams"]:
         if not one.get("verify", True):
@@ -348,9 +379,9 @@ def _show_deferred(session: CommandContext, changes: Iterable[str]) -> None:
 
 def _show_values(
     output: Output,
-    values: Mapping[str, Any],
+    values: Mapping[str, object],
     keys: Collection[str],
-    defaults: Mapping[str, Any] = MappingProxyType({}),
+    defaults: Mapping[str, object] = MappingProxyType({}),
 ) -> None:
     """Show keys with their values; defaults are dimmed."""
     if output.json:
@@ -359,8 +390,9 @@ def _show_values(
     width = max(map(len, keys), default=0)
     for key in keys:
         value, unit = _lookup(values, key, None), _unit(key)
-        quantity = type(value) is int and value and unit
-        text = with_unit(value, unit) if quantity else format_value(value)
+        text = (
+            with_unit(value, unit) if type(value) is int and value and unit else format_value(value)
+        )
         colour = (
             "dim" if key in defaults and format_value(defaults[key]) == format_value(value) else ""
         )
@@ -386,7 +418,7 @@ def _warn_of_missing_units(output: Output, changes: Mapping[str, str | None]) ->
 _REQUIRED = object()
 
 
-def _lookup(values: Mapping[str, Any], key: str, default: object = _REQUIRED) -> Any:
+def _lookup(values: Mapping[str, object], key: str, default: object = _REQUIRED) -> object:
     """Return the value of ``key``, which may name an entry, as ``env.NAME`` does."""
     from ood.model.schema import APP_KEYS
     from ood.model.schema.key import stored_key
@@ -406,13 +438,13 @@ def _lookup(values: Mapping[str, Any], key: str, default: object = _REQUIRED) ->
     raise NotFoundError(f"there is no setting {key}", hint)
 
 
-def note_readiness(session: CommandContext, status: Mapping[str, Any]) -> None:
+def note_readiness(session: CommandContext, status: responses.AppStatus) -> None:
     """Let the exit status say if an app's database or home page fails."""
     if trouble_with(status, NOT_READY):
         session.invocation.is_incomplete = True
 
 
-def show_problems(session: CommandContext, status: Mapping[str, Any]) -> None:
+def show_problems(session: CommandContext, status: responses.AppStatus) -> None:
     """Print the reasons why an app isn't fully reachable."""
     for text in status["trouble"]:
         if text not in trouble_with(status, MISSED):  # every command ends by naming these machines
@@ -423,7 +455,7 @@ async def export_config(session: CommandContext, app: str, file: str) -> None:
     """Write an app's settings to ``file``, omitting secrets and machine-specific keys."""
     from ood.model.sitefile import exported
 
-    configuration = await session.client.ask("GET", app_path(app, "config"))
+    configuration = await session.client.ask(routes.get_app_config(app))
     defaults = _defaults(app=True)
     chosen = {key: value for key, value in configuration.items() if value != defaults.get(key)}
     values, omitted = exported(app, chosen)

@@ -7,7 +7,7 @@ from shlex import quote
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import routes
 from ood.cli.console.text import visible
 from ood.cli.names import APP
 from ood.cli.root import command
@@ -51,7 +51,7 @@ def env_command(
 
 async def _variables(session: CommandContext, app: str, *needed: str) -> Mapping[str, str]:
     """:raises NotFoundError: one of the ``needed`` variables isn't set."""
-    env: Mapping[str, str] = (await session.client.ask("GET", app_path(app, "config")))["env"]
+    env = (await session.client.ask(routes.get_app_config(app)))["env"]
     for name in needed:
         if name not in env:
             hint = f"to list them: ood env {quote(app)}"

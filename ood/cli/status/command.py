@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from datetime import datetime
-from typing import Any
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
 from ood.cli.console.text import age, moment
@@ -17,8 +16,6 @@ from ood.cli.omissions import gap_lines
 from ood.cli.root import command
 from ood.cli.session import CommandContext, DegradedError
 from ood.cli.status.describe import (
-    UNKNOWN,
-    Status,
     closed_ports,
     facts,
     is_healthy,
@@ -30,7 +27,7 @@ from ood.cli.status.describe import (
     unlisted,
 )
 from ood.cli.status.local_backups import restore_advice
-from ood.cli.status.problems import Problem, any_unsilenced, ask_problems, concerning, show_problems
+from ood.cli.status.problems import any_unsilenced, ask_problems, concerning, show_problems
 from ood.cli.status.storage import ask_storage, storage_facts
 from ood.cli.status.tables import (
     COLUMNS,
@@ -39,6 +36,7 @@ from ood.cli.status.tables import (
     app_rows,
     machines_table,
     show_findings,
+    unreachable_hosts,
     upstream_rows,
     worker_rows,
 )
@@ -51,7 +49,9 @@ FACT_CHARACTERS = 14
 FAILING_STATES = frozenset({"failed", "late"})
 
 
-def status_table(output: Output, apps: Sequence[Status], problems: Sequence[Problem] = ()) -> None:
+def status_table(
+    output: Output, apps: Sequence[responses.AppStatus], problems: Sequence[responses.Problem] = ()
+) -> None:
     """Show all apps, then the remarks that ``problems`` lack."""
     rows = [row for app in apps for row in app_rows(app, repeat=not output.terminal)]
     output.table(COLUMNS, rows, NUMBERS)
@@ -63,11 +63,16 @@ def status_table(output: Output, apps: Sequence[Status], problems: Sequence[Prob
     show_findings(output, apps, problems)
 
 
-def app_report(output: Output, app: Status, problems: Sequence[Problem] = ()) -> None:
+def app_report(
+    output: Output,
+    app: responses.AppStatus,
+    problems: Sequence[responses.Problem] = (),
+    storage: responses.AppStorage | None = None,
+) -> None:
     """Show one app in detail."""
     output.sentence(one_line_status(app))
-    storage = storage_facts(app["storage"], wall_time()) if "storage" in app else ()
-    for label, text in (*facts(app), *storage):
+    usage = storage_facts(storage, wall_time()) if storage else ()
+    for label, text in (*facts(app), *usage):
         output.sentence(f"  {label:<11} {text}", hang=FACT_CHARACTERS)
     if app["workers"]:
         output.say()
@@ -80,7 +85,7 @@ def app_report(output: Output, app: Status, problems: Sequence[Problem] = ()) ->
     show_findings(output, [app], problems)
 
 
-def chosen(apps: Sequence[Status], names: Sequence[str]) -> list[Status]:
+def chosen(apps: Sequence[responses.AppStatus], names: Sequence[str]) -> list[responses.AppStatus]:
     """Return the named apps in the given order, or all apps if ``names`` is empty.
 
     :raises NotFoundError: a name matches no app.
@@ -126,27 +131,43 @@ async def status_command(session: CommandContext, apps: tuple[str, ...], watch: 
     from ood.cli.status.watch import watch as show
 
     if len(names) > 1:
-        chosen((await session.client.ask("GET", "/apps"))["apps"], names)
+        chosen((await session.client.ask(routes.list_apps()))["apps"], names)
     await show(session, names)
 
 
 async def _show_status(session: CommandContext, names: Sequence[str]) -> None:
-    single, output = len(names) == 1, session.output
-    every = await ask_problems(session)  # first, because the apps' statuses repeat the result
-    answer = await session.client.ask("GET", app_path(names[0]) if single else "/apps")
-    if not single:
-        answer["apps"] = chosen(answer["apps"], names)
-    elif storage := await ask_storage(session, names[0]):
-        answer["storage"] = storage
-    apps = [answer] if single else answer["apps"]
-    answer["problems"] = problems = (
-        concerning(every, [app["name"] for app in apps]) if names else every
-    )
-    backups = None if names else await _backups(session)
-    if backups is not None:
-        answer["backups"] = backups
+    problems = await ask_problems(session)  # first, because the apps' statuses repeat the result
+    if len(names) == 1:
+        await _show_one(session, names[0], problems)
+    else:
+        await _show_several(session, names, problems)
+
+
+async def _show_one(
+    session: CommandContext, name: str, problems: Sequence[responses.Problem]
+) -> None:
+    app, output = await session.client.ask(routes.get_app(name)), session.output
+    storage = await ask_storage(session, name)
+    problems = concerning(problems, [app["name"]])
     if output.json:
-        output.value(answer)
+        output.value({**app, **({"storage": storage} if storage else {}), "problems": problems})
+    else:
+        app_report(output, app, problems, storage)
+        show_problems(output, problems)
+    if _is_degraded([app], unreachable_hosts(app), problems):
+        raise DegradedError
+
+
+async def _show_several(
+    session: CommandContext, names: Sequence[str], problems: Sequence[responses.Problem]
+) -> None:
+    """Show the named apps; without names, all apps and the backups."""
+    answer, output = await session.client.ask(routes.list_apps()), session.output
+    apps = answer["apps"] = chosen(answer["apps"], names)
+    problems = concerning(problems, names) if names else problems
+    backups = None if names else await _backups(session)
+    if output.json:
+        output.value({**answer, "problems": problems, **({"backups": backups} if backups else {})})
     else:
         _show_apps(output, answer, problems)
         if not apps and session.invocation.host is None:
@@ -155,14 +176,17 @@ async def _show_status(session: CommandContext, names: Sequence[str]) -> None:
         if backups is not None:
             _show_backups(output, backups, problems)
         show_problems(output, problems)
-    if any_unsilenced(problems) or _has_unlisted_trouble(answer, apps, problems):
+    unreachable = [member["name"] for member in answer.get("machines", ()) if not member["answers"]]
+    if _is_degraded(apps, unreachable, problems) or (
+        backups and backups_failing(backups, problems)
+    ):
         raise DegradedError
 
 
-def _show_apps(output: Output, answer: Status, problems: Sequence[Problem]) -> None:
-    if "apps" not in answer:
-        app_report(output, answer, problems)
-    elif not answer["apps"]:
+def _show_apps(
+    output: Output, answer: responses.AppList, problems: Sequence[responses.Problem]
+) -> None:
+    if not answer["apps"]:
         output.advise(
             "There are no apps yet. To add one: ood init shop.example https://git.example/shop.git"
         )
@@ -172,32 +196,31 @@ def _show_apps(output: Output, answer: Status, problems: Sequence[Problem]) -> N
         status_table(output, answer["apps"], problems)
 
 
-def _has_unlisted_trouble(
-    answer: Status, apps: Sequence[Status], problems: Sequence[Problem]
+def _is_degraded(
+    apps: Sequence[responses.AppStatus],
+    unreachable: Sequence[str],
+    problems: Sequence[responses.Problem],
 ) -> bool:
-    """Whether there is trouble that the service doesn't list as a problem, or not yet."""
+    """Return whether there is an unsilenced problem, or trouble that isn't listed as one yet."""
     subjects = {problem["subject"] for problem in problems}
-    unreachable = any(
-        machine.get("state") == UNKNOWN or not machine.get("answers", True)
-        for machine in answer.get("machines", ())
-        if machine["name"] not in subjects
-    )
-    failed = "backups" in answer and backups_failing(answer["backups"], problems)
+    if any_unsilenced(problems) or not subjects.issuperset(unreachable):
+        return True
     apps = unlisted(apps, problems)
     urgent = any(finding["urgent"] for app in apps for finding in app.get("findings", ()))
-    return unreachable or failed or urgent or not all(is_healthy(app, problems) for app in apps)
+    return urgent or not all(is_healthy(app, problems) for app in apps)
 
 
-async def _backups(session: CommandContext) -> Mapping[str, Any] | None:
+async def _backups(session: CommandContext) -> responses.BackupStatus | None:
     """Return the backup status; None if the service is older than this command."""
     try:
-        status: Mapping[str, Any] = await session.client.ask("GET", "/backups")
+        return await session.client.ask(routes.get_backups())
     except ApiError:
         return None
-    return status
 
 
-def _show_backups(output: Output, backups: Mapping[str, Any], problems: Sequence[Problem]) -> None:
+def _show_backups(
+    output: Output, backups: responses.BackupStatus, problems: Sequence[responses.Problem]
+) -> None:
     """Show the backups' state; programs that parse the table only get it if they were set up."""
     if (output.terminal or backups["wanted"]) and not has_backup_problem(problems):
         output.sentence(backup_sentence(backups, wall_time()))
@@ -207,17 +230,19 @@ def _show_backups(output: Output, backups: Mapping[str, Any], problems: Sequence
         (output.sentence if output.terminal else output.remark)(line)
 
 
-def has_backup_problem(problems: Sequence[Problem]) -> bool:
+def has_backup_problem(problems: Sequence[responses.Problem]) -> bool:
     return any(problem["kind"] == "backup" for problem in problems)
 
 
-def backups_failing(status: Mapping[str, Any], problems: Sequence[Problem] = ()) -> bool:
+def backups_failing(
+    status: responses.BackupStatus, problems: Sequence[responses.Problem] = ()
+) -> bool:
     """Whether backups that the user enabled are failing or overdue, and no problem says so."""
     failing = bool(status["wanted"]) and status["state"] in FAILING_STATES
     return failing and not has_backup_problem(problems)
 
 
-def backup_sentence(status: Mapping[str, Any], now: datetime) -> str:
+def backup_sentence(status: responses.BackupStatus, now: datetime) -> str:
     """Return one sentence about the backups."""
     good, state = status["good"], status["state"]
     last = f"the last good one is {age(good, now)} old" if good else "there is none yet"

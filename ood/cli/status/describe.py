@@ -5,10 +5,11 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
-from typing import Any, TypeAlias
+from typing import Literal
 
+from ood.cli.connection import responses
 from ood.cli.console.text import count, duration, milliseconds, moment, restart_line, size
-from ood.cli.status.problems import Problem, is_listed
+from ood.cli.status.problems import is_listed
 from ood.model.apps.types import PROGRAMS
 from ood.model.remarks import (
     HELD,
@@ -19,8 +20,6 @@ from ood.model.remarks import (
     trouble_with,
 )
 
-Status: TypeAlias = Mapping[str, Any]
-"""An app's or worker's state from the API."""
 UNKNOWN = "unknown"
 """State of an app on a machine that doesn't answer."""
 NAMES_SHOWN = 3
@@ -32,7 +31,7 @@ LOOP_MILLISECONDS = 15_000
 SHORT_MS = 10_000
 """Shorter runs are shown with tenths of a second."""
 
-DURATIONS = {
+DURATIONS: Mapping[str, Literal["latencyP50Ms", "latencyP95Ms", "latencyP99Ms", "loopLagMs"]] = {
     "p50": "latencyP50Ms",
     "p95": "latencyP95Ms",
     "p99": "latencyP99Ms",
@@ -47,7 +46,7 @@ NO_CERTIFICATE = {
 """Descriptions of apps without any certificate, by state."""
 
 
-def facts(app: Status) -> list[tuple[str, str]]:
+def facts(app: responses.AppStatus) -> list[tuple[str, str]]:
     pairs = (
         ("version", app["version"]),
         ("release", app["release"]),
@@ -72,7 +71,7 @@ def facts(app: Status) -> list[tuple[str, str]]:
     return [(label, text) for label, text in pairs if text]
 
 
-def _traffic(app: Status) -> str:
+def _traffic(app: responses.AppStatus) -> str:
     """Return rate and latency, if they are measured."""
     if app.get("latencyP50Ms") is None:
         return ""
@@ -81,7 +80,7 @@ def _traffic(app: Status) -> str:
     return f"{rates}, {', '.join(f'{name} {cell}' for name, cell in cells if cell)}"
 
 
-def _cache(use: Status | None) -> str:
+def _cache(use: responses.CacheStatus | None) -> str:
     """Describe cache usage; empty if the app has no cache."""
     if use is None:
         return ""
@@ -91,7 +90,7 @@ def _cache(use: Status | None) -> str:
     return f"{use['hits']} hits{share}, {use['misses']} misses, {stored}"
 
 
-def _https(certificate: Status | None) -> str:
+def _https(certificate: responses.AppCertificate | None) -> str:
     """Return the state of HTTPS; empty if the app has no public name."""
     if certificate is None or certificate["state"] == "none":
         return ""
@@ -103,13 +102,13 @@ def _https(certificate: Status | None) -> str:
     return f"{certificate['state']} for {names}{f' until {until}' if until else ''}"
 
 
-def with_parts(app: Status) -> str:
+def with_parts(app: responses.AppStatus) -> str:
     """Return an app's name together with the names of its parts."""
     parts = app.get("parts")  # absent on a machine with an older ood
     return f"{app['name']} (with {', '.join(parts)})" if parts else str(app["name"])
 
 
-def one_line_status(app: Status) -> str:
+def one_line_status(app: responses.AppStatus) -> str:
     """Return an app's state in a sentence."""
     name = with_parts(app)
     if app["state"] == "stopped":
@@ -131,7 +130,7 @@ def one_line_status(app: Status) -> str:
     return f"{name} is {app['state']}, {workers}{where}"
 
 
-def is_healthy(app: Status, problems: Sequence[Problem] = ()) -> bool:
+def is_healthy(app: responses.AppStatus, problems: Sequence[responses.Problem] = ()) -> bool:
     """Whether a started app has all its workers online and is fully reachable.
 
     :param problems: trouble that these already report is ignored.
@@ -141,13 +140,15 @@ def is_healthy(app: Status, problems: Sequence[Problem] = ()) -> bool:
     trouble = [text for text in app["trouble"] if not is_listed(text, problems)]
     if app["type"] == "job":
         return app["state"] != "errored" and not trouble
-    secure = (app.get("certificate") or {}).get("state") != "failed"
+    secure = not app["certificate"] or app["certificate"]["state"] != "failed"
     asleep = app["state"] == "asleep"
     served = app["type"] not in PROGRAMS or bool(app["workers"]) or asleep
     return (app["state"] == "online" or asleep) and served and not trouble and secure
 
 
-def unlisted(apps: Iterable[Status], problems: Sequence[Problem]) -> list[Status]:
+def unlisted(
+    apps: Iterable[responses.AppStatus], problems: Sequence[responses.Problem]
+) -> list[responses.AppStatus]:
     """Return the apps that no problem names.
 
     Their state still counts for exit statuses: they may be starting, or the service may be older.
@@ -156,17 +157,18 @@ def unlisted(apps: Iterable[Status], problems: Sequence[Problem]) -> list[Status
     return [app for app in apps if app["name"] not in named]
 
 
-def remarks(app: Status, problems: Sequence[Problem] = ()) -> Iterable[str]:
+def remarks(app: responses.AppStatus, problems: Sequence[responses.Problem] = ()) -> Iterable[str]:
     """Yield an app's warnings and advice, except those that ``problems`` already report."""
     own = [problem for problem in problems if app["name"] in (problem["apps"] or [app["name"]])]
     return (text for text in _remarks(app, own) if not is_listed(text, own))
 
 
-def _remarks(app: Status, problems: Sequence[Problem]) -> Iterable[str]:
+def _remarks(app: responses.AppStatus, problems: Sequence[responses.Problem]) -> Iterable[str]:
     if app["maintenance"]:
         yield f"in maintenance mode; to turn it off: ood maintenance {shlex.quote(app['name'])} off"
     yield from app["trouble"]
-    yield from (app.get("certificate") or {}).get("trouble", ())
+    if app["certificate"]:
+        yield from app["certificate"]["trouble"]
     others = (one for one in app.get("advice", ()) if one["key"] != OPEN_PORTS)
     yield from (advice_line(app["name"], one) for one in others)
     if app["pendingRestart"]:
@@ -184,7 +186,9 @@ def _remarks(app: Status, problems: Sequence[Problem]) -> Iterable[str]:
         yield f"to see why: {_why(app)}"
 
 
-def shared_remarks(apps: Iterable[Status], problems: Sequence[Problem] = ()) -> Iterable[str]:
+def shared_remarks(
+    apps: Iterable[responses.AppStatus], problems: Sequence[responses.Problem] = ()
+) -> Iterable[str]:
     """Yield each distinct remark once, with the names of the affected apps."""
     apps_by_text: dict[str, list[str]] = {}
     for app in apps:
@@ -196,25 +200,25 @@ def shared_remarks(apps: Iterable[Status], problems: Sequence[Problem] = ()) -> 
         yield f"{shown}{f' and {more} more' if more > 0 else ''}: {text}"
 
 
-def _named(worker: Status) -> str:
+def _named(worker: responses.WorkerStatus) -> str:
     where = f" on {worker['machine']}" if "machine" in worker else ""
     return f"worker {worker['instance']}{where}"
 
 
-def on_machine(entry: Status) -> str:
+def on_machine(entry: responses.AppStatusMachine) -> str:
     """Return the number of an app's workers on a machine, or its state if it has none to count."""
     if entry["state"] == UNKNOWN:
         return "?"
     return f"{entry['online']}/{entry['wanted']}" if entry["wanted"] else str(entry["state"])
 
 
-def closed_ports(app: Status) -> Iterable[str]:
+def closed_ports(app: responses.AppStatus) -> Iterable[str]:
     """Yield advice on opening the app's ports, which may be closed on purpose."""
     found = (one for one in app.get("advice", ()) if one["key"] == OPEN_PORTS)
     yield from (advice_line(app["name"], one) for one in found)
 
 
-def advice_line(name: str, advice: Mapping[str, Any]) -> str:
+def advice_line(name: str, advice: responses.Advice) -> str:
     """Return a recommendation, with its command if there is one."""
     if not advice["key"]:
         return str(advice["text"])
@@ -222,24 +226,24 @@ def advice_line(name: str, advice: Mapping[str, Any]) -> str:
     return f"{advice['text']}: ood config -a {shlex.quote(name)} -s {quoted}"
 
 
-def _why(app: Status) -> str:
+def _why(app: responses.AppStatus) -> str:
     verb = "why" if app["type"] in PROGRAMS else "log"  # other types have no workers
     return f"ood {verb} {app['name']}"
 
 
-def _in_crash_loop(worker: Status) -> bool:
+def _in_crash_loop(worker: responses.WorkerStatus) -> bool:
     """Whether an online worker seems to be in a crash loop."""
     return bool(worker["restarts"] >= LOOP_DEATHS and worker["uptimeMs"] < LOOP_MILLISECONDS)
 
 
-def _fails_to_start(app: Status) -> bool:
+def _fails_to_start(app: responses.AppStatus) -> bool:
     """Whether workers exit before they start responding."""
     if app["state"] == "launching":
         return any(worker["restarts"] and worker["reason"] for worker in app["workers"])
     return app["state"] in {"errored", "waiting-restart"}
 
 
-def job_facts(app: Mapping[str, Any]) -> list[tuple[str, str]]:
+def job_facts(app: responses.AppStatus) -> list[tuple[str, str]]:
     """Return a job's properties with labels; empty for other apps."""
     job = app.get("job")
     if job is None:
@@ -251,10 +255,10 @@ def job_facts(app: Mapping[str, Any]) -> list[tuple[str, str]]:
     ]
 
 
-def job_sentence(app: Mapping[str, Any]) -> str:
+def job_sentence(app: responses.AppStatus | responses.TaskStatus) -> str:
     """Describe a job's state, without its name."""
-    job = app["job"]
-    if not app["running"]:
+    job = app.get("job")
+    if job is None or not app["running"]:
         return f"is {app['state']}"
     if app["state"] == "online":
         return "is running"
@@ -266,13 +270,12 @@ def job_sentence(app: Mapping[str, Any]) -> str:
     return "; ".join(filter(None, (last, following)))
 
 
-def tasks(app: Status) -> Sequence[Status]:
+def tasks(app: responses.AppStatus) -> Sequence[responses.TaskStatus]:
     """Return an app's cron jobs and background workers; an older service reports none."""
-    found: Sequence[Status] = app.get("tasks", ())
-    return found
+    return app.get("tasks", ())
 
 
-def task_sentence(app: Status, task: Status) -> str:
+def task_sentence(app: responses.AppStatus, task: responses.TaskStatus) -> str:
     """Describe the state of a cron job or a background worker, without its name."""
     if app["running"] and task["state"] == "stopped":
         return "off (runTasks is false)"
@@ -282,13 +285,13 @@ def task_sentence(app: Status, task: Status) -> str:
     return "; ".join((task["state"], *reasons))
 
 
-def task_lines(apps: Iterable[Status]) -> Iterable[str]:
+def task_lines(apps: Iterable[responses.AppStatus]) -> Iterable[str]:
     for app in apps:
         for task in tasks(app) if app["running"] else ():
             yield f"{app['name']}, {task['kind']} {task['name']}: {task_sentence(app, task)}"
 
 
-def _run_outcome(run: Mapping[str, Any]) -> str:
+def _run_outcome(run: responses.JobRun) -> str:
     elapsed = run["durationMs"]
     took = duration(elapsed) if elapsed >= SHORT_MS else f"{elapsed / 1000:.1f}s"
     reason = f": {run['reason']}" if run["reason"] else ""

@@ -3,26 +3,32 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import NamedTuple, cast
 
 from twisted.internet.task import deferLater
 
-from ood.api.types import STATUS_EVENT, app_path
+from ood.api.types import STATUS_EVENT
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.session import CommandContext
-from ood.cli.status.problems import Problem, concerning
+from ood.cli.status.problems import concerning
+from ood.cli.status.tables import ClusterState
 from ood.errors import OodError, UnavailableError
 
 RETRY_SECONDS = 2.0
 """Pause before reconnecting; interval of polling without events."""
 
-CLUSTER_KEYS = ("machines", "majority")
-"""Data about a cluster, besides its apps."""
 
-Plain = dict[str, Any]
+class ReceivedStatus(NamedTuple):
+    """An app's status, and the time at which its workers' uptimes were received."""
+
+    status: responses.AppStatus
+    received: float
 
 
-def merged(apps: Mapping[str, Plain], change: Mapping[str, Any], now: float) -> dict[str, Plain]:
+def merged(
+    apps: Mapping[str, ReceivedStatus], change: responses.StatusChange, now: float
+) -> dict[str, ReceivedStatus]:
     """Apply a change from the service to ``apps``.
 
     :param now: stored with reported uptimes, which increase from then on.
@@ -31,31 +37,29 @@ def merged(apps: Mapping[str, Plain], change: Mapping[str, Any], now: float) -> 
     for name in change["removed"]:
         kept.pop(name, None)
     for name, fields in change["apps"].items():
-        before = kept.get(name, {})
+        before, received = kept.get(name), now
         workers = fields.get("workers", {})
-        if isinstance(workers, list):
-            after = [{**worker, "received": now} for worker in workers]
-        else:
-            parts = enumerate(before.get("workers", ()))
-            after = [{**worker, **workers.get(str(at), {})} for at, worker in parts]
-        kept[name] = {**before, **fields, "workers": after}
+        if before and isinstance(workers, dict):  # only the changed fields, by index
+            known = enumerate(before.status["workers"])
+            workers = [{**worker, **workers.get(str(index), {})} for index, worker in known]
+            received = before.received
+        status = {**(dict(before.status) if before else {}), **fields, "workers": workers}
+        kept[name] = ReceivedStatus(cast("responses.AppStatus", status), received)
     return kept
 
 
-def at(apps: Mapping[str, Plain], now: float) -> list[Plain]:
+def at(apps: Mapping[str, ReceivedStatus], now: float) -> list[responses.AppStatus]:
     """Return the apps by name, with uptimes as of ``now``."""
     return [
-        {**app, "workers": [_aged(worker, now) for worker in app["workers"]]}
-        for _, app in sorted(apps.items())
+        {**app, "workers": [_aged(worker, now - received) for worker in app["workers"]]}
+        for _, (app, received) in sorted(apps.items())
     ]
 
 
-def _aged(worker: Plain, now: float) -> Plain:
-    received = worker.get("received", now)
-    plain = {name: value for name, value in worker.items() if name != "received"}
-    if plain["pid"] is not None:
-        plain["uptimeMs"] += round((now - received) * 1000)
-    return plain
+def _aged(worker: responses.WorkerStatus, seconds: float) -> responses.WorkerStatus:
+    if worker["pid"] is None:
+        return worker
+    return {**worker, "uptimeMs": worker["uptimeMs"] + round(seconds * 1000)}
 
 
 class LiveApps:
@@ -75,12 +79,12 @@ class LiveApps:
         self._names = names
         self._app = names[0] if len(names) == 1 else None
         self._changed = changed
-        self._apps: dict[str, Plain] = {}
+        self._apps: dict[str, ReceivedStatus] = {}
         self.warning = ""
-        self.cluster: Plain = {}
-        self.problems: Sequence[Problem] = ()
+        self.cluster: ClusterState = {}
+        self.problems: Sequence[responses.Problem] = ()
 
-    def now(self) -> list[Plain]:
+    def now(self) -> list[responses.AppStatus]:
         """Return the apps by name, with their last known state."""
         known = self._apps
         if self._names:
@@ -103,9 +107,8 @@ class LiveApps:
             await deferLater(self.clock, RETRY_SECONDS)
 
     async def _follow(self) -> None:
-        query = {"kinds": STATUS_EVENT, **({"app": self._app} if self._app else {})}
         try:
-            await self._client.events(query, self._event)
+            await self._client.events(STATUS_EVENT, self._app, self._event)
         except ApiError as error:
             if error.code not in {"no_route", UnavailableError.code}:
                 raise
@@ -114,22 +117,23 @@ class LiveApps:
     async def _ask(self) -> None:
         """Poll a service that doesn't support events."""
         while True:
-            path = app_path(self._app) if self._app else "/apps"
-            answer = await self._client.ask("GET", path)
-            apps = [answer] if self._app else answer["apps"]
-            self._event(
-                STATUS_EVENT,
-                {"full": True, "removed": [], "apps": {app["name"]: app for app in apps}},
-            )
+            if self._app:
+                apps = [await self._client.ask(routes.get_app(self._app))]
+            else:
+                apps = (await self._client.ask(routes.list_apps()))["apps"]
+            by_name = {app["name"]: dict(app) for app in apps}
+            self._event({"full": True, "removed": [], "apps": by_name})
             await deferLater(self.clock, RETRY_SECONDS)
 
-    def _event(self, kind: str, data: Plain) -> None:
-        if kind == STATUS_EVENT:
-            self._apps = merged(self._apps, data, self.clock.seconds())
-            self.cluster.update((key, data[key]) for key in CLUSTER_KEYS if key in data)
-            problems = data.get("problems", self.problems)
-            self.problems = concerning(problems, self._names) if self._names else problems
-            self._set_warning("")
+    def _event(self, change: responses.StatusChange) -> None:
+        self._apps = merged(self._apps, change, self.clock.seconds())
+        if "machines" in change:
+            self.cluster["machines"] = change["machines"]
+        if "majority" in change:
+            self.cluster["majority"] = change["majority"]
+        problems = change.get("problems", self.problems)
+        self.problems = concerning(problems, self._names) if self._names else problems
+        self._set_warning("")
 
     def _set_warning(self, warning: str) -> None:
         self.warning = warning

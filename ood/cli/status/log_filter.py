@@ -9,24 +9,22 @@ from __future__ import annotations
 import gzip
 import heapq
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
-from typing import IO, Any, TypeAlias
+from typing import IO, cast
 
 import msgspec
 
+from ood.cli.connection import responses
 from ood.common.clock import wall_time
 from ood.common.paths import LOGS_DIRECTORY
 from ood.errors import OodError
 from ood.logfile import LINE_READ_MAX, LogFile, decode, lines_backwards
 from ood.model.status import ACCESS_STREAM, LogLine
 from ood.traffic import access
-
-Line: TypeAlias = dict[str, Any]
-"""A line in the API's format."""
 
 
 @dataclass(frozen=True)
@@ -68,7 +66,7 @@ class Filter:
         }
         return {"lines": str(lines), **{name: value for name, value in asked.items() if value}}
 
-    def matches(self, line: Mapping[str, Any]) -> bool:
+    def matches(self, line: responses.LogLine) -> bool:
         return (
             line["time"] >= self.since
             and (not self.until or line["time"] <= self.until)
@@ -101,18 +99,18 @@ def _file(home: Path, app: str, wanted: Filter) -> LogFile:
     return LogFile(directory, wall_time, lambda _: None)
 
 
-def _matching(raw: Iterable[bytes], wanted: Filter) -> Iterator[Line]:
+def _matching(raw: Iterable[bytes], wanted: Filter) -> Iterator[responses.LogLine]:
     parse: Callable[[bytes], LogLine | None] = (
         access.as_line if wanted.stream == ACCESS_STREAM else decode
     )
     lines = (msgspec.structs.asdict(line) for line in map(parse, filter(None, raw)) if line)
-    return filter(wanted.matches, lines)
+    return filter(wanted.matches, cast("Iterator[responses.LogLine]", lines))
 
 
-def newest(home: Path, app: str, wanted: Filter, count: int) -> list[Line]:
+def newest(home: Path, app: str, wanted: Filter, count: int) -> list[responses.LogLine]:
     """Return the last ``count`` matching lines, however far back they are."""
     file = _file(home, app, wanted)
-    found: list[Line] = []
+    found: list[responses.LogLine] = []
     for path in (file.path, *_recent(file, wanted.since)):
         if len(found) >= count:
             break
@@ -121,7 +119,9 @@ def newest(home: Path, app: str, wanted: Filter, count: int) -> list[Line]:
     return found[::-1]
 
 
-def since(home: Path, apps: Sequence[str], wanted: Filter) -> Iterator[tuple[str, Line]]:
+def since(
+    home: Path, apps: Sequence[str], wanted: Filter
+) -> Iterator[tuple[str, responses.LogLine]]:
     """Yield all matching lines with their apps, in order of time.
 
     Only one line of each app is in memory at a time.
@@ -131,7 +131,7 @@ def since(home: Path, apps: Sequence[str], wanted: Filter) -> Iterator[tuple[str
     return heapq.merge(*each, key=lambda entry: str(entry[1]["time"]))
 
 
-def _forward(app: str, file: LogFile, wanted: Filter) -> Iterator[tuple[str, Line]]:
+def _forward(app: str, file: LogFile, wanted: Filter) -> Iterator[tuple[str, responses.LogLine]]:
     for path in (*reversed(_recent(file, wanted.since)), file.path):
         with suppress(OSError, EOFError), _opened(path) as opened:
             for line in _matching(_lines(opened), wanted):

@@ -9,19 +9,19 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from shlex import quote
 from typing import Any
-from urllib.parse import urlencode
 
 import click
 from twisted.internet.defer import Deferred, FirstError, gatherResults
 
-from ood.api.types import LOG_LINES_DEFAULT, LOG_LINES_MAX, LOG_STREAMS, app_path
+from ood.api.types import LOG_LINES_DEFAULT, LOG_LINES_MAX, LOG_STREAMS
+from ood.cli.connection import responses, routes
 from ood.cli.console.output import Output
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status import log_filter as history
-from ood.cli.status.log_filter import Filter, Line
-from ood.cli.status.tables import warn_of_unreachable
+from ood.cli.status.log_filter import Filter
+from ood.cli.status.tables import unreachable_hosts, unreachable_servers, warn_of_unreachable
 from ood.common.clock import stamp, wall_time
 from ood.errors import UnavailableError
 from ood.model.status import ACCESS_STREAM
@@ -62,12 +62,14 @@ async def log(session: CommandContext, wanted: LogOptions) -> None:
     """Show the last lines, and new ones if following."""
     if wanted.app:
         apps = [wanted.app]
-        answer = await session.client.ask("GET", app_path(wanted.app))  # check that the app exists
+        status = await session.client.ask(routes.get_app(wanted.app))  # check that the app exists
+        is_cluster, unreachable = "machines" in status, unreachable_hosts(status)
     else:
-        answer = await session.client.ask("GET", "/apps")
+        answer = await session.client.ask(routes.list_apps())
         apps = [app["name"] for app in answer["apps"]]
-    if "machines" in answer and not wanted.follow:  # followers see this in the log itself
-        warn_of_unreachable(session.output, answer, "lines")
+        is_cluster, unreachable = "machines" in answer, unreachable_servers(answer)
+    if not wanted.follow:  # followers see this in the log itself
+        warn_of_unreachable(session.output, unreachable, "lines")
     if not wanted.conditions.needs_search and wanted.follow:
         await _follow(session, wanted, apps, wanted.count, wanted.conditions)
         return
@@ -75,7 +77,7 @@ async def log(session: CommandContext, wanted: LogOptions) -> None:
     if wanted.follow:  # the follower gets new lines
         until = min(begun, wanted.conditions.until or begun)
         wanted = replace(wanted, conditions=replace(wanted.conditions, until=until))
-    files = "machines" not in answer and not session.is_remote
+    files = not is_cluster and not session.is_remote
     shown = await _history(session, wanted, apps, files=files)
     if not shown and session.output.terminal and not session.output.json:
         session.output.remark(_nothing(wanted))
@@ -102,7 +104,7 @@ async def _history(
     """
     conditions = wanted.conditions
     every = conditions.needs_search and conditions.since and wanted.lines is None
-    entries: Iterable[tuple[str, Line]]
+    entries: Iterable[tuple[str, responses.LogLine]]
     if every and files:
         entries = history.since(session.client.home, apps, conditions)
     else:
@@ -122,7 +124,7 @@ async def _history(
 
 async def _newest(
     session: CommandContext, conditions: Filter, app: str, count: int, *, files: bool
-) -> list[Line]:
+) -> list[responses.LogLine]:
     """Return the last lines of an app from the API, or from its files if the API can't filter
     them.
     """
@@ -130,8 +132,8 @@ async def _newest(
         return history.newest(session.client.home, app, conditions, count)
     if conditions.needs_search and not count:
         return []
-    path = app_path(app, "log/search" if conditions.needs_search else "log")
-    answer = await session.client.ask("GET", f"{path}?{urlencode(conditions.query(count))}")
+    request = routes.search_log(app) if conditions.needs_search else routes.read_log(app)
+    answer = await session.client.ask(request.with_query(conditions.query(count)))
     return [line for line in answer["lines"] if conditions.matches(line)]
 
 
@@ -139,17 +141,15 @@ async def _follow(
     session: CommandContext, wanted: LogOptions, apps: list[str], lines: int, conditions: Filter
 ) -> None:
     """Show new lines of the apps, until the service ends."""
-    query = {**Filter(stream=conditions.stream).query(lines), "follow": "true"}
+    query = Filter(stream=conditions.stream).query(lines)
 
     async def one(app: str) -> None:
-        def arrived(line: Line) -> None:
+        def arrived(line: responses.LogLine) -> None:
             if conditions.matches(line):
                 _show(session.output, app, line, wanted)
                 session.output.flush()
 
-        await session.client.stream(
-            "GET", f"{app_path(app, 'log')}?{urlencode(query)}", None, arrived
-        )
+        await session.client.follow_log(app, query, arrived)
 
     try:
         await gatherResults([Deferred.fromCoroutine(one(app)) for app in apps], consumeErrors=True)
@@ -159,7 +159,7 @@ async def _follow(
         raise UnavailableError("the log has ended: ood stopped, or this command was too slow")
 
 
-def _show(output: Output, app: str, line: Line, wanted: LogOptions) -> None:
+def _show(output: Output, app: str, line: responses.LogLine, wanted: LogOptions) -> None:
     if output.json:
         output.value({"app": app, **line}, indent=None)
         return
@@ -174,7 +174,7 @@ def _show(output: Output, app: str, line: Line, wanted: LogOptions) -> None:
     output.found(f"{line['time']} {who} {line['stream']:<3} ", line["text"], found, colour)
 
 
-def origin_of(line: Line) -> str:
+def origin_of(line: responses.LogLine) -> str:
     """Return the worker that wrote a line, with its machine if there are several."""
     instance = "-" if line["instance"] < 0 else str(line["instance"])
     return f"{line['machine']} {instance}" if "machine" in line else instance

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
-from urllib.parse import urlencode
 
 from rich.console import Group, RenderableType
 from rich.rule import Rule
@@ -14,7 +11,8 @@ from rich.table import Table
 from rich.text import Text
 from twisted.internet.defer import Deferred
 
-from ood.api.types import LOG_STREAMS, app_path
+from ood.api.types import LOG_STREAMS
+from ood.cli.connection import responses, routes
 from ood.cli.console.terminal import NAME, STATE_COLOURS, fit_columns
 from ood.cli.console.text import count, local_time, shortened, size, visible
 from ood.cli.root import command
@@ -24,7 +22,7 @@ from ood.cli.status.live import LiveApps
 from ood.cli.status.log_filter import Filter
 from ood.cli.status.logs import LOG_COLOURS, origin_of
 from ood.cli.status.screen import NoTerminalError, Screen
-from ood.cli.status.tables import NUMBERS, cells, machine_problems
+from ood.cli.status.tables import NUMBERS, ClusterState, cells, machine_problems
 from ood.errors import OodError
 
 COLUMNS = (
@@ -60,8 +58,6 @@ MARK = "▸ "
 """Marks the selected app, for terminals without colours."""
 HELP = "↑ ↓ app    ← → log stream    q quit"
 
-Plain = Mapping[str, Any]
-
 
 @dataclass
 class View:
@@ -74,15 +70,15 @@ class View:
     :ivar log: its last lines.
     """
 
-    apps: list[dict[str, Any]] = field(default_factory=list)
+    apps: list[responses.AppStatus] = field(default_factory=list)
     warning: str = ""
-    cluster: Plain = field(default_factory=dict)
+    cluster: ClusterState = field(default_factory=ClusterState)
     selected: str = ""
     stream: str | None = None
-    log: list[dict[str, Any]] = field(default_factory=list)
+    log: list[responses.LogLine] = field(default_factory=list)
 
     def update(
-        self, apps: list[dict[str, Any]], warning: str, cluster: Plain | None = None
+        self, apps: list[responses.AppStatus], warning: str, cluster: ClusterState | None = None
     ) -> None:
         """Update the state; a removed app is deselected."""
         self.apps, self.warning, self.cluster = apps, warning, cluster or {}
@@ -227,9 +223,9 @@ class _Monit:
     async def _read_log(self) -> None:
         name, stream = self.view.selected, self.view.stream
         query = Filter(stream=stream).query(100)
-        answer = {"lines": self.view.log}
+        answer: responses.Log = {"lines": self.view.log}
         with suppress(OodError):  # requesting the state reports the error
-            answer = await self._client.ask("GET", f"{app_path(name, 'log')}?{urlencode(query)}")
+            answer = await self._client.ask(routes.read_log(name).with_query(query))
         self._requesting = False
         if (name, stream) == (self.view.selected, self.view.stream):
             self.view.log = answer["lines"]

@@ -2,49 +2,47 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, TypeAlias
+from collections.abc import Collection, Iterable, Sequence
 
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
 from ood.cli.console.text import age, moment
 from ood.cli.session import CommandContext
 from ood.common.clock import wall_time
 
-Problem: TypeAlias = Mapping[str, Any]
-"""A problem, from the API."""
 
-
-async def ask_problems(session: CommandContext) -> list[Problem]:
+async def ask_problems(session: CommandContext) -> list[responses.Problem]:
     """Return the problems that last; an older service lists none."""
     try:
-        problems: list[Problem] = (await session.client.ask("GET", "/problems"))["problems"]
+        return (await session.client.ask(routes.list_problems()))["problems"]
     except ApiError as error:
         if error.code != "no_route":
             raise
         return []
-    return problems
 
 
-def concerning(problems: Iterable[Problem], apps: Collection[str]) -> list[Problem]:
+def concerning(
+    problems: Iterable[responses.Problem], apps: Collection[str]
+) -> list[responses.Problem]:
     return [problem for problem in problems if not {*problem["apps"]}.isdisjoint(apps)]
 
 
-def any_unsilenced(problems: Iterable[Problem]) -> bool:
+def any_unsilenced(problems: Iterable[responses.Problem]) -> bool:
     return any(not problem["silencedUntil"] for problem in problems)
 
 
-def is_listed(text: str, problems: Iterable[Problem]) -> bool:
+def is_listed(text: str, problems: Iterable[responses.Problem]) -> bool:
     """Whether a problem's cause already says ``text``."""
     return any(text in problem["cause"] for problem in problems)
 
 
-def cause_of(problem: Problem) -> str:
+def cause_of(problem: responses.Problem) -> str:
     where = f"On {problem['machine']}: " if problem["machine"] else ""
     return where + str(problem["cause"]).removeprefix(f"{problem['machine']}: ")
 
 
-def show_problems(output: Output, problems: Sequence[Problem]) -> None:
+def show_problems(output: Output, problems: Sequence[responses.Problem]) -> None:
     """Show problems, each with its command on a line of its own."""
     for problem in problems:
         until = problem["silencedUntil"]

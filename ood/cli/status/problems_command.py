@@ -7,6 +7,7 @@ from functools import partial
 
 import click
 
+from ood.cli.connection import routes
 from ood.cli.console.input import seconds_up_to
 from ood.cli.console.text import moment
 from ood.cli.root import command, group
@@ -31,7 +32,7 @@ subcommand = partial(command, parent=problems)
 @subcommand("list", "ood problems list", "ood problems list --json")
 async def list_problems(session: CommandContext) -> None:
     """List problems. The exit status is 3 if there is one that isn't silenced."""
-    answer, output = await session.client.ask("GET", "/problems"), session.output
+    answer, output = await session.client.ask(routes.list_problems()), session.output
     if output.json:
         output.value(answer)
     else:
@@ -41,15 +42,16 @@ async def list_problems(session: CommandContext) -> None:
         if answer["ended"]:
             output.say()
         for problem in answer["ended"][:ENDED_SHOWN]:
+            assert problem["ended"], "it is listed as ended"
             output.sentence(f"Resolved at {moment(problem['ended'])}: {cause_of(problem)}")
     if any_unsilenced(answer["problems"]):
         raise DegradedError
 
 
-def _path(problem: str) -> str:
+def _checked_id(problem: str) -> str:
     if not re.fullmatch("[0-9a-f]+", problem):
         raise NotFoundError(f"{problem} is not the ID of a problem", "see: ood problems")
-    return f"/problems/{problem}/silence"
+    return problem
 
 
 @subcommand("silence", "ood problems silence 3fa9c1d2", "ood problems silence 3fa9c1d2 --for 2h")
@@ -67,7 +69,10 @@ async def silence(session: CommandContext, problem: str, seconds: int) -> None:
 
     A silenced problem sends no notifications and doesn't affect exit statuses.
     """
-    answer = await session.client.ask("PUT", _path(problem), {"seconds": seconds})
+    answer = await session.client.ask(
+        routes.silence_problem(_checked_id(problem)), {"seconds": seconds}
+    )
+    assert answer["silencedUntil"], "it was just silenced"
     text = f"Silenced until {moment(answer['silencedUntil'])}: {cause_of(answer)}"
     session.output.result(answer, text)
 
@@ -76,5 +81,5 @@ async def silence(session: CommandContext, problem: str, seconds: int) -> None:
 @click.argument("problem", metavar="ID")
 async def unsilence(session: CommandContext, problem: str) -> None:
     """Resume notifications about a problem."""
-    answer = await session.client.ask("DELETE", _path(problem))
+    answer = await session.client.ask(routes.unsilence_problem(_checked_id(problem)))
     session.output.result(answer, f"No longer silenced: {cause_of(answer)}")

@@ -6,10 +6,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.console.text import age, decimal_size, local_time, moment
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import Status
 from ood.errors import OodError
 
 ANSWER_SECONDS = 2.0
@@ -24,16 +23,14 @@ BACKUP_NOTES = {
 }
 
 
-async def ask_storage(session: CommandContext, app: str) -> Status | None:
+async def ask_storage(session: CommandContext, app: str) -> responses.AppStorage | None:
     """Return None if the service can't tell, or is older than this command."""
     with suppress(OodError):
-        path = app_path(app, "storage")
-        storage: Status = await session.client.ask("GET", path, timeout=ANSWER_SECONDS)
-        return storage
+        return await session.client.ask(routes.get_storage(app), timeout=ANSWER_SECONDS)
     return None
 
 
-def storage_facts(storage: Status, now: datetime) -> Iterator[tuple[str, str]]:
+def storage_facts(storage: responses.AppStorage, now: datetime) -> Iterator[tuple[str, str]]:
     """Yield labels and texts for an app's details."""
     if backup := storage["backup"]:
         good = backup["good"]
@@ -46,7 +43,7 @@ def storage_facts(storage: Status, now: datetime) -> Iterator[tuple[str, str]]:
         yield f"  {use['kind']}", f"{decimal_size(use['bytes']):>8}  {lead}{largest}".rstrip()
 
 
-def _total(storage: Status, now: datetime) -> str:
+def _total(storage: responses.AppStorage, now: datetime) -> str:
     measured, measuring = storage["measured"], storage["measuring"]
     if not measured:
         return "being measured; try again in a moment" if measuring else "not measured yet"

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from shutil import get_terminal_size
-from typing import Any
+from typing import TypedDict
 
+from ood.cli.connection import responses
 from ood.cli.console.output import Output
 from ood.cli.console.text import duration, milliseconds, size
 from ood.cli.status.describe import (
     DURATIONS,
     UNKNOWN,
-    Status,
     on_machine,
     shared_remarks,
     task_lines,
 )
-from ood.cli.status.problems import Problem, concerning, is_listed
+from ood.cli.status.problems import concerning, is_listed
 
 COLUMNS = (
     "name",
@@ -59,7 +59,14 @@ VIA_LABELS = {"guard": "preload"}
 """Display names for the API's values of ``via``."""
 
 
-def app_rows(app: Status, *, repeat: bool) -> Iterable[list[str]]:
+class ClusterState(TypedDict, total=False):
+    """The fields that a cluster adds to the list of apps; empty on a standalone server."""
+
+    machines: list[responses.ClusterMachine]
+    majority: bool
+
+
+def app_rows(app: responses.AppStatus, *, repeat: bool) -> Iterable[list[str]]:
     """Yield a row for each worker; without workers, one for the app.
 
     :param repeat: repeat the app's name in each row, for programs.
@@ -78,15 +85,14 @@ def app_rows(app: Status, *, repeat: bool) -> Iterable[list[str]]:
         yield [row[column] for column in COLUMNS]
 
 
-def worker_rows(app: Status) -> tuple[list[str], list[list[str]]]:
+def worker_rows(app: responses.AppStatus) -> tuple[list[str], list[list[str]]]:
     """Return the non-empty columns, and a row for each worker."""
     all_cells = [cells(worker) for worker in app["workers"]]
     columns = [name for name in WORKER_COLUMNS if any(one[name] for one in all_cells)]
     return columns, [[one[name] for name in columns] for one in all_cells]
 
 
-def cells(worker: Status) -> dict[str, str]:
-    errors = worker.get("errorsPerSecond")
+def cells(worker: responses.WorkerStatus) -> dict[str, str]:
     return {
         "server": worker.get("machine", ""),
         "instance": str(worker["instance"]),
@@ -97,19 +103,19 @@ def cells(worker: Status) -> dict[str, str]:
         "cpu": f"{worker['cpuPercent']:.1f}%",
         "memory": size(worker["memoryBytes"]),
         "requests/s": f"{worker['requestsPerSecond']:.1f}",
-        "errors/s": "" if errors is None else f"{errors:.1f}",
+        "errors/s": f"{worker['errorsPerSecond']:.1f}",
         **{name: milliseconds(worker.get(key)) for name, key in DURATIONS.items()},
         "requests": str(worker["requests"]),
         "via": VIA_LABELS.get(worker["via"], worker["via"]),
     }
 
 
-def upstream_rows(app: Status) -> list[list[str]]:
+def upstream_rows(app: responses.AppStatus) -> list[list[str]]:
     """Return a row for each server of an app of type proxy."""
     rows = []
     for one in app["upstreams"]:
         weight = "backup" if one["backup"] else str(one["weight"])
-        counts = [str(one[name]) for name in ("busy", "requests", "failures")]
+        counts = map(str, (one["busy"], one["requests"], one["failures"]))
         rows.append([one["address"], one["state"], weight, *counts])
     return rows
 
@@ -122,7 +128,9 @@ GAP = 3
 """Characters between two columns."""
 
 
-def machines_table(output: Output, answer: Status, problems: Sequence[Problem] = ()) -> None:
+def machines_table(
+    output: Output, answer: responses.AppList, problems: Sequence[responses.Problem] = ()
+) -> None:
     """Show apps by machine, and remarks."""
     for text in machine_problems(answer):
         if not is_listed(text, problems):
@@ -135,7 +143,9 @@ def machines_table(output: Output, answer: Status, problems: Sequence[Problem] =
     show_findings(output, answer["apps"], problems)
 
 
-def show_findings(output: Output, apps: Iterable[Status], problems: Sequence[Problem]) -> None:
+def show_findings(
+    output: Output, apps: Iterable[responses.AppStatus], problems: Sequence[responses.Problem]
+) -> None:
     """Show the security findings that no problem has, each with its command."""
     for app in apps:
         own = concerning(problems, [app["name"]])
@@ -146,7 +156,7 @@ def show_findings(output: Output, apps: Iterable[Status], problems: Sequence[Pro
                     output.advise(f"  {finding['command']}")
 
 
-def machine_problems(cluster: Status) -> Iterable[str]:
+def machine_problems(cluster: ClusterState) -> Iterable[str]:
     """Yield problems of the machines themselves; nothing without a cluster."""
     for one in cluster.get("machines", ()):
         if not one["answers"]:
@@ -158,19 +168,26 @@ def machine_problems(cluster: Status) -> Iterable[str]:
         yield "The cluster has no quorum: apps keep running, but jobs wait and changes are refused."
 
 
-def warn_of_unreachable(output: Output, answer: Status, what: str) -> None:
-    """Report the machines that are missing from a response."""
-    silent = answer.get("silent") or [
-        one["name"]
-        for one in answer.get("machines", ())
-        if one.get("state") == UNKNOWN or not (one.get("answers", True) or one["witness"])
-    ]
-    for name in silent:
+def unreachable_hosts(app: responses.AppStatus) -> list[str]:
+    """Return the servers that should run an app, but don't respond."""
+    return [host["name"] for host in app.get("machines", ()) if host["state"] == UNKNOWN]
+
+
+def unreachable_servers(cluster: ClusterState) -> list[str]:
+    """Return the cluster members that don't respond, except witnesses."""
+    members = cluster.get("machines", ())
+    return [member["name"] for member in members if not (member["answers"] or member["witness"])]
+
+
+def warn_of_unreachable(output: Output, servers: Iterable[str], what: str) -> None:
+    for name in servers:
         output.remark(f"{name} doesn't respond, so its {what} are not shown")
 
 
 def apps_over_machines(
-    apps: Sequence[Status], machines: Sequence[Status], width: int | None
+    apps: Sequence[responses.AppStatus],
+    machines: Sequence[responses.ClusterMachine],
+    width: int | None,
 ) -> tuple[list[str], list[list[str]], set[str]]:
     """Return headers, rows, and the columns with numbers.
 
@@ -192,24 +209,24 @@ def apps_over_machines(
     return headers, rows, {*names, *SUMS, "workers"}
 
 
-def _each(app: Status, names: Sequence[str]) -> list[str]:
+def _each(app: responses.AppStatus, names: Sequence[str]) -> list[str]:
     """Return an app's cell for each machine; empty if the app doesn't run there."""
     there = (one for one in app["machines"] if one["state"] != "stopped")
     known = {one["name"]: on_machine(one) for one in there}
     return [known.get(name, "") for name in names]
 
 
-def _summary(app: Status) -> list[str]:
-    online, wanted = (sum(one[key] for one in app["machines"]) for key in ("online", "wanted"))
+def _summary(app: responses.AppStatus) -> list[str]:
+    online = sum(host["online"] for host in app["machines"])
+    wanted = sum(host["wanted"] for host in app["machines"])
     short = [one["name"] for one in app["machines"] if one["online"] < one["wanted"]]
     return [f"{online}/{wanted}" if wanted else "", " ".join(short)]
 
 
-def _sums(app: Status) -> list[str]:
-    def total(key: str) -> Any:
-        return sum(worker[key] for worker in app["workers"])
-
+def _sums(app: responses.AppStatus) -> list[str]:
     if not app["workers"]:
         return ["", "", ""]
     rate = f"{app['requestsPerSecond']:.1f}"
-    return [f"{total('cpuPercent'):.1f}%", size(total("memoryBytes")), rate]
+    cpu = sum(worker["cpuPercent"] for worker in app["workers"])
+    memory = sum(worker["memoryBytes"] for worker in app["workers"])
+    return [f"{cpu:.1f}%", size(memory), rate]

@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from shlex import quote
-from typing import Any, TypeAlias
 
 import click
 
-from ood.api.types import app_path
+from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output, adapt_sudo
 from ood.cli.console.text import count, duration, one_line, size
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext
-from ood.cli.status.problems import Problem, ask_problems, concerning, show_problems
-from ood.cli.status.tables import warn_of_unreachable
+from ood.cli.status.problems import ask_problems, concerning, show_problems
+from ood.cli.status.tables import unreachable_servers, warn_of_unreachable
 from ood.model.remarks import UNREADY, not_ready_text
 from ood.model.security.findings import INTRUSION
-
-Death: TypeAlias = Mapping[str, Any]
-"""A death, from the API."""
 
 REQUESTS_SHOWN = 8
 """Requests in flight to show; --json has them all."""
@@ -55,11 +51,11 @@ async def why_command(session: CommandContext, app: str | None, number: int | No
 
 
 async def _of_one(session: CommandContext, app: str, number: int) -> None:
-    found = await session.client.ask("GET", app_path(app, "deaths"))
+    found = await session.client.ask(routes.list_deaths(app))
     deaths = _most_informative(found["deaths"], number)
     output = session.output
-    warn_of_unreachable(output, found, "crashes")
-    status = await session.client.ask("GET", app_path(app))
+    warn_of_unreachable(output, found.get("silent", ()), "crashes")
+    status = await session.client.ask(routes.get_app(app))
     signs, problems = _signs_in(status), concerning(await ask_problems(session), [status["name"]])
     variables = await _variables_of_ood(session, app) if status["release"] else []
     if output.json:
@@ -90,10 +86,10 @@ async def _variables_of_ood(session: CommandContext, app: str) -> list[str]:
     from ood.model.document import FOUND
 
     try:
-        settings = await session.client.ask("GET", app_path(app, "config"))
+        settings = await session.client.ask(routes.get_app_config(app))
     except ApiError:  # read-only users see no settings
         return []
-    origins = settings["origins"]
+    origins = settings.get("origins", {})
     return sorted(name for name in settings["env"] if origins.get(f"env.{name}") == FOUND)
 
 
@@ -106,7 +102,7 @@ def _show_variables(output: Output, app: str, names: Sequence[str]) -> None:
 
 
 def _show_deaths(
-    output: Output, app: str, deaths: Sequence[Death], found: Mapping[str, Any]
+    output: Output, app: str, deaths: Sequence[responses.DeathReport], found: responses.DeathList
 ) -> None:
     if not deaths:
         output.say(f"No worker of {app} has crashed.")
@@ -122,9 +118,9 @@ def _show_deaths(
         output.advise(f"{count(others, 'earlier crash', 'earlier crashes')}: {command}")
 
 
-def _show_problems(output: Output, problems: Sequence[Problem]) -> None:
+def _show_problems(output: Output, problems: Sequence[responses.Problem]) -> None:
     """Show problems, without what this command shows in more detail."""
-    shown = [
+    shown: list[responses.Problem] = [
         {**problem, "command": ""} if problem["command"].startswith("ood why") else problem
         for problem in problems
         if problem["kind"] != INTRUSION
@@ -134,11 +130,11 @@ def _show_problems(output: Output, problems: Sequence[Problem]) -> None:
         output.say()
 
 
-def _signs_in(status: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def _signs_in(status: responses.AppStatus) -> list[responses.Finding]:
     return [finding for finding in status.get("findings", ()) if finding["kind"] == INTRUSION]
 
 
-def _show_signs(output: Output, app: str, signs: Sequence[Mapping[str, Any]]) -> None:
+def _show_signs(output: Output, app: str, signs: Sequence[responses.Finding]) -> None:
     """Show intrusion alerts, and what to do about them."""
     if not signs:
         return
@@ -152,7 +148,7 @@ def _show_signs(output: Output, app: str, signs: Sequence[Mapping[str, Any]]) ->
     output.say()
 
 
-def _show_resizings(output: Output, app: str, resizings: Sequence[Mapping[str, Any]]) -> None:
+def _show_resizings(output: Output, app: str, resizings: Sequence[responses.Resizing]) -> None:
     """Show how ood has changed the number of an app's workers."""
     for one in resizings:
         what = (
@@ -164,7 +160,7 @@ def _show_resizings(output: Output, app: str, resizings: Sequence[Mapping[str, A
         output.say()
 
 
-def _show_refusals(output: Output, app: str, refusals: Sequence[Mapping[str, Any]]) -> None:
+def _show_refusals(output: Output, app: str, refusals: Sequence[responses.Refusal]) -> None:
     """Show the operations that the sandbox has denied."""
     for refusal in refusals:
         where = f" on {refusal['machine']}" if "machine" in refusal else ""
@@ -174,12 +170,14 @@ def _show_refusals(output: Output, app: str, refusals: Sequence[Mapping[str, Any
         output.say()
 
 
-def _most_informative(deaths: Sequence[Death], number: int) -> list[Death]:
+def _most_informative(
+    deaths: Sequence[responses.DeathReport], number: int
+) -> list[responses.DeathReport]:
     """Return the newest deaths, preferring different causes.
 
     An app that can't start dies every few seconds, and the cause may have changed since.
     """
-    first: dict[tuple[Any, ...], int] = {}
+    first: dict[tuple[str, str, str], int] = {}
     for position, death in enumerate(deaths):
         first.setdefault((death["release"], death["cause"], death["reason"]), position)
     rest = (position for position in range(len(deaths)) if position not in {*first.values()})
@@ -189,8 +187,8 @@ def _most_informative(deaths: Sequence[Death], number: int) -> list[Death]:
 async def _latest(session: CommandContext, number: int) -> None:
     """Show the last deaths of all apps, newest first."""
     found = []
-    apps = await session.client.ask("GET", "/apps")
-    warn_of_unreachable(session.output, apps, "crashes")
+    apps = await session.client.ask(routes.list_apps())
+    warn_of_unreachable(session.output, unreachable_servers(apps), "crashes")
     problems = await ask_problems(session)
     if not session.output.json:
         _show_problems(session.output, problems)
@@ -198,7 +196,7 @@ async def _latest(session: CommandContext, number: int) -> None:
         name = status["name"]
         if not session.output.json:
             _show_signs(session.output, name, _signs_in(status))
-        answer = await session.client.ask("GET", app_path(name, "deaths"))
+        answer = await session.client.ask(routes.list_deaths(name))
         found += [(death["time"], name, death) for death in answer["deaths"]]
     found = sorted(found, key=lambda one: one[:2], reverse=True)[:number]
     if session.output.json:
@@ -212,16 +210,19 @@ async def _latest(session: CommandContext, number: int) -> None:
             session.output.say()
 
 
-def _show(output: Output, app: str, death: Death) -> None:
+def _show(output: Output, app: str, death: responses.DeathReport) -> None:
     who = death.get("task") or f"worker {death['instance']}"
     if "machine" in death:
         who += f" on {death['machine']}"
     if death["pid"] is not None:
         who += f" (process {death['pid']})"
     output.painted(f"{death['time']}  {app}: {who} {one_line(death['reason'])}", "red")
-    for label, key in (("cause", "explanation"), ("error", "error"), ("what to do", "advice")):
-        if death[key]:
-            text = adapt_sudo(death[key]) if key == "advice" else death[key]
+    for label, text in (
+        ("cause", death["explanation"]),
+        ("error", death["error"]),
+        ("what to do", adapt_sudo(death["advice"])),
+    ):
+        if text:
             output.sentence(f"  {label:<{LABEL_WIDTH}} {text}", hang=LABEL_WIDTH + 3)
     for label, texts in _details(death):
         for position, text in enumerate(texts):
@@ -229,7 +230,7 @@ def _show(output: Output, app: str, death: Death) -> None:
             output.say(f"  {begin:<{LABEL_WIDTH}} {text}")
 
 
-def _details(death: Death) -> Iterable[tuple[str, list[str]]]:
+def _details(death: responses.DeathReport) -> Iterable[tuple[str, list[str]]]:
     """Yield labels with their lines."""
     if death["pid"] is not None:
         yield "uptime", [duration(death["uptimeMs"])]
@@ -245,7 +246,7 @@ def _details(death: Death) -> Iterable[tuple[str, list[str]]]:
         yield "last lines", list(death["log"])
 
 
-def _memory(death: Death) -> str:
+def _memory(death: responses.DeathReport) -> str:
     text = size(death["memoryBytes"])
     growth = death["memoryGrowth"]
     if growth is None or abs(growth) < GROWTH_SHOWN_BYTES:
@@ -254,13 +255,13 @@ def _memory(death: Death) -> str:
     return f"{text}, {how} by {size(round(abs(growth)))} a minute"
 
 
-def _requests(requests: list[Mapping[str, Any]]) -> list[str]:
+def _requests(requests: list[responses.RequestInFlight]) -> list[str]:
     lines = [_request(one) for one in requests[:REQUESTS_SHOWN]]
     rest = len(requests) - len(lines)
     return [*lines, f"and {count(rest, 'other')}"] if rest else lines
 
 
-def _request(request: Mapping[str, Any]) -> str:
+def _request(request: responses.RequestInFlight) -> str:
     age = request["ageMs"]
     since = "" if age is None else f" (for {age} ms)" if age < 1000 else f" (for {duration(age)})"
     return f"{request['method']} {request['path']}{since}"

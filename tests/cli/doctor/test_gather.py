@@ -108,7 +108,8 @@ class GatherTests(SynchronousTestCase):
     def test_service_that_is_not_announced(self) -> None:
         """A service that couldn't write api.json (full disk) is found by its API port."""
         with socket.create_server(("127.0.0.1", 0)) as sock:
-            answers = {"version": "1", "settings": {"apiPort": sock.getsockname()[1]}}
+            ports = {"httpPort": 80, "httpsPort": 443, "apiPort": sock.getsockname()[1]}
+            answers = {"version": "1", "settings": ports}
             facts = self.gather(answers=answers)
         self.assertEqual(facts.service_pids[:1], (os.getpid(),))
 
