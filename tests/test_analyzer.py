@@ -100,7 +100,7 @@ class AnalyzerTests(TestCase):
 
     @skipUnless(landlock.version(), "the kernel has no Landlock")
     def test_program_cannot_change_the_files_of_its_own_user(self):
-        code = "from ood.analyzer.program import restrict; restrict(''); open('web/a.js', 'w')"
+        code = "from ood.analyzer.program import restrict; restrict(); open('web/a.js', 'w')"
         done = subprocess.run(
             (sys.executable, "-c", code), cwd=self.root, capture_output=True, check=False
         )

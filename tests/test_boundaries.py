@@ -71,7 +71,6 @@ OWN_FILES: Mapping[str, str] = {
 }
 
 STARTERS: Mapping[str, str] = {
-    "ood/analyzer/blocking.py": "ood's own analysis, for who types the command",
     "ood/cli/data/database_client.py": "a database's own program, as the site's user",
     "ood/data/contents/pausing.py": "says directory and environment",
     "ood/data/engines/*program.py": "programs that ood has started without privileges",

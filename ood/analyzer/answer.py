@@ -1,13 +1,16 @@
-"""The result of the analysis program, and its limits."""
+"""The declaration of the analysis program, its limits and its errors."""
 
 from __future__ import annotations
 
-import msgspec
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from ood.detect.facts import Facts
+from ood.detect.request import Request
 from ood.errors import ReleaseError
+from ood.system.program_protocol import HelperProgram, HelperProgramError
+from ood.system.subprograms import ProgramCrashError
 
-PROGRAM = "ood.analyzer.program"
 CPU_SECONDS_MAX = 60
 """Processor time of one analysis: over ten times that of a large project."""
 SECONDS_MAX = 300
@@ -17,20 +20,22 @@ MEMORY_BYTES_MAX = 1 << 30
 FACTS_BYTES_MAX = 4 << 20
 """Size of the facts, which the service decodes; a large project has a hundredth of that."""
 
+PROGRAM = HelperProgram(
+    "the source analysis", "ood.analyzer.program", Request, Facts, reply_bytes_max=FACTS_BYTES_MAX
+)
+
 
 class AnalysisError(ReleaseError):
     """The program has crashed, or exceeded a limit."""
 
-    def __init__(self, fault: str, lines: tuple[str, ...] = ()) -> None:
-        super().__init__(": ".join((f"the source analysis {fault}", *lines[-1:])), "", lines)
 
-
-def facts_in(output: bytes) -> Facts:
-    """:raises ReleaseError: the program has found a broken package.json, or has failed."""
+@contextmanager
+def as_release_errors() -> Iterator[None]:
+    """Translate the program's failures; the only one that it reports is a broken package.json."""
     try:
-        answer: Facts | str = msgspec.json.decode(output, type=Facts | str)  # noqa: TID251 - bounded
-    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
-        raise AnalysisError(f"returned an invalid result: {error}") from None
-    if isinstance(answer, str):
-        raise ReleaseError(answer, "fix the source code, or deploy another version with --ref TAG")
-    return answer
+        yield
+    except ProgramCrashError as error:
+        raise AnalysisError(error.message, "", error.lines) from None
+    except HelperProgramError as error:
+        hint = "fix the source code, or deploy another version with --ref TAG"
+        raise ReleaseError(error.message, hint) from None

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import os
-import subprocess
 from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
-from ood.analyzer.answer import PROGRAM, SECONDS_MAX, AnalysisError, facts_in
+from ood.analyzer.answer import PROGRAM, SECONDS_MAX, AnalysisError, as_release_errors
 from ood.common import userfiles
-from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.detect.facts import Facts
 from ood.detect.request import Request
 from ood.errors import OodError, ReleaseError
 from ood.system.accounts import SystemUser, find, obstacle
-from ood.system.subprograms import separate
+from ood.system.subprograms import call_blocking
 
 
 def analyse(request: Request) -> Facts:
@@ -30,22 +28,10 @@ def analyse(request: Request) -> Facts:
 
 def _run(request: Request) -> Facts:
     try:
-        done = subprocess.run(  # noqa: S603 - ood's own program
-            separate(PROGRAM, _reader(Path(request.root))).argv,
-            input=msgspec.json.encode(request),
-            env=SYSTEM_ENVIRONMENT,
-            capture_output=True,
-            timeout=SECONDS_MAX,
-            check=False,
-        )
+        with as_release_errors():
+            return call_blocking(PROGRAM, request, _reader(Path(request.root)), seconds=SECONDS_MAX)
     except UnicodeEncodeError as error:
         raise ReleaseError(f"not UTF-8: {error.object!a}", "paths must be UTF-8 text") from None
-    except subprocess.TimeoutExpired:
-        raise AnalysisError(f"took longer than {SECONDS_MAX} seconds") from None
-    if done.returncode:
-        lines = tuple(done.stderr.decode(errors="replace").splitlines())
-        raise AnalysisError(f"exited with status {done.returncode}", lines)
-    return facts_in(done.stdout)
 
 
 def _reader(directory: Path) -> SystemUser:

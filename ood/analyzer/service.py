@@ -14,11 +14,15 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, DeferredLock
 
 import ood
-from ood.analyzer.answer import FACTS_BYTES_MAX, PROGRAM, SECONDS_MAX, AnalysisError, facts_in
+from ood.analyzer.answer import (
+    PROGRAM,
+    SECONDS_MAX,
+    AnalysisError,
+    as_release_errors,
+)
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.background import Background, completed
-from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.detect.facts import Facts
 from ood.detect.request import RUNNING, Request, Start
 from ood.errors import OodError
@@ -26,7 +30,6 @@ from ood.model.deployment.release import FACTS, release_directory
 from ood.model.document import App
 from ood.system.accounts import SystemUser, find
 from ood.system.runner import Runner
-from ood.system.subprograms import separate
 
 OWN_DIRECTORY_SECONDS = 5.0
 """Lifetime of the facts of an app without a release, whose files may change at any time."""
@@ -63,7 +66,7 @@ class Analyzer:
         """Start the block's analysis of ``root`` early: its imports take most of its time."""
         tasks, (reading, writing) = Background(), os.pipe()
         with open(writing, "wb", buffering=0) as pipe:
-            answer = tasks.start(self._answer(reading, account))
+            answer = tasks.start(self._answer(None, account, reading))
             os.close(reading)
             self._standby[root] = pipe, answer
             expiry = self._runner.clock.callLater(STANDBY_SECONDS, pipe.close)
@@ -93,21 +96,15 @@ class Analyzer:
         encoded = msgspec.json.encode(request)
         if (standby := self._standby.pop(request.root, None)) and _sent(standby[0], encoded):
             return await standby[1]
-        return await self._answer(encoded, account)
+        return await self._answer(request, account)
 
-    async def _answer(self, request: bytes | int, account: SystemUser) -> Facts:
-        with open(os.memfd_create("facts"), "w+b") as output:
-            done = await self._runner.run(
-                separate(PROGRAM, account),
-                SYSTEM_ENVIRONMENT,
-                seconds=SECONDS_MAX,
-                stdin=request,
-                stdout=output.fileno(),
+    async def _answer(
+        self, request: Request | None, account: SystemUser, pipe: int | None = None
+    ) -> Facts:
+        with as_release_errors():
+            return await self._runner.call(
+                PROGRAM, request, account, seconds=SECONDS_MAX, stdin=pipe
             )
-            data = os.pread(output.fileno(), FACTS_BYTES_MAX, 0)
-        if done.fault:
-            raise AnalysisError(done.fault, done.lines)
-        return facts_in(data)
 
     async def of(self, name: str, app: App) -> Facts:
         """Return the facts of an app as it runs; they are empty if its files can't be read."""

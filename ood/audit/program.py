@@ -1,26 +1,19 @@
-"""The checking program, which becomes the app's user before it reads anything of the site.
-
-It runs none of the site's code. Standard input is a :class:`~.ScanOrder`, since the site's
-variables may hold tokens; standard output is a :class:`~.Scan`.
-"""
+"""The helper program that scans an app's packages as its user, and runs none of its code."""
 
 from __future__ import annotations
 
 import resource
-import sys
 import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-
-import msgspec
 
 from ood.audit.core import advisories
 from ood.audit.core.npmrc import Registry, registry_of
 from ood.audit.core.scan import Affected, Scan, ScanError, ScanOrder
 from ood.audit.installed import Package, installed, locked
 from ood.audit.registries import Client, NoAdvisoriesError, settings_of
-from ood.common.bootstrap import become
 from ood.model.security.vulnerabilities import SEVERITIES
+from ood.system.program_protocol import HelperProgramError
 
 MEMORY_BYTES_MAX = 1 << 30
 """Memory limit: twice the largest answer of a registry, with room to spare."""
@@ -28,18 +21,12 @@ VERSIONS_SECONDS_MAX = 60.0
 """Time for looking up fixed versions; the gravest holes come first."""
 
 
-def main(user: str) -> int:
-    """:param user: the user to become, as ``UID:GID:GROUP,GROUP``; may be empty."""
-    if user:
-        become(user)
+def main(request: ScanOrder) -> Scan:
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
-    order = msgspec.json.decode(sys.stdin.buffer.read(), type=ScanOrder)  # noqa: TID251 - ood's own
     try:
-        result = scan(order)
+        return scan(request)
     except ScanError as error:
-        result = Scan(fault=str(error))
-    sys.stdout.buffer.write(msgspec.json.encode(result))
-    return 0
+        raise HelperProgramError(str(error)) from None
 
 
 def scan(order: ScanOrder) -> Scan:

@@ -8,7 +8,6 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from itertools import groupby
 from pathlib import Path
-from tempfile import TemporaryFile
 
 import msgspec
 from twisted.internet.defer import Deferred, DeferredLock
@@ -34,10 +33,10 @@ from ood.system.accounts import find
 from ood.system.command import NodeRuntime
 from ood.system.confinement import outgoing
 from ood.system.confinement.confiner import build_home
+from ood.system.program_protocol import HelperProgram, HelperProgramError
 from ood.system.runner import Runner
-from ood.system.subprograms import separate
+from ood.system.subprograms import ProgramCrashError
 
-PROGRAM = "ood.audit.program"
 CHECK_INTERVAL = timedelta(hours=4)
 """Holes are exploited within a day of their publication."""
 RETRY_INTERVAL = timedelta(minutes=20)
@@ -48,6 +47,9 @@ SCAN_SECONDS_MAX = 1200.0
 """Timeout of one app's check: more than the slowest answers of two registries take together."""
 SCAN_BYTES_MAX = 1 << 20
 """Largest result: a project neglected for years gives 200 KB."""
+PROGRAM = HelperProgram(
+    "the scan", "ood.audit.program", ScanOrder, Scan, reply_bytes_max=SCAN_BYTES_MAX
+)
 RECORD_BYTES_MAX = 4 * SCAN_BYTES_MAX
 MANUAL = "OOD_AUDIT_ON_REQUEST"
 """With this variable the service checks only when a command asks for it, as tests need."""
@@ -281,21 +283,16 @@ class Audits(TaskService):
                 home = build_home(cache_directory(str(self._apps), name, account.uid))
             env = environment.defaults(self._inherited, account.name, home, instance=0, port=0)
             order = await self._order(name, app, {**env, **app.env})
-            with TemporaryFile() as result:
-                done = await self._runner.run(
-                    separate(PROGRAM, account),
-                    downloader_environment(order.env),
-                    seconds=SCAN_SECONDS_MAX,
-                    stdin=msgspec.json.encode(order),
-                    stdout=result.fileno(),
-                )
-                result.seek(0)
-                data = result.read(SCAN_BYTES_MAX + 1)
+            env = downloader_environment(order.env)
+            return await self._runner.call(
+                PROGRAM, order, account, seconds=SCAN_SECONDS_MAX, env=env
+            )
+        except ProgramCrashError as error:
+            return Scan(fault=error.summary)  # a traceback might quote a registry's token
+        except HelperProgramError as error:
+            return Scan(fault=error.message)
         except (OodError, OSError) as error:
             return Scan(fault=f"the scan can't be started ({getattr(error, 'message', error)})")
-        if done.fault or len(data) > SCAN_BYTES_MAX:
-            return Scan(fault=f"the scan {done.fault or 'found too many advisories'}")
-        return msgspec.json.decode(data, type=Scan)  # noqa: TID251 - our program's answer
 
     async def _order(self, name: str, app: App, env: Mapping[str, str]) -> ScanOrder:
         node, runtime = "", (await self._facts(name, app)).runtime

@@ -1,18 +1,12 @@
-"""The first steps of ood's programs: choosing the encoding, and dropping root's rights.
+"""The first step of the service and the CLI: choosing the encoding.
 
 This module imports very little, because programs import it first.
 """
 
 from __future__ import annotations
 
-import codecs
 import os
 import sys
-
-ENCODINGS = ("cp437", "cp850", "windows-1252", "idna")
-"""Encodings of names in archives and of hosts. Python loads them on first use from files that the
-app's user may be unable to read.
-"""
 
 
 def use_utf8() -> None:
@@ -23,13 +17,3 @@ def use_utf8() -> None:
     """
     if sys.getfilesystemencoding() != "utf-8":
         os.execv(sys.executable, [sys.executable, "-X", "utf8", *sys.orig_argv[1:]])  # noqa: S606
-
-
-def become(user: str) -> None:
-    """Switch to a site's user, given as ``UID:GID:GROUP,GROUP``, before reading its data."""
-    for name in ENCODINGS:
-        codecs.lookup(name)
-    uid, gid, groups = user.split(":")
-    os.setgroups([int(group) for group in groups.split(",") if group])
-    os.setgid(int(gid))
-    os.setuid(int(uid))

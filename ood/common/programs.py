@@ -50,6 +50,7 @@ def run_program(
     cwd: str = "/",
     text: str = "",
     timeout: float | None = None,
+    pass_fds: Sequence[int] = (),
 ) -> subprocess.CompletedProcess[str]:
     """Run a program and wait for its end.
 
@@ -59,14 +60,14 @@ def run_program(
     :raises OSError: the program or directory doesn't exist.
     :raises subprocess.TimeoutExpired: it took longer than ``timeout`` seconds.
     """
-    other: dict[str, Any] = {}
+    other: dict[str, Any] = {"pass_fds": pass_fds}
     with ExitStack() as stack:
         if user is not None:
             # Root's own programs may be in a directory that others can't access, as below /root.
             program = os.open(command[0], os.O_RDONLY | os.O_CLOEXEC)
             stack.callback(os.close, program)
             stack.enter_context(userfiles.acting_as(user))  # to enter the directory
-            other = {"executable": f"/proc/self/fd/{program}", "pass_fds": (program,)}
+            other = {"executable": f"/proc/self/fd/{program}", "pass_fds": (program, *pass_fds)}
             other |= {"user": user.uid, "group": user.gid, "extra_groups": user.groups}
         return subprocess.run(  # noqa: S603 - no shell
             command,

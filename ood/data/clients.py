@@ -24,7 +24,10 @@ from ood.model.data.dumps import COMPRESSED
 from ood.model.logins import ClientProgram, Login
 from ood.system import accounts
 from ood.system.command import ResolvedCommand
+from ood.system.command_result import CommandResult
 from ood.system.process import RootProcess, spawn
+from ood.system.program_protocol import HelperProgram, RequestT, ResultT
+from ood.system.subprograms import open_call
 
 ERROR_BYTES_MAX = 4096
 """Bytes of stderr to keep: the first error is the one that matters."""
@@ -57,6 +60,11 @@ def client_user(login: Login) -> struct_passwd | None:
     return unprivileged()
 
 
+def account_of(user: struct_passwd | None) -> accounts.SystemUser:
+    """Return the account of a client's user; None means the service's."""
+    return accounts.find(None if user is None else user.pw_name, None)
+
+
 @asynccontextmanager
 async def undoing(undo: Callable[[], Awaitable[None]], failure: str) -> AsyncIterator[None]:
     """Call ``undo`` if the block fails. If that fails too, add ``failure`` to the block's error."""
@@ -83,14 +91,14 @@ class Clients:
         text: str = "",
         stdin: int | None = None,
         stdout: int | None = None,
-        shared: int | None = None,
+        pass_fds: tuple[int, ...] = (),
     ) -> str:
         """Run a program and return its output; if cancelled, terminate it.
 
         :param user: its user; None: the service's user.
         :param text: its standard input, unless ``stdin`` is a descriptor.
         :param stdout: a descriptor for its output, which is returned otherwise.
-        :param shared: a descriptor that it gets in place of its secret.
+        :param pass_fds: further descriptors, which keep their numbers.
         :raises DatabaseError: it failed.
         """
         output, errors = bytearray(), bytearray()
@@ -103,21 +111,55 @@ class Clients:
 
         process = RootProcess()
         process.output = received
-        account = accounts.find(None if user is None else user.pw_name, None)
+        account = account_of(user)
         if user is not None and user.pw_gid != account.gid:
             account = accounts.find(user.pw_name, str(user.pw_gid))
         command = ResolvedCommand((*_pdeathsig(), *program.arguments), "/", account)
         env = {**SYSTEM_ENVIRONMENT, **program.env}
         with ExitStack() as stack:
-            if shared is None:
-                shared = stack.enter_context(_private_file(program.secret, user))
+            secret = stack.enter_context(_private_file(program.secret, user))
             if stdin is None:
                 stdin = stack.enter_context(_private_file(text, user))
-            spawn(self._reactor, process, command, env, shared, stdin=stdin, stdout=stdout)
+            spawn(
+                self._reactor,
+                process,
+                command,
+                env,
+                secret,
+                stdin=stdin,
+                stdout=stdout,
+                pass_fds=pass_fds,
+            )
         await _wait(process)
         if process.code != 0:
             raise _failure(os.path.basename(program.arguments[0]), process, errors)
         return output.decode("utf-8", "replace")
+
+    async def call(
+        self,
+        program: HelperProgram[RequestT, ResultT],
+        request: RequestT,
+        account: accounts.SystemUser,
+        *,
+        stdin: int | None = None,
+        stdout: int | None = None,
+        pass_fds: tuple[int, ...] = (),
+    ) -> ResultT:
+        """Run a helper program as ``account``, like :meth:`run`, and return its result.
+
+        :raises HelperProgramError: it failed.
+        """
+        with open_call(program, request, account) as call:
+            client, ended = ClientProgram(arguments=call.argv), CommandResult(status=0)
+            try:
+                await self.run(
+                    client, stdin=stdin, stdout=stdout, pass_fds=call.pass_fds + pass_fds
+                )
+            except DatabaseError as error:
+                if error.ended is None:
+                    raise
+                ended = error.ended
+            return call.result(ended)
 
     async def query(
         self,
@@ -198,13 +240,11 @@ def _pdeathsig() -> tuple[str, ...]:
 
 
 def _failure(name: str, process: RootProcess, stderr: bytearray) -> DatabaseError:
-    if text := stderr.decode("utf-8", "replace").strip():
-        error = DatabaseError(f"{name}: {' '.join(text.split())}")
-        error.stderr = text
-        return error
-    if process.signal is not None:
-        return DatabaseError(f"{name} was killed by signal {process.signal}")
-    return DatabaseError(f"{name} exited with status {process.code}")
+    text = stderr.decode("utf-8", "replace").strip()
+    ended = CommandResult(status=process.code, signal=process.signal, lines=(*text.splitlines(),))
+    error = DatabaseError(f"{name}: {' '.join(text.split())}" if text else f"{name} {ended.fault}")
+    error.stderr, error.ended = text, ended
+    return error
 
 
 @contextmanager
@@ -260,11 +300,13 @@ class DatabaseError(OodError):
     """A database program failed.
 
     :ivar stderr: the beginning of its error output, unchanged.
+    :ivar ended: how its process ended, if that is the failure.
     """
 
     code = "database"
     http_status = 502
     stderr = ""
+    ended: CommandResult | None = None
 
 
 class UncertainError(DatabaseError):

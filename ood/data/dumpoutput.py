@@ -12,13 +12,13 @@ from pwd import struct_passwd
 from twisted.internet.defer import CancelledError, Deferred
 from zope.interface import Interface
 
-from ood.data import relayprogram
 from ood.data.clients import Clients, DatabaseError, new_dump
-from ood.data.relayprogram import COUNT_BYTES
+from ood.data.relayprogram import COUNT_BYTES, PROGRAM, RelayRequest
 from ood.model.data.dumps import COMPRESSED, DumpOptions
 from ood.model.logins import ClientProgram, Login
 from ood.system import accounts
-from ood.system.subprograms import separate
+from ood.system.program_protocol import HelperProgramError
+from ood.system.subprograms import memory_file
 
 PipeEnd = Callable[[int], Awaitable[None]]
 
@@ -82,24 +82,24 @@ class DumpOutput:
     async def _relay(
         self, clients: Clients, program: ClientProgram, user: struct_passwd | None, target: int
     ) -> None:
-        mode = relayprogram.COMPRESS if self.options.compressed else relayprogram.PLAIN
-        command = separate(relayprogram.__name__, accounts.find(None, None), mode)
-        relay = ClientProgram(arguments=command.argv)
-        self._shared = shared = os.memfd_create("dump")
-
         async def read(pipe: int) -> None:
+            request, account = (
+                RelayRequest(shared, self.options.compressed),
+                accounts.find(None, None),
+            )
             try:
-                await clients.run(relay, stdin=pipe, stdout=target, shared=shared)
-            except DatabaseError as error:
-                raise DatabaseError(
-                    f"the dump can't be written: {error.stderr or error.message}"
-                ) from None
+                await clients.call(
+                    PROGRAM, request, account, stdin=pipe, stdout=target, pass_fds=(shared,)
+                )
+            except HelperProgramError as error:
+                raise DatabaseError(f"the dump can't be written: {error.message}") from None
 
-        try:
-            await _piped(lambda pipe: clients.dump(program, pipe, user, self.written), read)
-        finally:
-            self._shared = None
-            os.close(shared)
+        with memory_file() as shared:
+            self._shared = shared
+            try:
+                await _piped(lambda pipe: clients.dump(program, pipe, user, self.written), read)
+            finally:
+                self._shared = None
 
 
 async def _piped(write: PipeEnd, read: PipeEnd) -> None:

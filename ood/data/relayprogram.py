@@ -10,10 +10,11 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 
-from ood.data.zstd import compress
+import msgspec
 
-COMPRESS, PLAIN = "compress", "plain"
-SHARED_DESCRIPTOR = 3
+from ood.data.zstd import compress
+from ood.system.program_protocol import HelperProgram, HelperProgramError
+
 COUNT_BYTES = 8
 PIECE_BYTES = 1 << 16
 """Capacity of a pipe."""
@@ -21,23 +22,32 @@ NICENESS = 10
 """A tenth of a busy CPU. With less, a dump would hold its locks for too long."""
 
 
-def main(mode: str, _user: str) -> int:
+class RelayRequest(msgspec.Struct, frozen=True):
+    """The descriptor of the shared file, and whether to compress the dump."""
+
+    shared_fd: int
+    compressed: bool
+
+
+PROGRAM = HelperProgram("the process that writes it", __name__, RelayRequest, type(None))
+
+
+def main(request: RelayRequest) -> None:
+    pieces = _pieces(request.shared_fd)
     try:
         with open(sys.stdout.fileno(), "wb", closefd=False) as output:
-            output.writelines(compress(_pieces()) if mode == COMPRESS else _pieces())
+            output.writelines(compress(pieces) if request.compressed else pieces)
     except OSError as error:
-        print(error.strerror or error, file=sys.stderr)
-        return 1
-    return 0
+        raise HelperProgramError(error.strerror or str(error)) from None
 
 
-def _pieces() -> Iterator[bytes]:
+def _pieces(shared_fd: int) -> Iterator[bytes]:
     count, is_lowered = 0, False
     while piece := os.read(sys.stdin.fileno(), PIECE_BYTES):
         count += len(piece)
-        os.pwrite(SHARED_DESCRIPTOR, count.to_bytes(COUNT_BYTES, "little"), 0)
+        os.pwrite(shared_fd, count.to_bytes(COUNT_BYTES, "little"), 0)
         yield piece
-        if not is_lowered and os.pread(SHARED_DESCRIPTOR, 1, COUNT_BYTES):
+        if not is_lowered and os.pread(shared_fd, 1, COUNT_BYTES):
             _lower_priority()
             is_lowered = True
 

@@ -9,15 +9,14 @@ from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
 from ood.common import userfiles
-from ood.data.clients import Clients, DatabaseError, client_user
+from ood.data.clients import Clients, DatabaseError, account_of, client_user
 from ood.data.core.dumpfiles import AS_MONGODB_ARCHIVE, TITLES
-from ood.errors import ConflictError, NotFoundError, OodError
-from ood.model.logins import ClientProgram, Login
-from ood.system import accounts
-from ood.system.subprograms import separate
-from ood.text.jsontext import parse_json
+from ood.errors import ConflictError, NotFoundError
+from ood.model.logins import Login
+from ood.system.program_protocol import HelperProgram, HelperProgramError
+from ood.system.subprograms import ProgramCrashError
 
-PROGRAM = "ood.data.unpackprogram"
+PROGRAM = HelperProgram("unpacking the dump", "ood.data.unpackprogram", str, type(None))
 
 
 class DumpUnpacker:
@@ -47,12 +46,13 @@ class DumpUnpacker:
             yield directory
 
     async def _unpack(self, dump: int, plain: int, login: Login) -> None:
-        user = client_user(login)
-        command = separate(PROGRAM, accounts.find(user and user.pw_name, None), login.engine)
+        account = account_of(client_user(login))
         try:
-            await self._clients.run(ClientProgram(arguments=command.argv), stdin=dump, stdout=plain)
-        except DatabaseError as error:
-            raise _explained(error) from None
+            await self._clients.call(PROGRAM, login.engine, account, stdin=dump, stdout=plain)
+        except ProgramCrashError as error:
+            raise DatabaseError(error.message) from None
+        except HelperProgramError as error:
+            raise ConflictError(f"the file can't be loaded: {error.message}", error.hint) from None
 
 
 def _open(path: str, engine: str) -> int:
@@ -65,12 +65,3 @@ def _open(path: str, engine: str) -> int:
         elif engine == "mongodb" and userfiles.is_directory(path):
             hint = f"ood loads archives; {AS_MONGODB_ARCHIVE}"
         raise NotFoundError(f"can't read {path}: {error.strerror}", hint) from None
-
-
-def _explained(error: DatabaseError) -> OodError:
-    """Return the problem that the program has reported, or ``error`` if it has died."""
-    try:
-        problem, hint = parse_json(error.stderr.rpartition("\n")[2].encode())
-    except (OodError, ValueError, TypeError):
-        return error
-    return ConflictError(f"the file can't be loaded: {problem}", hint)

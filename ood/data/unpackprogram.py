@@ -1,15 +1,13 @@
 """A program that unpacks a user's dump into the plain file that an engine reads.
 
-It reads the file on its standard input, after switching to the site's user. It writes the plain
-dump to its standard output, or nothing if the file is plain already. The last line of its error
-output is a JSON array with a problem and a hint.
+It reads the file on its standard input, as the app's user. It writes the plain dump to its standard
+output, or nothing if the file is plain already.
 """
 
 from __future__ import annotations
 
 import codecs
 import errno
-import json
 import os
 import sys
 from collections.abc import Iterable, Iterator
@@ -19,7 +17,6 @@ from pathlib import PurePosixPath
 from typing import IO
 
 from ood.common.atomic import FULL_ERRORS, room_bytes
-from ood.common.bootstrap import become
 from ood.data.core.dumpfiles import (
     AS_MONGODB_ARCHIVE,
     POSTGRES_CONTENTS,
@@ -30,6 +27,7 @@ from ood.data.core.dumpfiles import (
 )
 from ood.deploy.archives import formats
 from ood.deploy.archives.entry import ArchiveError, Entry
+from ood.system.program_protocol import HelperProgramError
 from ood.text.encoding import encoding_of
 
 PIECE_BYTES = 1 << 20
@@ -40,28 +38,18 @@ _CLUTTER = frozenset({"__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini"})
 """Names that file managers add to archives."""
 
 
-def main(engine: str, user: str) -> int:
-    """:param user: as ``UID:GID:GROUP,GROUP``; empty to keep this process's."""
-    for name in WIDE_ENCODINGS:
-        codecs.lookup(name)
-    if user:
-        become(user)
+def main(request: str) -> None:
+    """Unpack a dump for the engine that ``request`` names."""
     try:
         with formats.reporting_damage():
-            unpack(sys.stdin.buffer, sys.stdout.buffer, engine)
+            unpack(sys.stdin.buffer, sys.stdout.buffer, request)
     except (ArchiveError, DumpError) as error:
-        problem = str(error), error.hint
+        raise HelperProgramError(str(error), error.hint) from None
     except OSError as error:
-        problem = error.strerror or str(error), ""
         if error.errno in FULL_ERRORS:
-            problem = (
-                "there isn't enough disk space to unpack it",
-                "free some space, then try again",
-            )
-    else:
-        return 0
-    print(f"\n{json.dumps(problem)}", file=sys.stderr)
-    return 1
+            problem = "there isn't enough disk space to unpack it"
+            raise HelperProgramError(problem, "free some space, then try again") from None
+        raise HelperProgramError(error.strerror or str(error)) from None
 
 
 def unpack(file: IO[bytes], target: IO[bytes], engine: str) -> None:
@@ -164,7 +152,3 @@ def _recoded(texts: Iterator[str]) -> Iterator[bytes]:
         yield (lines.replace("\r\n", "\n") if has_crlf else lines).encode()
     yield held.encode()
     check.finish()
-
-
-if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))

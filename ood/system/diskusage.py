@@ -7,14 +7,13 @@ output stays small however many directories there are.
 from __future__ import annotations
 
 import heapq
-import json
 import os
 import stat
-import sys
 from collections.abc import Iterator
 from contextlib import suppress
 
 from ood.common import userfiles
+from ood.system.program_protocol import HelperProgram
 
 BLOCK_BYTES = 512
 """Unit of ``st_blocks``."""
@@ -28,6 +27,9 @@ DOMINANT_SHARE = 0.9
 """A subdirectory with this share is named instead of its parent, as in ``public/uploads``."""
 
 Largest = list[tuple[int, str]]
+Sizes = list[tuple[int, dict[str, int]]]
+
+PROGRAM = HelperProgram("the measurement", __name__, list[bytes], Sizes)
 
 
 class Tally:
@@ -93,7 +95,6 @@ def _printable(name: str) -> str:
     return os.fsencode(name).decode(errors="replace")
 
 
-def main(*arguments: str) -> None:
-    """Print a JSON array with the result for each path; see :func:`~.subprograms.separate`."""
-    *paths, _user = arguments
-    json.dump([*map(Tally().measure, paths)], sys.stdout)
+def main(request: list[bytes]) -> Sizes:
+    """Measure each of the requested paths."""
+    return [*map(Tally().measure, map(os.fsdecode, request))]

@@ -270,6 +270,7 @@ def spawn(
     stdin: int | None = None,
     stdout: int | None = None,
     streams: Streams | None = None,
+    pass_fds: Iterable[int] = (),
 ) -> int:
     """Start ``command``; return its process id.
 
@@ -277,6 +278,7 @@ def spawn(
     :param stdin: descriptor for its input; None means no input.
     :param stdout: descriptor for its output; None passes the output to ``protocol``.
     :param streams: pipes or a terminal for all three, which become the account's.
+    :param pass_fds: further descriptors, which keep their numbers.
     :raises WorkerError: it can't be started.
     """
     setsid = shutil.which("setsid", path=f"{SYSTEM_PATH}:{os.environ.get('PATH', '')}")
@@ -288,6 +290,7 @@ def spawn(
             0: nothing.fileno() if stdin is None else stdin,
             1: "r" if stdout is None else stdout,
             2: "r",
+            **{descriptor: descriptor for descriptor in pass_fds},
         }
         if ipc is not None:
             descriptors[IPC_FD] = ipc

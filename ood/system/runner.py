@@ -15,7 +15,7 @@ from ood.common.clock import Condition
 from ood.common.descriptors import file_with
 from ood.common.lines import Lines
 from ood.common.rights import check_rights, guarded
-from ood.common.system import SYSTEM_PATH
+from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.errors import OodError
 from ood.system import accounts
 from ood.system.command import ResolvedCommand
@@ -23,6 +23,8 @@ from ood.system.command_result import CommandResult
 from ood.system.environment import INHERITED
 from ood.system.process import RootProcess, spawn
 from ood.system.processtree import ProcessTree
+from ood.system.program_protocol import HelperProgram, RequestT, ResultT
+from ood.system.subprograms import open_call
 
 LINES_KEPT = 20
 """Last lines to include in an error: enough for npm's explanation of a failure."""
@@ -86,6 +88,7 @@ class Runner:
         on_line: OnLine = lambda _: None,
         stdin: int | bytes | None = None,
         stdout: int | None = None,
+        pass_fds: tuple[int, ...] = (),
         on_start: Callable[[int], None] = lambda _: None,
     ) -> CommandResult:
         """Run ``command`` and wait for its end; if cancelled, end it first.
@@ -104,7 +107,16 @@ class Runner:
             if isinstance(stdin, bytes):
                 stdin = file_with(stdin)
                 stack.callback(os.close, stdin)
-            pid = spawn(self._reactor, process, command, env, None, stdin=stdin, stdout=stdout)
+            pid = spawn(
+                self._reactor,
+                process,
+                command,
+                env,
+                None,
+                stdin=stdin,
+                stdout=stdout,
+                pass_fds=pass_fds,
+            )
         _stand_back(pid)
         family = ProcessTree(self.clock, pid)
 
@@ -127,6 +139,29 @@ class Runner:
             timeout_seconds=seconds,
             lines=tuple(written.last),
         )
+
+    async def call(
+        self,
+        program: HelperProgram[RequestT, ResultT],
+        request: RequestT | None,
+        account: accounts.SystemUser,
+        *,
+        seconds: float,
+        env: Mapping[str, str] = SYSTEM_ENVIRONMENT,
+        stdin: int | None = None,
+    ) -> ResultT:
+        """Run a helper program as ``account``, like :meth:`run`, and return its result.
+
+        :param request: None makes the program wait for it on ``stdin``.
+        :raises HelperProgramError: it failed.
+        """
+        starter = accounts.find(None, None) if os.getuid() == 0 else account
+        with open_call(program, request, account) as call:
+            command = ResolvedCommand(call.argv, "/", starter)
+            ended = await self.run(
+                command, env, seconds=seconds, stdin=stdin, pass_fds=call.pass_fds
+            )
+            return call.result(ended)
 
     async def run_as_service(
         self, argv: tuple[str, ...], env: Mapping[str, str], stdin: bytes, seconds: float

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.data.contents import sqlitepages, sqliteprogram
 from ood.data.contents.sqlitepages import PageCopy
+from ood.system.program_protocol import HelperProgramError
 
 NOTES = """
 PRAGMA synchronous = OFF; PRAGMA cache_size = 10;
@@ -45,10 +46,12 @@ class CopyTests(SynchronousTestCase):
         return outcomes
 
     def copy(self):
-        return sqliteprogram.main("copy", self.target, self.path, "1", "")
+        request = sqliteprogram.SqliteRequest(self.target.encode(), self.path.encode())
+        with sqliteprogram.prepare(request) as prepared:
+            sqliteprogram.main(request, prepared)
 
     def assert_copied(self):
-        self.assertEqual(self.copy(), 0)
+        self.copy()
         with closing(sqlite3.connect(self.target)) as copy:
             self.assertEqual(copy.execute("PRAGMA integrity_check").fetchall(), [("ok",)])
             self.assertTrue([*copy.iterdump()] == [*self.app.iterdump()], "the rows differ")
@@ -81,4 +84,4 @@ class CopyTests(SynchronousTestCase):
 
     def test_full_disk_is_not_taken_for_damage(self):
         self.patch(sqlitepages, "clone", lambda *_: Path("/dev/full").write_bytes(b"page"))
-        self.assertEqual(self.copy(), sqliteprogram.FULL)
+        self.assertEqual(self.assertRaises(HelperProgramError, self.copy).code, sqliteprogram.FULL)

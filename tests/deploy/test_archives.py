@@ -12,7 +12,6 @@ import socket
 import ssl
 import stat
 import subprocess
-import sys
 import tarfile
 import tempfile
 import threading
@@ -195,21 +194,6 @@ class NameTests(ArchiveCase):
             ("Grüße.sh".encode(), 3),
         ):
             self.assertEqual(found(self.unpack(self.zipped(raw, system))), {"Grüße.sh": True})
-
-    @skipUnless(os.geteuid() == 0, "only root becomes somebody else")
-    def test_unpacking_as_the_user_needs_no_private_python_files(self) -> None:
-        """Unpacking as the app's user needs no Python files that only ood's user can read."""
-        archive, root = self.directory / "site.zip", self.directory / "site"
-        with zipfile.ZipFile(archive, "w") as file:
-            file.writestr("index.html", "page")
-        self.directory.chmod(0o755)
-        root.mkdir()
-        os.chown(root, 65534, 65534)
-        program = (sys.executable, "-m", "ood.deploy.archives.program")
-        with archive.open("rb") as file:
-            command = (*program, "file", str(root), "", "65534:65534:")
-            subprocess.run(command, stdin=file, check=True, cwd=Path(__file__).parents[2])
-        self.assertEqual((root / "index.html").stat().st_uid, 65534)
 
     def test_name_in_an_unrecognized_encoding_is_refused(self) -> None:
         """A name in an unrecognized encoding is refused, not guessed."""

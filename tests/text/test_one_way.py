@@ -35,12 +35,7 @@ class OneWayTests(TestCase):
         """Piped input needn't use the terminal's encoding."""
         readers = (".stdin.read", ".stdin.readline", ".stdin.buffer.read", ".stdin.buffer.readline")
         found = {module for module, _, called, _ in calls() if called.endswith(readers)}
-        others = {
-            "audit/program.py",
-            "analyzer/program.py",
-            "cli/console/prompts.py",
-        }  # JSON, a terminal
-        self.assertEqual(found, {"cli/console/input.py", *others})
+        self.assertEqual(found, {"cli/console/input.py", "cli/console/prompts.py"})
 
     def test_no_text_io_depends_on_the_locale(self) -> None:
         """No text I/O depends on the locale's encoding."""

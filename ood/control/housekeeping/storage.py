@@ -7,7 +7,6 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-import msgspec
 from msgspec.structs import replace
 from twisted.internet import defer
 from twisted.internet.task import deferLater
@@ -15,10 +14,8 @@ from zope.interface import implementer
 
 from ood.common.background import BackgroundService, deferred, with_timeout
 from ood.common.clock import Condition, stamp, wall_time
-from ood.common.descriptors import content_of
 from ood.common.home import Home
 from ood.common.paths import BUILDS_DIRECTORY, COPIES_DIRECTORY
-from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.control.dependencies import Parts
 from ood.data.appdata.records import shared_places
 from ood.data.inventory import CWD, DATA, RELEASE, site_trees
@@ -30,11 +27,10 @@ from ood.model.data.backups import BackupStatus
 from ood.model.data.storage import AppStorage, SpaceUse
 from ood.model.logins import Login
 from ood.system import accounts
-from ood.system.diskusage import NOTABLE_BYTES
+from ood.system.diskusage import NOTABLE_BYTES, PROGRAM
+from ood.system.program_protocol import HelperProgramError
 from ood.system.runner import Runner
-from ood.system.subprograms import separate
 
-PROGRAM = "ood.system.diskusage"
 KINDS = ("data", "directory", "databases", "releases", "snapshots", "caches", "logs")
 """See :class:`SpaceUse`; in the order in which they are shown."""
 WAIT_SECONDS = 0.5
@@ -140,15 +136,11 @@ class StorageReports(BackgroundService):
             places = await self._parts.in_thread(shared_places, self._home.apps / name, app.release)
         shared = {f"{trees[RELEASE]}/{place}": place for place in places}
         kinds = dict.fromkeys(shared, "data") | self._directories(name, trees)
-        with open(os.memfd_create("sizes"), "w+b") as output:
-            command = separate(PROGRAM, accounts.find(None, None), *kinds)
-            done = await self._runner.run(
-                command, SYSTEM_ENVIRONMENT, seconds=FILES_SECONDS_MAX, stdout=output.fileno()
-            )
-            printed = content_of(output.fileno())
-        if done.fault:
-            raise UnavailableError(f"the measurement {done.fault}")
-        sizes = msgspec.json.decode(printed, type=list[tuple[int, dict[str, int]]])  # noqa: TID251 - ood's own
+        paths, account = [*map(os.fsencode, kinds)], accounts.find(None, None)
+        try:
+            sizes = await self._runner.call(PROGRAM, paths, account, seconds=FILES_SECONDS_MAX)
+        except HelperProgramError as error:
+            raise UnavailableError(error.message) from None
         uses = []
         for path, (size, inner) in zip(kinds, sizes, strict=True):
             largest = inner if path in trees.values() else {}

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import re
 import signal
-import sys
 from datetime import datetime
 from pathlib import Path
 from typing import Annotated, Any
@@ -17,15 +15,14 @@ from twisted.internet.defer import DeferredSemaphore
 from ood.api.problems import WebRequest, answer
 from ood.api.types import LOG_LINES_MAX, SEARCH_SECONDS_MAX
 from ood.common.clock import MonotonicClock, stamp
-from ood.common.descriptors import content_of, file_with
-from ood.control.logs.search_process import INVALID_PATTERN, Search
+from ood.control.logs.search_process import INVALID_PATTERN, PROGRAM, Search, SearchRequest
 from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IController
 from ood.system import accounts
-from ood.system.command import ResolvedCommand
+from ood.system.program_protocol import HelperProgramError
 from ood.system.runner import Runner
+from ood.system.subprograms import ProgramCrashError
 
-PROGRAM = "ood.control.logs.search_process"
 START_SECONDS = 60
 """Time allowed for the process to start on a busy machine; it then enforces its own timeout."""
 PROCESSES_MAX = 2
@@ -59,28 +56,20 @@ class LogSearch:
     async def search(self, app: str, wanted: Search) -> Any:
         """Return the last matching lines."""
         self._controller.status(app)  # raises if there is no such app
-        argv = (sys.executable, "-m", PROGRAM, str(self._home), app)
-        async with self._slots:
-            with open(file_with(b""), "rb") as output:
-                done = await self._runner.run(
-                    ResolvedCommand(argv, ".", accounts.find(None, None)),
-                    os.environ,
-                    seconds=wanted.seconds + START_SECONDS,
-                    stdin=msgspec.json.encode(wanted),
-                    stdout=output.fileno(),
-                )
-                lines = content_of(output.fileno())
-        if done.signal == signal.SIGALRM:
-            raise SearchError(
-                f"the search took more than {wanted.seconds} s",
-                "search a shorter period with --since",
-            )
-        if done.status == INVALID_PATTERN and done.lines:
-            raise InvalidError([Fault("query", done.lines[-1])])
-        if done.fault:
-            reason = done.lines[-1] if done.lines else f"the search {done.fault}"
-            raise SearchError(f"the log of {app} can't be searched: {reason}")
-        return msgspec.json.decode(lines)  # noqa: TID251 - of ood
+        request = SearchRequest(str(self._home.absolute()), app, wanted)
+        account, seconds = accounts.find(None, None), wanted.seconds + START_SECONDS
+        try:
+            async with self._slots:
+                return await self._runner.call(PROGRAM, request, account, seconds=seconds)
+        except HelperProgramError as error:
+            if isinstance(error, ProgramCrashError) and error.ended.signal == signal.SIGALRM:
+                raise SearchError(
+                    f"the search took more than {wanted.seconds} s",
+                    "search a shorter period with --since",
+                ) from None
+            if error.code == INVALID_PATTERN:
+                raise InvalidError([Fault("query", error.message)]) from None
+            raise SearchError(f"the log of {app} can't be searched: {error.message}") from None
 
 
 def parse_search(request: WebRequest) -> Search:

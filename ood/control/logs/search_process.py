@@ -10,16 +10,17 @@ import os
 import re
 import resource
 import signal
-import sys
 from itertools import islice
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
 from ood.api.types import LOG_LINES_DEFAULT, SEARCH_SECONDS_MAX
+from ood.system.program_protocol import HelperProgram, HelperProgramError
 
 INVALID_PATTERN = 3
-"""Exit status if the pattern can't be compiled."""
+"""Error code if the pattern can't be compiled."""
 MEMORY_BYTES_MAX = 1 << 30
 """Limit of the process: the longest answer takes a few hundred MB."""
 NICENESS = 10
@@ -53,30 +54,34 @@ class Search(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return None if self.grep is None else re.compile(self.grep, flags)
 
 
-def main() -> None:
-    """Write the lines that match the search on stdin, as JSON."""
-    from ood.cli.console.input import STDIN, read_bytes  # noqa: PLC0415
+class SearchRequest(msgspec.Struct, frozen=True):
+    """A search in the logs of one app, below the state directory ``home``."""
+
+    home: str
+    app: str
+    search: Search
+
+
+PROGRAM = HelperProgram(
+    "the search", __name__, SearchRequest, list[dict[str, Any]], reply_bytes_max=MEMORY_BYTES_MAX
+)
+
+
+def main(request: SearchRequest) -> list[dict[str, Any]]:
+    """Return the matching lines in the API's format."""
     from ood.cli.status.log_filter import Filter, newest, since  # noqa: PLC0415
 
-    home, app = sys.argv[1:]
-    wanted = msgspec.json.decode(read_bytes(STDIN), type=Search)  # noqa: TID251 - of ood
+    home, app, wanted = Path(request.home), request.app, request.search
     signal.alarm(wanted.seconds)
     os.nice(NICENESS)
     resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
     try:
         pattern = wanted.pattern()
     except (re.error, RecursionError, OverflowError) as error:
-        sys.stderr.write(f"{error}\n")
-        sys.exit(INVALID_PATTERN)
+        raise HelperProgramError(str(error), code=INVALID_PATTERN) from None
     conditions = Filter(
         wanted.since, wanted.until, wanted.stream, wanted.worker, pattern, wanted.invert
     )
     if wanted.first:
-        lines = [line for _, line in islice(since(Path(home), [app], conditions), wanted.lines)]
-    else:
-        lines = newest(Path(home), app, conditions, wanted.lines)
-    sys.stdout.buffer.write(msgspec.json.encode(lines))
-
-
-if __name__ == "__main__":
-    main()
+        return [line for _, line in islice(since(home, [app], conditions), wanted.lines)]
+    return newest(home, app, conditions, wanted.lines)

@@ -8,17 +8,14 @@ from __future__ import annotations
 import errno
 import hashlib
 import os
-import subprocess
 from collections.abc import Mapping
 
-import msgspec
-
-from ood.common.programs import run_program
 from ood.common.userfiles import NOBODY, Identity
-from ood.data.contents import sqliteprogram
+from ood.data.contents.sqliteprogram import DAMAGED, FULL, PROGRAM, SqliteRequest
 from ood.errors import OodError
 from ood.system.accounts import SystemUser
-from ood.system.subprograms import separate
+from ood.system.program_protocol import HelperProgramError
+from ood.system.subprograms import call_blocking
 
 BESIDE = ("-wal", "-shm", "-journal")
 """Suffixes of a database's sidecar files."""
@@ -46,7 +43,7 @@ def copy(source: str, target: str, user: Identity) -> None:
     :raises OodError: it can't be copied.
     :raises OSError: the disk is full.
     """
-    _run(user, "copy", target, source, str(LOCKED_TRIES_MAX))
+    _run(user, SqliteRequest(os.fsencode(target), os.fsencode(source), LOCKED_TRIES_MAX))
 
 
 def counts(path: str) -> Mapping[str, int]:
@@ -54,11 +51,7 @@ def counts(path: str) -> Mapping[str, int]:
 
     :raises OodError: it is damaged, or can't be read.
     """
-    return _rows(_run(Identity(NOBODY, NOBODY, ()), "check", path))
-
-
-def _rows(answer: str) -> dict[str, int]:
-    return msgspec.json.decode(answer, type=dict[str, int])  # noqa: TID251 - our program's answer
+    return _run(Identity(NOBODY, NOBODY, ()), SqliteRequest(os.fsencode(path)))
 
 
 def digest(path: str) -> str:
@@ -70,19 +63,13 @@ def digest(path: str) -> str:
     return checksum.hexdigest()
 
 
-def _run(user: Identity, *arguments: str) -> str:
+def _run(user: Identity, request: SqliteRequest) -> dict[str, int]:
     account = SystemUser("", "/", user.uid, user.gid, frozenset(user.groups), other=user.uid != 0)
-    command = separate(sqliteprogram.__name__, account, *arguments)
     try:
-        done = run_program(command.argv, timeout=SECONDS_MAX)
-    except subprocess.TimeoutExpired:
-        raise UnreadableDatabaseError("reading it timed out") from None
-    if done.returncode == 0:
-        return done.stdout
-    if done.returncode == sqliteprogram.FULL:
-        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-    if done.returncode == sqliteprogram.LOCKED:
-        raise UnreadableDatabaseError("another process has locked it")
-    if done.returncode == sqliteprogram.DAMAGED:
-        raise DamagedDatabaseError(done.stdout.strip())
-    raise UnreadableDatabaseError((done.stdout + done.stderr).strip().rpartition("\n")[2])
+        return call_blocking(PROGRAM, request, account, seconds=SECONDS_MAX)
+    except HelperProgramError as error:
+        if error.code == FULL:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)) from None
+        if error.code == DAMAGED:
+            raise DamagedDatabaseError(error.message) from None
+        raise UnreadableDatabaseError(error.message) from None

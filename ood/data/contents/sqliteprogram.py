@@ -1,23 +1,22 @@
-"""A program that reads SQLite databases, switching to the site's user before it reads any data.
-
-It starts as ood's user, to open files that only that user can access. It prints an error, or after
-a check a JSON object with the number of rows by table.
-"""
+"""The helper program that copies or checks an SQLite database, without privileges."""
 
 from __future__ import annotations
 
-import json
+import os
 import sqlite3
-import sys
-from contextlib import closing, suppress
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from typing import BinaryIO
 from urllib.parse import quote_from_bytes
 
-from ood.common.atomic import FULL_ERRORS
-from ood.common.bootstrap import become
-from ood.data.contents.sqlitepages import HAS_LOG, HasLogError, LockedError, PageCopy
+import msgspec
 
-FAILED, LOCKED, DAMAGED, FULL = 1, 3, 4, 5
-"""Exit statuses: the database is unreadable, stays locked, or isn't one; or the disk is full."""
+from ood.common.atomic import FULL_ERRORS
+from ood.data.contents.sqlitepages import HAS_LOG, HasLogError, LockedError, PageCopy
+from ood.system.program_protocol import FAILED, HelperProgram, HelperProgramError
+
+DAMAGED, FULL = 4, 5
+"""Error codes: the file isn't a sound database; the disk is full."""
 DISK_FULL = "database or disk is full"
 LOCKED_STATUS = frozenset({5, 6})
 """SQLITE_BUSY and SQLITE_LOCKED, which Python 3.10 doesn't name."""
@@ -45,36 +44,54 @@ class ProgressCheck:
                 raise LockedError
 
 
-def main(action: str, path: str, *others: str) -> int:
-    """Read a database; return the exit status.
+class SqliteRequest(msgspec.Struct, frozen=True):
+    """A request to fill a file from a live database, or else to check it.
 
-    :param action: ``copy`` or ``check``.
-    :param path: the new copy, or the database to read.
-    :param others: for a copy, the database, and the number of attempts if it is locked; then the
-        user, as ``UID:GID:GROUP,GROUP``.
+    :ivar path: the file, which only ood's user can open.
+    :ivar source: the path of the live database.
+    :ivar tries: number of attempts while that is locked.
     """
-    *copied, user = others
+
+    path: bytes
+    source: bytes | None = None
+    tries: int = 1
+
+
+PROGRAM = HelperProgram("reading it", __name__, SqliteRequest, dict[str, int])
+
+
+@contextmanager
+def prepare(request: SqliteRequest) -> Iterator[tuple[sqlite3.Connection, BinaryIO]]:
+    """Open ood's file as a database and as bytes, and translate the errors of the work on it."""
+    path, is_new = os.fsdecode(request.path), request.source is not None
     try:
-        if action == "copy":
-            _copy(path, user, *copied)
-        else:
-            with closing(opened(path, IMMUTABLE)) as database:
-                if user:
-                    become(user)
-                _check(database)
-                print(json.dumps(_counts(database)))
+        with (
+            closing(_created(path) if is_new else opened(path, IMMUTABLE)) as database,
+            open(path, "r+b", buffering=0) if is_new else open(path, "rb", buffering=0) as file,
+        ):
+            yield database, file
     except LockedError:
-        return LOCKED
+        raise HelperProgramError("another process has locked it") from None
     except OSError as error:
-        print(error)
-        return FULL if error.errno in FULL_ERRORS else FAILED
+        raise HelperProgramError(
+            str(error), code=FULL if error.errno in FULL_ERRORS else FAILED
+        ) from None
     except sqlite3.OperationalError as error:
-        print(error)
-        return FULL if str(error) == DISK_FULL else FAILED
+        raise HelperProgramError(
+            str(error), code=FULL if str(error) == DISK_FULL else FAILED
+        ) from None
     except sqlite3.DatabaseError as error:
-        print(error)
-        return DAMAGED
-    return 0
+        raise HelperProgramError(str(error), code=DAMAGED) from None
+
+
+def main(request: SqliteRequest, prepared: tuple[sqlite3.Connection, BinaryIO]) -> dict[str, int]:
+    """Copy or check a database; a check returns the number of rows by table."""
+    database, file = prepared
+    if request.source is not None:
+        _copy(os.fsdecode(request.source), database, file, request.tries)
+        return {}
+    _check(database)
+    return _counts(database)
 
 
 def has_log(path: str) -> bool:
@@ -97,22 +114,17 @@ def opened(path: str, option: str) -> sqlite3.Connection:
     return database
 
 
-def _copy(target: str, user: str, path: str, tries: str) -> None:
-    """Copy a database as it is at one moment."""
-    with closing(_created(target)) as database, open(target, "r+b", buffering=0) as copy:
-        if user:
-            become(user)
-        with (
-            open(path, "rb", buffering=0) as source,
-            closing(sqlite3.connect(path, timeout=0, isolation_level=None)) as live,
-        ):
-            seconds = int(tries) * LOCKED_SECONDS
-            try:
-                PageCopy(live, path, source.fileno(), copy.fileno(), seconds).run()
-            except HasLogError:
-                copy.truncate(0)  # SQLite would take a half-written target for a damaged one
-                check = ProgressCheck(int(tries)).check
-                live.backup(database, progress=check, sleep=LOCKED_SECONDS)
+def _copy(path: str, database: sqlite3.Connection, copy: BinaryIO, tries: int) -> None:
+    """Copy the database at ``path`` as it is at one moment."""
+    with (
+        open(path, "rb", buffering=0) as source,
+        closing(sqlite3.connect(path, timeout=0, isolation_level=None)) as live,
+    ):
+        try:
+            PageCopy(live, path, source.fileno(), copy.fileno(), tries * LOCKED_SECONDS).run()
+        except HasLogError:
+            copy.truncate(0)  # SQLite would take a half-written target for a damaged one
+            live.backup(database, progress=ProgressCheck(tries).check, sleep=LOCKED_SECONDS)
 
 
 def _check(database: sqlite3.Connection) -> None:
@@ -145,7 +157,3 @@ def _counts(database: sqlite3.Connection) -> dict[str, int]:
         with suppress(sqlite3.DatabaseError):
             (found[name],) = database.execute(f'SELECT count(*) FROM "{quoted}"').fetchone()  # noqa: S608
     return found
-
-
-if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))

@@ -31,7 +31,8 @@ SETTINGS = (
 REPLICATING = (f"--replSet={REPLICA_SET}", "--oplogSize=64")
 WITHOUT_EXPIRY = "--setParameter=ttlMonitorEnabled=false"
 """Keeps a server from deleting documents while they are compared with a dump."""
-SNAPSHOT_LOST = "MongoDB no longer has the data as of the start of the dump"
+SNAPSHOT_LOST = 3
+"""Error code of a dump that has outlasted the server's history."""
 CAUSE_LENGTH_MAX = 500
 """Characters of a log entry to show."""
 
@@ -52,8 +53,6 @@ Action = Literal[
     "check",
     "counts",
     "size",
-    "layout",
-    "dump",
     "load",
     "compare",
     "probe",
@@ -63,7 +62,7 @@ Action = Literal[
 
 
 class Job(msgspec.Struct, frozen=True, kw_only=True):
-    """The secret of :mod:`ood.data.engines.mongodb_program`.
+    """The credentials and options for :mod:`ood.data.engines.mongodb_program`.
 
     :ivar key: the server's key, with which its users are set up.
     :ivar snapshot: whether to read as of one moment, where the server can.

@@ -20,8 +20,10 @@ from ood.data.clients import (
     QUERY_SECONDS,
     Clients,
     DatabaseError,
+    account_of,
     client_user,
     open_dump,
+    unprivileged,
 )
 from ood.data.core import mariadb as sql
 from ood.data.core import mariadb_catalog as objects
@@ -30,12 +32,19 @@ from ood.data.core.mariadb_catalog import Catalog
 from ood.data.core.mariadb_emoji import Spelling
 from ood.data.core.mariadb_translation import Events, Target
 from ood.data.dumpoutput import DumpOutput
-from ood.data.engines import mariadb_program
-from ood.data.engines.mariadb_program import Compare, Inspect, Job, Load, Outcome
+from ood.data.engines.mariadb_program import (
+    PROGRAM,
+    Compare,
+    Inspect,
+    Job,
+    Load,
+    MariadbRequest,
+    Outcome,
+)
 from ood.data.engines.mariadb_server import LOCKING, QUERY, WITHOUT_COMMANDS, program
 from ood.model.logins import SECRET_FILE, ClientProgram, LayoutQuery, Login
 from ood.system import accounts
-from ood.system.subprograms import separate
+from ood.system.program_protocol import HelperProgramError
 from ood.text.encoding import TextError
 from ood.text.jsontext import parse_json
 
@@ -270,10 +279,14 @@ async def work_on(clients: Clients, dump: BinaryIO, job: Job) -> Outcome:
 
     :raises DatabaseError: it failed.
     """
-    command = separate(mariadb_program.__name__, accounts.find(None, None))
-    worker = ClientProgram(arguments=command.argv, secret=msgspec.json.encode(job).decode())
+    if isinstance(job, Inspect):
+        account = account_of(unprivileged())
+    elif job.user is None:
+        account = account_of(None)
+    else:
+        account = accounts.SystemUser("", "/", *job.user, frozenset(), other=True)
     os.lseek(dump.fileno(), 0, os.SEEK_SET)
-    outcome = msgspec.convert(parse_json(await clients.run(worker, stdin=dump.fileno())), Outcome)
-    if outcome.error:
-        raise DatabaseError(outcome.error, outcome.hint)
-    return outcome
+    try:
+        return await clients.call(PROGRAM, MariadbRequest(job), account, stdin=dump.fileno())
+    except HelperProgramError as error:
+        raise DatabaseError(error.message, error.hint) from None

@@ -1,6 +1,6 @@
 """The program that reads dumps for MariaDB, so that their size doesn't matter to the service.
 
-It gets a :data:`Job` as its secret and the dump as its input, and prints an :class:`Outcome`.
+It gets the dump as its standard input, and runs as the user of the client that it starts.
 """
 
 from __future__ import annotations
@@ -8,13 +8,11 @@ from __future__ import annotations
 import os
 import secrets
 import subprocess
-import sys
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from itertools import chain
-from pathlib import Path
 from typing import IO
 
 import msgspec
@@ -27,9 +25,10 @@ from ood.data.core.mariadb_script import Script, Transcript, programs
 from ood.data.core.mariadb_survey import survey
 from ood.data.core.mariadb_translation import Events, Target, Translator
 from ood.data.decompression import standard_input
-from ood.data.engines.lifetime import end_with
 from ood.model.copies import Adaptation
-from ood.model.logins import SECRET_FILE, ClientProgram
+from ood.model.logins import ClientProgram
+from ood.system.program_protocol import HelperProgram, HelperProgramError
+from ood.system.program_user import end_with
 
 SECRET_DESCRIPTOR = 3
 LINE_BYTES = 1 << 20
@@ -45,7 +44,7 @@ class Inspect(msgspec.Struct, frozen=True, tag=True):
 class Load(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """Execute a dump.
 
-    :ivar user: user and group of the client; None means this program's.
+    :ivar user: user and group of this program and the client; None means the service's.
     :ivar names: names that the dump has for its database.
     :ivar first: statements to execute before it.
     :ivar only_programs: whether to leave out tables and sequences.
@@ -77,8 +76,8 @@ Job = Inspect | Load | Compare
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
-    error: str = ""
-    hint: str = ""
+    """The findings of an inspection, or the remarks on a load."""
+
     adaptations: list[str] = []
     omissions: list[str] = []
     names: list[bytes] = []
@@ -88,21 +87,25 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
         return [*map(Adaptation, self.adaptations), *self.omissions]
 
 
-def main(*_: str) -> int:
-    text = Path(SECRET_FILE).read_bytes()
-    job: Job = msgspec.json.decode(text, type=Job)  # noqa: TID251 - from the service
+class MariadbRequest(msgspec.Struct, frozen=True):
+    """A job of any kind."""
+
+    job: Job
+
+
+PROGRAM = HelperProgram("the process that reads the dump", __name__, MariadbRequest, Outcome)
+
+
+def main(request: MariadbRequest) -> Outcome:
     try:
-        if isinstance(job, Load):
-            outcome = _load(job)
-        elif isinstance(job, Compare):
-            outcome = _compare(job)
-        else:
-            found = survey(standard_input(DumpError).read)
-            outcome = Outcome(names=sorted(found.names), longest_bytes=found.longest_bytes)
+        if isinstance(request.job, Load):
+            return _load(request.job)
+        if isinstance(request.job, Compare):
+            return _compare(request.job)
+        found = survey(standard_input(DumpError).read)
     except DumpError as error:
-        outcome = Outcome(error=error.message, hint=error.hint)
-    sys.stdout.buffer.write(msgspec.json.encode(outcome))
-    return 0
+        raise HelperProgramError(error.message, error.hint) from None
+    return Outcome(names=sorted(found.names), longest_bytes=found.longest_bytes)
 
 
 def _load(job: Load) -> Outcome:
@@ -123,7 +126,7 @@ def _load(job: Load) -> Outcome:
 
 def _execute(job: Load, token: bytes, chunks: Iterator[bytes], transcript: Transcript) -> None:
     arguments = (*job.client.arguments, f"--delimiter={token.decode()}")
-    client = _start(msgspec.structs.replace(job.client, arguments=arguments), job.user)
+    client = _start(msgspec.structs.replace(job.client, arguments=arguments))
     assert client.stdin is not None and client.stdout is not None
     with ThreadPoolExecutor(1) as pool:
         feeding = pool.submit(_feed, client, client.stdin, chunks)
@@ -148,35 +151,28 @@ def _feed(client: subprocess.Popen[bytes], pipe: IO[bytes], chunks: Iterable[byt
 
 def _compare(job: Compare) -> Outcome:
     saved = content_of(standard_input(DumpError).read)
-    with open(file_with(b""), "w+b") as errors, _start(job.client, job.user, errors) as client:
+    with open(file_with(b""), "w+b") as errors, _start(job.client, errors) as client:
         assert client.stdout is not None
         found = content_of(client.stdout.read)
         if client.wait() != 0:
             errors.seek(0)
             reason = errors.read(ERROR_BYTES).decode("utf-8", "replace").strip()
-            return Outcome(error=f"the database can't be read: {reason}")
+            raise HelperProgramError(f"the database can't be read: {reason}")
     listed = list(differences(saved, found, only_counted=job.only_counted))[:DIFFERENCES_SHOWN]
-    return Outcome(
-        error=f"the database differs from its dump: {'; '.join(listed)}" if listed else ""
-    )
+    if listed:
+        raise HelperProgramError(f"the database differs from its dump: {'; '.join(listed)}")
+    return Outcome()
 
 
-def _start(
-    program: ClientProgram, user: tuple[int, int] | None, errors: IO[bytes] | None = None
-) -> subprocess.Popen[bytes]:
-    """Start a client as ``user``; its errors go to ``errors``, or else into its output."""
+def _start(program: ClientProgram, errors: IO[bytes] | None = None) -> subprocess.Popen[bytes]:
+    """Start a client; its errors go to ``errors``, or else into its output."""
     os.dup2(file_with(program.secret.encode()), SECRET_DESCRIPTOR)
     os.fchmod(SECRET_DESCRIPTOR, 0o600)
-    if user is not None:
-        os.fchown(SECRET_DESCRIPTOR, *user)
     return subprocess.Popen(  # noqa: S603 - the service's own command
         program.arguments,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=errors or subprocess.STDOUT,
         pass_fds=(SECRET_DESCRIPTOR,),
-        user=user and user[0],
-        group=user and user[1],
-        extra_groups=None if user is None else (),
         preexec_fn=partial(end_with, os.getpid()),  # noqa: PLW1509 - there are no threads yet
     )

@@ -31,6 +31,7 @@ from ood.data.clients import (
     IEmptyingEngine,
     IProbingEngine,
     TakenError,
+    account_of,
     client_user,
     open_dump,
     undoing,
@@ -61,10 +62,14 @@ from ood.interfaces.data import (
 )
 from ood.model.copies import Adaptation
 from ood.model.logins import ClientProgram, LayoutQuery, Login
-from ood.system import accounts
-from ood.system.subprograms import separate
+from ood.system.program_protocol import HelperProgram, HelperProgramError
+from ood.system.subprograms import SECRET_FD, program_argv
 
-PROGRAM = "ood.data.engines.mongodb_program"
+PROGRAM = HelperProgram(
+    "the MongoDB client", "ood.data.engines.mongodb_program", tuple[Action, Job], Answer
+)
+DUMP = HelperProgram(PROGRAM.title, PROGRAM.module, Job, type(None), "write_dump")
+LAYOUT = HelperProgram(PROGRAM.title, PROGRAM.module, Job, type(None), "write_layout")
 USER = "mongodb"
 """User of the vendor's package."""
 USUAL_PORT = 27017
@@ -158,20 +163,18 @@ class MongodbEngine:
 
     # -- the client
 
-    def _program(self, action: Action, job: Job, user: struct_passwd | None) -> ClientProgram:
-        """Return a command that changes to ``user`` itself, who may be unable to read ood."""
-        account = accounts.find(None if user is None else user.pw_name, None)
-        secret = msgspec.json.encode(job).decode()
-        return ClientProgram(arguments=separate(PROGRAM, account, action).argv, secret=secret)
+    def _as_client(self, program: HelperProgram[Job, None], job: Job) -> ClientProgram:
+        """Return a program in the form of other engines' dump clients, which the CLI runs, too."""
+        argv = program_argv(program, account_of(self._client_user(job.login)), SECRET_FD)
+        return ClientProgram(arguments=argv, secret=msgspec.json.encode(job).decode())
 
     async def _run(self, action: Action, job: Job, stdin: int | None = None) -> Answer:
         user = self._user() if job.key else self._client_user(job.login)
         self._own_logins[job.login.port] += 1
         try:
-            output = await self._clients.run(self._program(action, job, user), stdin=stdin)
-        except DatabaseError as error:
-            raise _explained(error) from None
-        return msgspec.json.decode(output, type=Answer)  # noqa: TID251 - our program's answer
+            return await self._clients.call(PROGRAM, (action, job), account_of(user), stdin=stdin)
+        except HelperProgramError as error:
+            raise DatabaseError(error.message, error.hint) from None
 
     def _client_user(self, login: Login) -> struct_passwd | None:
         """Return the site's user, or for a temporary database one that no site runs as."""
@@ -247,9 +250,9 @@ class MongodbEngine:
 
     def _dumping(self, job: Job) -> ClientProgram:
         user = self._client_user(job.login)
-        layout = LayoutQuery(arguments=self._program("layout", job, user).arguments, text="")
+        layout = LayoutQuery(arguments=self._as_client(LAYOUT, job).arguments, text="")
         starter = "" if user is None else "root"
-        return replace(self._program("dump", job, user), layout=layout, user=starter)
+        return replace(self._as_client(DUMP, job), layout=layout, user=starter)
 
     async def dump(self, login: Login, directory: Path) -> Sequence[str]:
         return await self.dump_into(login, DumpOutput(directory / self.file))
@@ -259,7 +262,7 @@ class MongodbEngine:
         try:
             doubts = await self._dump(Job(login=login), output)
         except DatabaseError as error:
-            if error.message != SNAPSHOT_LOST:
+            if error.ended is None or error.ended.status != SNAPSHOT_LOST:
                 raise
             doubts = await self._dump(Job(login=login, snapshot=False), output)
         return [f"in the database {login.database}, {doubt}" for doubt in doubts]
@@ -267,7 +270,7 @@ class MongodbEngine:
     async def _dump(self, job: Job, output: DumpOutput) -> Sequence[str]:
         """It isn't streamed, because the server keeps a snapshot only for minutes."""
         dumper = self._dumping(job)
-        layout = self._program("layout", job, self._client_user(job.login))
+        layout = self._as_client(LAYOUT, job)
         user = getpwnam(dumper.user) if dumper.user else None
         try:
             _, doubts = await undisturbed(
@@ -338,6 +341,8 @@ class MongodbEngine:
 
 
 def _explained(error: DatabaseError) -> DatabaseError:
-    """Return the problem that the program has reported, or ``error`` if it has died."""
+    """Return the problem that a dump client has printed, or ``error`` if it has died."""
     lines = error.stderr.splitlines()
-    return DatabaseError(*lines) if len(lines) in {1, 2} else error
+    explained = DatabaseError(*lines) if len(lines) in {1, 2} else error
+    explained.ended = error.ended
+    return explained

@@ -13,8 +13,9 @@ from bson.raw_bson import RawBSONDocument
 from pymongo import MongoClient
 from pymongo.errors import OperationFailure
 
-from ood.data.core.mongodb import INTERNAL, SNAPSHOT_LOST, Job, MongodbError
+from ood.data.core.mongodb import INTERNAL, SNAPSHOT_LOST, Job
 from ood.data.engines.mongodb_archive import Collection, Writer
+from ood.system.program_protocol import HelperProgramError
 
 Client = MongoClient[dict[str, Any]]
 
@@ -128,7 +129,11 @@ class Content:
                 writer.add(collection, self._documents(collection, options))
         except OperationFailure as error:
             if error.code in SNAPSHOT_ERRORS:
-                raise MongodbError(SNAPSHOT_LOST, "use a backup or a snapshot instead") from None
+                raise HelperProgramError(
+                    "MongoDB no longer has the data as of the start of the dump",
+                    "use a backup or a snapshot instead",
+                    SNAPSHOT_LOST,
+                ) from None
             raise
 
     def storage(self, collection: Collection) -> tuple[str, Mapping[str, Any]]:

@@ -1,38 +1,32 @@
 """The program that talks to MongoDB, outside the service and as the site's user.
 
-It gets a :class:`~ood.data.core.mongodb.Job` as its secret, and an archive as its standard input.
-It prints a dump, a layout or an :class:`~ood.data.core.mongodb.Answer`. If it fails, its error
-output has a line with the problem, and may have one with a hint.
+It reads an archive from its standard input, and writes a dump or a layout to its standard output.
 """
 
 from __future__ import annotations
 
-import os
 import sys
 import time
 import warnings
-from contextlib import suppress
-from typing import IO
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 # The driver warns of its own imports, and of options in a URL that are meant for Node's driver.
 warnings.simplefilter("ignore")
 
 # ruff: noqa: E402
-import dns.rdata
-import dns.resolver
 import msgspec
 from pymongo import MongoClient
 from pymongo.errors import OperationFailure, PyMongoError
 
-from ood.common.bootstrap import become
 from ood.data.core.mongodb import ADMIN, REPLICA_SET, Action, Answer, Job, MongodbError
 from ood.data.decompression import standard_input
 from ood.data.engines import mongodb_loader as loader
-from ood.data.engines.lifetime import end_with
 from ood.data.engines.mongodb_archive import Reader
 from ood.data.engines.mongodb_content import Client, Content
 from ood.data.logins import url_of
-from ood.model.logins import SECRET_FILE, Login
+from ood.model.logins import Login
+from ood.system.program_protocol import HelperProgramError
 
 CONNECT_MS = 30_000
 ANSWER_MS = 3_600_000
@@ -45,17 +39,32 @@ ROLES = [{"role": role, "db": ADMIN} for role in ("readWriteAnyDatabase", "dbAdm
 """The server is the site's alone, and its code may name any database."""
 
 
-def main(action: Action, user: str) -> int:
-    with open(SECRET_FILE, "rb") as secret:
-        job = msgspec.json.decode(secret.read(), type=Job)  # noqa: TID251 - written by the service
-    if user:
-        if not job.login.port:  # the user may be unable to read the modules for DNS records
-            dns.rdata.load_all_types()  # type: ignore[no-untyped-call]
-        parent = os.getppid()
-        become(user)
-        end_with(parent)
+def main(request: tuple[Action, Job]) -> Answer:
+    action, job = request
+    with _reporting_errors():
+        if action == "setup":
+            _set_up(job)
+            return Answer()
+        if action == "logins":
+            return Answer(numbers=_logins(job))
+        with _open_content(job) as content:
+            return _answer(action, content)
+
+
+def write_dump(request: Job) -> None:
+    with _reporting_errors(), _open_content(request) as content:
+        content.dump(sys.stdout.buffer)
+
+
+def write_layout(request: Job) -> None:
+    with _reporting_errors(), _open_content(request) as content:
+        sys.stdout.buffer.writelines(f"{line}\n".encode() for line in content.layout())
+
+
+@contextmanager
+def _reporting_errors() -> Iterator[None]:
     try:
-        _do(action, job, sys.stdout.buffer)
+        yield
         sys.stdout.buffer.flush()
     except MongodbError as error:
         lines = error.args
@@ -64,29 +73,18 @@ def main(action: Action, user: str) -> int:
     except (PyMongoError, ValueError, OSError) as error:
         lines = (f"MongoDB: {str(error).partition(' (configured timeouts')[0]}",)
     else:
-        return 0
-    print(*(" ".join(line.split()) for line in lines), sep="\n", file=sys.stderr)
-    return 1
+        return
+    message, *hints = (" ".join(line.split()) for line in lines)
+    raise HelperProgramError(message, "; ".join(hints))
 
 
-def _do(action: Action, job: Job, output: IO[bytes]) -> None:
-    if action == "setup":
-        _set_up(job)
-        output.write(msgspec.json.encode(Answer()))
-        return
-    if action == "logins":
-        output.write(msgspec.json.encode(Answer(numbers=_logins(job))))
-        return
+@contextmanager
+def _open_content(job: Job) -> Iterator[Content]:
     with _connect(job.login) as client:
         content = Content(client, job)
         if not job.login.external:
             _wait_for_primary(client)
-        if action == "dump":
-            content.dump(output)
-        elif action == "layout":
-            output.writelines(f"{line}\n".encode() for line in content.layout())
-        else:
-            output.write(msgspec.json.encode(_answer(action, content)))
+        yield content
 
 
 def _answer(action: Action, content: Content) -> Answer:

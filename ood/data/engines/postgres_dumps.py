@@ -15,20 +15,20 @@ from ood.data.clients import (
     Clients,
     DatabaseError,
     UncertainError,
+    account_of,
     client_user,
     open_dump,
 )
 from ood.data.core import postgres as sql
 from ood.data.core.postgres_outline import Summary
 from ood.data.core.postgres_properties import Companion
-from ood.data.engines import postgres_program
 from ood.data.engines.postgres_loader import Load
-from ood.data.engines.postgres_program import Answer, Job
+from ood.data.engines.postgres_program import PROGRAM, Answer, Job
 from ood.data.engines.postgres_server import Superuser, program
 from ood.model.copies import Adaptation
 from ood.model.logins import ClientProgram, Login
-from ood.system import accounts
-from ood.system.subprograms import separate
+from ood.system.program_protocol import HelperProgramError
+from ood.system.subprograms import ProgramCrashError
 
 DUMP, COMPANION = "postgres.dump", "postgres.json"
 KEEPALIVE_SECONDS = 60
@@ -129,20 +129,10 @@ class Dump:
             return await self._run(job, dump.fileno())
 
     async def _run(self, job: Job, stdin: int) -> Answer:
-        user = client_user(self._login)
-        account = accounts.find(None if user is None else user.pw_name, None)
-        command = ClientProgram(
-            arguments=separate(postgres_program.__name__, account).argv,
-            secret=msgspec.json.encode(job).decode(),
-        )
+        account = account_of(client_user(self._login))
         try:
-            output = await self._clients.run(command, stdin=stdin)
-        except DatabaseError as error:
-            if job.load is None or not job.load.in_place:
-                raise
-            why = " ".join(error.stderr.split()) or error.message
-            raise UncertainError(f"the load was interrupted: {why}") from None
-        answer = msgspec.json.decode(output, type=Answer)  # noqa: TID251 - our program's answer
-        if answer.error is not None:
-            raise DatabaseError(*answer.error)
-        return answer
+            return await self._clients.call(PROGRAM, job, account, stdin=stdin)
+        except HelperProgramError as error:
+            if isinstance(error, ProgramCrashError) and job.load and job.load.in_place:
+                raise UncertainError(f"the load was interrupted: {error.message}") from None
+            raise DatabaseError(error.message, error.hint) from None

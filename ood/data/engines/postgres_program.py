@@ -1,7 +1,6 @@
 """The program that reads PostgreSQL's dumps, outside the service and as the site's user.
 
-It gets a dump as its standard input, and a :class:`Job` as its secret. It prints an
-:class:`Answer`.
+It gets a dump as its standard input.
 """
 
 from __future__ import annotations
@@ -17,16 +16,14 @@ from typing import IO
 
 import msgspec
 
-from ood.common.bootstrap import become
 from ood.data.core.postgres_digest import digest
 from ood.data.core.postgres_lexer import DumpError, Item, Lexer
 from ood.data.core.postgres_outline import Outline, Summary
 from ood.data.decompression import standard_input
-from ood.data.engines.lifetime import end_with
 from ood.data.engines.postgres_libpq import ServerError
 from ood.data.engines.postgres_loader import Load, Loader
 from ood.data.relayprogram import PIECE_BYTES
-from ood.model.logins import SECRET_FILE
+from ood.system.program_protocol import HelperProgram, HelperProgramError
 
 HEADER_BYTES = 512
 """Size of a header of tar, which also covers that of pg_dump's own format."""
@@ -51,30 +48,24 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Answer(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar error: message and hint."""
+    """The summary and digest of a dump, or the remarks on its load."""
 
-    error: tuple[str, str] | None = None
     summary: Summary | None = None
     adaptations: list[str] = []
     omissions: list[str] = []
     digest: dict[str, str] = {}
 
 
-def main(user: str) -> int:
-    with open(SECRET_FILE, "rb") as secret:
-        job = msgspec.json.decode(secret.read(), type=Job)  # noqa: TID251 - written by the service
-    if user:
-        parent = os.getppid()
-        become(user)
-        end_with(parent)
+PROGRAM = HelperProgram("the process that reads the dump", __name__, Job, Answer)
+
+
+def main(request: Job) -> Answer:
     try:
-        answer = _do(job)
+        return _do(request)
     except DumpError as error:
-        answer = Answer(error=(error.message, error.hint))
+        raise HelperProgramError(error.message, error.hint) from None
     except ServerError as error:
-        answer = Answer(error=(f"PostgreSQL: {error}", ""))
-    sys.stdout.buffer.write(msgspec.json.encode(answer))
-    return 0
+        raise HelperProgramError(f"PostgreSQL: {error}") from None
 
 
 def _do(job: Job) -> Answer:

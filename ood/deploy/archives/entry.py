@@ -1,4 +1,4 @@
-"""Entries of archives, independent of the format."""
+"""Entries of archives, independent of the format, and the request to unpack one."""
 
 from __future__ import annotations
 
@@ -6,7 +6,20 @@ from dataclasses import dataclass
 from typing import IO
 
 NO_ARCHIVE = 3
-"""Exit status of the unpacker for a file that isn't an archive and may not be meant as one."""
+"""Error code of the unpacker for a file that isn't an archive and may not be meant as one."""
+
+
+@dataclass(frozen=True)
+class UnpackRequest:
+    """A request to fill the directory ``root`` from an archive.
+
+    :ivar keep: see :meth:`.tree.Tree.finish`.
+    :ivar url: where to download the archive; empty if it is the standard input.
+    """
+
+    root: str
+    keep: str = ""
+    url: str = ""
 
 
 class ArchiveError(Exception):

@@ -1,58 +1,38 @@
-"""The unpacking program, which becomes the app's user before it reads any data.
-
-It starts as ood's user, who can read ood's files.  Standard input is the archive or a URL, since a
-URL may hold a password and everybody can read command lines.  Errors go to standard output as one
-line of JSON.
-"""
+"""The helper program that downloads and unpacks an archive, as the app's user."""
 
 from __future__ import annotations
 
-import json
 import os
 import resource
-import sys
 from typing import IO
 
-from ood.common.bootstrap import become
 from ood.deploy.archives.download import download
-from ood.deploy.archives.entry import NO_ARCHIVE, ArchiveError, NoArchiveError
+from ood.deploy.archives.entry import NO_ARCHIVE, ArchiveError, NoArchiveError, UnpackRequest
 from ood.deploy.archives.formats import entries, is_archive, reporting_damage
 from ood.deploy.archives.tree import Tree
+from ood.system.program_protocol import FAILED, HelperProgramError
 
 MEMORY_BYTES_MAX = 1 << 30
 """Memory limit: enough for any well-formed archive, and a bound on malicious ones."""
-FAILED = 1
 
 
-def main(kind: str, root: str, keep: str, user: str) -> int:
-    """Unpack standard input; return the exit status.
-
-    :param kind: ``file`` or ``url``.
-    :param root: the directory to fill.
-    :param keep: see :meth:`Tree.finish`.
-    :param user: the user to become, as ``UID:GID:GROUP,GROUP``; empty to keep the current one.
-    """
-    if user:
-        become(user)
+def main(request: UnpackRequest) -> None:
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
     try:
-        unpack(_archive(kind, root), root, keep)
+        unpack(_archive(request), request.root, request.keep)
     except ArchiveError as error:
-        _report(str(error), error.hint)
-        return NO_ARCHIVE if isinstance(error, NoArchiveError) else FAILED
+        code = NO_ARCHIVE if isinstance(error, NoArchiveError) else FAILED
+        raise HelperProgramError(str(error), error.hint, code) from None
     except MemoryError:
-        _report("unpacking it takes too much memory", "pack it again")
-        return FAILED
+        raise HelperProgramError("unpacking it takes too much memory", "pack it again") from None
     except OSError as error:
-        _report(f"{error.filename or 'a file'} can't be written: {error.strerror}", "")
-        return FAILED
-    return 0
+        problem = f"{error.filename or 'a file'} can't be written: {error.strerror}"
+        raise HelperProgramError(problem) from None
 
 
-def _archive(kind: str, root: str) -> IO[bytes]:
-    with open(0, "rb", closefd=False) as file:
-        if kind == "url":
-            return download(file.read().decode(), root)
+def _archive(request: UnpackRequest) -> IO[bytes]:
+    if request.url:
+        return download(request.url, request.root)
     return open(os.dup(0), "rb")
 
 
@@ -81,11 +61,3 @@ def fill(archive: IO[bytes], root: str, keep: str = "") -> None:
         for entry in entries(archive):
             tree.add(entry)
     tree.finish(keep)
-
-
-def _report(problem: str, hint: str) -> None:
-    print(json.dumps({"problem": problem, "hint": hint}))
-
-
-if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))

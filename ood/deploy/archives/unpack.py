@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 from collections.abc import Iterator, Mapping
@@ -11,14 +10,13 @@ from dataclasses import dataclass
 
 from ood.common import userfiles
 from ood.common.system import SYSTEM_ENVIRONMENT
-from ood.deploy.archives.entry import NO_ARCHIVE
+from ood.deploy.archives.entry import NO_ARCHIVE, UnpackRequest
 from ood.errors import ReleaseError
 from ood.system.accounts import SystemUser
-from ood.system.command_result import CommandResult
+from ood.system.program_protocol import HelperProgram, HelperProgramError
 from ood.system.runner import Runner
-from ood.system.subprograms import separate
 
-PROGRAM = "ood.deploy.archives.program"
+PROGRAM = HelperProgram("it", "ood.deploy.archives.program", UnpackRequest, type(None))
 SECONDS_MAX = 900.0
 """Timeout of download and unpacking: a large archive over a slow line."""
 
@@ -67,24 +65,24 @@ async def unpack(
     :param keep: see :meth:`.tree.Tree.finish`.
     :raises ReleaseError: it is damaged, dangerous, or not an archive.
     """
-    kind = "url" if archive.remote else "file"
-    command = separate(PROGRAM, account, kind, target, keep)
-    with _opened(archive) as stdin:
-        done = await runner.run(
-            command, downloader_environment(env), seconds=SECONDS_MAX, stdin=stdin
-        )
-    if not done.fault:
-        return True
-    if not archive.certain and done.status == NO_ARCHIVE:
-        return False
-    raise _explained(archive, done)
+    request = UnpackRequest(target, keep, archive.location if archive.remote else "")
+    env = downloader_environment(env)
+    try:
+        with _opened(archive) as stdin:
+            await runner.call(PROGRAM, request, account, seconds=SECONDS_MAX, env=env, stdin=stdin)
+    except HelperProgramError as error:
+        if error.code == NO_ARCHIVE and not archive.certain:
+            return False
+        message = f"unpacking {archive.shown} failed: {error.message}"
+        raise ReleaseError(message, error.hint, error.lines) from None
+    return True
 
 
 @contextmanager
-def _opened(archive: Archive) -> Iterator[int | bytes]:
+def _opened(archive: Archive) -> Iterator[int | None]:
     """Open the unpacker's input, which the app's user may not be allowed to open."""
     if archive.remote:
-        yield archive.location.encode()
+        yield None
         return
     try:
         descriptor = userfiles.open_file(archive.location)
@@ -95,14 +93,3 @@ def _opened(archive: Archive) -> Iterator[int | bytes]:
         yield descriptor
     finally:
         os.close(descriptor)
-
-
-def _explained(archive: Archive, done: CommandResult) -> ReleaseError:
-    """Return the program's error, or one made from its exit status if it died."""
-    try:
-        answer = json.loads(done.lines[-1])  # noqa: TID251 - our program's answer
-        problem, hint = str(answer["problem"]), str(answer["hint"])
-    except (IndexError, ValueError, KeyError, TypeError):
-        problem, hint = f"it {done.fault}", "see the lines above"
-        return ReleaseError(f"unpacking {archive.shown} failed: {problem}", hint, done.lines)
-    return ReleaseError(f"unpacking {archive.shown} failed: {problem}", hint, done.lines[:-1])

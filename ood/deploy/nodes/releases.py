@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import platform
 import re
 from collections.abc import Mapping
@@ -10,11 +9,12 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.deploy.archives.unpack import downloader_environment
+from ood.deploy.nodes.remote_request import PROGRAM, NodeRequest
 from ood.errors import UnavailableError
-from ood.model.values.node_versions import SAFER, Version, format_version, parse_version
+from ood.model.values.node_versions import Version
 from ood.system.accounts import nobody
+from ood.system.program_protocol import HelperProgramError
 from ood.system.runner import Runner
-from ood.system.subprograms import separate
 
 NODEJS_ORG = "https://nodejs.org/dist"
 MIRROR_VARIABLE = "NVM_NODEJS_ORG_MIRROR"
@@ -26,7 +26,6 @@ DOWNLOAD_SECONDS_MAX = 900.0
 """Timeout for downloading 50 MB, which needs 60 kB/s."""
 NPMRC_BYTES_MAX = 1 << 16
 
-_PROGRAM = "ood.deploy.nodes.remote"
 _MACHINES = {"x86_64": "x64", "aarch64": "arm64"}
 """Architecture names in Node releases, keyed by the kernel's names."""
 _REGISTRY = re.compile(r"^\s*registry\s*=\s*(\S+)", re.MULTILINE)
@@ -65,45 +64,36 @@ class NodeReleases:
         :param scratch: a directory for downloads.
         :raises UnavailableError: no server answers.
         """
-        found: dict[Version, bool] = {}
-        for line in await self._run(scratch, LIST_SECONDS_MAX):
-            version = parse_version(line)
-            if version is not None:
-                found[version] = line.endswith(SAFER)
-        return found
+        return dict(await self._run(scratch, LIST_SECONDS_MAX))
 
     async def download(self, version: Version, scratch: Path) -> Path:
         """Download a version into ``scratch``; return its directory.
 
         :raises UnavailableError: that failed.
         """
-        await self._run(scratch, DOWNLOAD_SECONDS_MAX, format_version(version))
+        await self._run(scratch, DOWNLOAD_SECONDS_MAX, version)
         return scratch / "node"
 
-    async def _run(self, scratch: Path, seconds: float, version: str = "") -> list[str]:
+    async def _run(
+        self, scratch: Path, seconds: float, version: Version | None = None
+    ) -> list[tuple[Version, bool]]:
         machine = _MACHINES.get(platform.machine())
         if machine is None or platform.libc_ver()[0] != "glibc":
             raise UnavailableError("nodejs.org has no Node.js for this platform")
         target = scratch / "node"
         target.mkdir()
         account = nobody(scratch, target)
-        request = {
-            "mirror": self.mirror or self._inherited.get(MIRROR_VARIABLE) or NODEJS_ORG,
-            "registry": npm_registry(self._inherited),
-            "kind": f"linux-{machine}",
-            "scratch": str(scratch),
-            "target": str(target),
-            "version": version,
-        }
-        lines: list[str] = []
-        done = await self._runner.run(
-            separate(_PROGRAM, account),
-            downloader_environment(self._inherited),
-            seconds=seconds,
-            on_line=lines.append,
-            stdin=json.dumps(request).encode(),
+        request = NodeRequest(
+            mirror=self.mirror or self._inherited.get(MIRROR_VARIABLE) or NODEJS_ORG,
+            registry=npm_registry(self._inherited),
+            platform=f"linux-{machine}",
+            scratch=str(scratch),
+            target=str(target),
+            version=version,
         )
-        if done.fault:
-            why = lines[-1] if lines else done.fault
-            raise UnavailableError(f"can't download Node.js: {why}", "check the network connection")
-        return lines
+        env = downloader_environment(self._inherited)
+        try:
+            return await self._runner.call(PROGRAM, request, account, seconds=seconds, env=env)
+        except HelperProgramError as error:
+            message = f"can't download Node.js: {error.message}"
+            raise UnavailableError(message, "check the network connection") from None

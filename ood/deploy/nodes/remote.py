@@ -10,22 +10,21 @@ import base64
 import hashlib
 import json
 import os
-import sys
 from collections.abc import Iterator, Mapping
 from datetime import date
 from typing import IO, Any, Protocol
 
-from ood.common.bootstrap import become
 from ood.deploy.archives.download import download
 from ood.deploy.archives.entry import ArchiveError
 from ood.deploy.archives.program import fill
+from ood.deploy.nodes.remote_request import NodeRequest
 from ood.model.values.node_versions import (
-    SAFER,
     Version,
     format_version,
     parse_range,
     parse_version,
 )
+from ood.system.program_protocol import HelperProgramError
 
 NPM = "lib/node_modules/npm"
 """Path of npm in a release of Node."""
@@ -150,36 +149,18 @@ def _check(archive: IO[bytes], algorithm: str, expected: str, name: str) -> None
         raise ArchiveError(f"{name} is damaged: its checksum is wrong", "try again")
 
 
-def main(user: str) -> int:
-    """Execute the request on standard input, a JSON object; return the exit status.
-
-    A request with ``version`` downloads it into ``target``, another one lists the versions. After a
-    failure the last line of output has the reason.
-    """
-    request = json.load(sys.stdin)  # noqa: TID251 - ood's own
-    if user:
-        become(user)
-    sources = (Releases, request["mirror"]), (Registry, request["registry"])
+def main(request: NodeRequest) -> list[tuple[Version, bool]]:
+    """Download a version, or else return all, and whether each fixes vulnerabilities."""
     problems = []
-    for kind, url in sources:
-        source: Source = kind(url, request["kind"], request["scratch"])
+    for kind, url in (Releases, request.mirror), (Registry, request.registry):
+        source: Source = kind(url, request.platform, request.scratch)
         try:
-            if request["version"]:
-                version = parse_version(request["version"])
-                assert version is not None
-                source.get(version, request["target"])
-            else:
-                _list(source)
+            if request.version is not None:
+                source.get(request.version, request.target)
+                return []
+            if versions := [*source.versions()]:
+                return versions
+            problems.append(f"{url}: it has no Node.js for this platform")
         except (ArchiveError, OSError, ValueError, KeyError, TypeError) as error:
             problems.append(f"{url}: {error}")
-        else:
-            return 0
-    print("; ".join(problems))
-    return 1
-
-
-def _list(source: Source) -> None:
-    found = [f"{format_version(version)}{SAFER * safer}" for version, safer in source.versions()]
-    if not found:
-        raise ArchiveError("it has no Node.js for this platform")
-    print("\n".join(found))
+    raise HelperProgramError("; ".join(problems))

@@ -21,8 +21,6 @@ Version = tuple[int, int, int]
 
 SYSTEM = "system"
 """The machine's own Node."""
-SAFER = "!"
-"""Suffix that marks a security release in lists from ``ood.deploy.nodes.remote``."""
 RANGE_LENGTH_MAX = 256
 """Maximum length of a range; real ones are about twenty characters."""
 MAJOR_MAX = 10**6

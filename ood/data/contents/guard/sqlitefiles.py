@@ -4,22 +4,19 @@ from __future__ import annotations
 
 import os
 import re
-import subprocess
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 
-import msgspec
-
 from ood.common import userfiles
-from ood.common.programs import run_program
 from ood.data.contents.guard import sqlitetables
 from ood.data.core.losses import Contents
 from ood.model.data.persistent_files import ASIDE, SQLITE_HEADER, STAGING, UNWATCHED
 from ood.model.data.tables import ROWS_COUNTED_MAX
 from ood.system.accounts import SystemUser
-from ood.system.subprograms import separate
+from ood.system.program_protocol import HelperProgramError
+from ood.system.subprograms import call_blocking
 
 DIRECTORIES_MAX = 200
 ENTRIES_MAX = 20_000
@@ -34,7 +31,6 @@ SECONDS_MAX = 60.0
 
 _SKIPPED = frozenset({*UNWATCHED, STAGING, ASIDE})
 _USUAL_NAME = re.compile(r"(?i)(?:\.s?3?db|sqlite)3?\Z")
-_Answer = list[tuple[dict[str, int], list[tuple[str, str, str]], bool] | str]
 
 
 def search(trees: Sequence[str], account: SystemUser) -> list[str]:
@@ -74,26 +70,18 @@ def _is_database(path: str) -> bool:
 def read(paths: Sequence[str], account: SystemUser, exact: bool) -> dict[str, Contents | str]:
     """Return the contents of each database, or why it can't be read."""
     names = [os.fsencode(path).decode(errors="replace") for path in paths]
-    command = separate(
-        sqlitetables.__name__, account, str(ROWS_COUNTED_MAX), "exact" * exact, *paths
-    )
+    request = sqlitetables.TablesRequest([*map(os.fsencode, paths)], ROWS_COUNTED_MAX, exact)
     try:
-        done = run_program(command.argv, timeout=SECONDS_MAX)
-    except subprocess.TimeoutExpired:
-        return dict.fromkeys(names, "reading it timed out")
-    except OSError as error:
+        answers = call_blocking(sqlitetables.PROGRAM, request, account, seconds=SECONDS_MAX)
+    except (HelperProgramError, OSError) as error:
         return dict.fromkeys(names, str(error))
-    try:
-        answers = msgspec.json.decode(done.stdout, type=_Answer)  # noqa: TID251 - our program's answer
-    except msgspec.DecodeError:
-        return dict.fromkeys(
-            names, done.stderr.strip().rpartition("\n")[2] or "the process reading it died"
-        )
     return {
         name: answer
         if isinstance(answer, str)
         else Contents(
-            answer[0], {(table, column): kind for table, column, kind in answer[1]}, answer[2]
+            answer.rows,
+            {(table, column): kind for table, column, kind in answer.columns},
+            answer.exact,
         )
         for name, answer in zip(names, answers, strict=True)
     }

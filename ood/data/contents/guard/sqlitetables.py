@@ -1,17 +1,18 @@
-"""A program that prints the row counts and columns of live SQLite files, as the app's user.
+"""The helper program that reads the row counts and columns of live SQLite files, as their user.
 
 Each statement is a transaction of its own, so that writers wait for one short count at most.
 """
 
 from __future__ import annotations
 
-import json
 import os
 import sqlite3
 from contextlib import closing
 
-from ood.common.bootstrap import become
+import msgspec
+
 from ood.data.contents.sqliteprogram import IMMUTABLE, has_log, opened
+from ood.system.program_protocol import HelperProgram
 
 NO_LIMIT = -1
 EXACT_BYTES_MAX = 100_000_000
@@ -26,15 +27,31 @@ SELECT name FROM sqlite_schema AS own WHERE type = 'table' AND name NOT GLOB 'sq
 """Without virtual tables and their shadow tables, which shrink when an index is merged."""
 
 
-def main(limit: str, exact: str, *arguments: str) -> int:
-    *paths, user = arguments
-    if user:
-        become(user)
-    print(json.dumps([_answer(path, int(limit), bool(exact)) for path in paths]))
-    return 0
+class TablesRequest(msgspec.Struct, frozen=True):
+    """The files to read; counts stop at ``limit`` rows, unless they are to be ``exact``."""
+
+    paths: list[bytes]
+    limit: int
+    exact: bool
 
 
-def _answer(path: str, limit: int, exact: bool) -> object:
+class SqliteTables(msgspec.Struct, frozen=True):
+    """One file's row counts by table, and its columns as table, name and type."""
+
+    rows: dict[str, int]
+    columns: list[tuple[str, str, str]]
+    exact: bool
+
+
+PROGRAM = HelperProgram("reading it", __name__, TablesRequest, list[SqliteTables | str])
+
+
+def main(request: TablesRequest) -> list[SqliteTables | str]:
+    """Return the tables of each file, or why it can't be read."""
+    return [_answer(os.fsdecode(path), request.limit, request.exact) for path in request.paths]
+
+
+def _answer(path: str, limit: int, exact: bool) -> SqliteTables | str:
     try:
         exact = exact and (has_log(path) or os.path.getsize(path) <= EXACT_BYTES_MAX)
         # A read-only connection would create a write-ahead log, and leave it behind.
@@ -42,12 +59,12 @@ def _answer(path: str, limit: int, exact: bool) -> object:
         with closing(opened(path, IMMUTABLE if is_closed else "mode=ro")) as database:
             return _contents(database, NO_LIMIT if exact else limit)
     except OSError as error:
-        return error.strerror
+        return error.strerror or str(error)
     except sqlite3.Error as error:
         return str(error)
 
 
-def _contents(database: sqlite3.Connection, limit: int) -> object:
+def _contents(database: sqlite3.Connection, limit: int) -> SqliteTables:
     database.execute(f"PRAGMA busy_timeout={BUSY_MS}")
     database.execute("PRAGMA writable_schema=ON")  # skips definitions that it can't parse
     rows, columns = {}, []
@@ -58,4 +75,4 @@ def _contents(database: sqlite3.Connection, limit: int) -> object:
             # An index may need a collation that only the app has.
             count = f"SELECT count(*) FROM (SELECT 1 FROM {quoted} NOT INDEXED LIMIT {limit})"  # noqa: S608
             ((rows[table],),) = database.execute(count).fetchall()
-    return rows, columns, limit == NO_LIMIT
+    return SqliteTables(rows, columns, limit == NO_LIMIT)
