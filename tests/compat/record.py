@@ -1,7 +1,7 @@
 """Record the current API and Python signatures in ``released/``.
 
 Run ``python -m tests.compat.record`` at each release. The other files in ``released/``, and the
-list of names in ``python.txt``, are extended manually.
+names in ``python.txt`` and ``stored-fields.txt``, are extended manually.
 """
 
 from __future__ import annotations
@@ -10,7 +10,15 @@ from collections.abc import Iterable
 
 from ood.api.openapi import openapi_document
 from tests.cli.generate import ALWAYS_SENT, ClientTypes
-from tests.compat.surface import RELEASED, arguments, needed, offers, released, resolve
+from tests.compat.surface import (
+    RELEASED,
+    arguments,
+    needed,
+    offers,
+    operation_ids,
+    released,
+    resolve,
+)
 
 
 def _write(name: str, lines: Iterable[str]) -> None:
@@ -31,6 +39,10 @@ def main() -> None:
         (ALWAYS_SENT, sorted(ClientTypes(document).always_sent().items())),
     ):
         _write(name, (f"{key}: {' '.join(sorted(words))}".rstrip() for key, words in found))
+    _write("operations.txt", operation_ids(document))
+    stored = [line.split()[0] for line in released("stored-fields.txt")]
+    fields = ((name, *resolve(name).__struct_encode_fields__) for name in stored)
+    _write("stored-fields.txt", map(" ".join, fields))
     _write("python.txt", [_called(line.partition("(")[0]) for line in released("python.txt")])
 
 

@@ -55,6 +55,13 @@ def offers(document: Mapping[str, Any]) -> Iterator[tuple[str, set[str]]]:
         yield from _fields(name, schema)
 
 
+def operation_ids(document: Mapping[str, Any]) -> Iterator[str]:
+    """Yield each route of an OpenAPI document with its ``operationId``."""
+    for path, methods in document["paths"].items():
+        for method, operation in methods.items():
+            yield f"{method.upper()} {path} {operation['operationId']}"
+
+
 def _and_more(document: Mapping[str, Any], schema: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     """Return a schema and those it extends, since a client of a base schema can read it too."""
     extended = document["components"]["schemas"].get(_name(schema), {}).get("allOf", ())
