@@ -215,6 +215,7 @@ class KillTests(WorkersTestCase):
         self.assertEqual(ours, [0])
         names = {path.name for path in (self.home / "run").glob("app.*/*")}
         watched = {f"last-{member.pid}" for member in container.joined()}
+        watched.add(self.worker().files.path.name)
         self.assertEqual(names - watched, {"back.sock", "join.sock"})
         self.assertNotEqual((await self.answers(1))[0]["pid"], old.pid)
 
