@@ -10,7 +10,7 @@ from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 from msgspec.structs import replace
 
-from ood.data.core.mongodb import INTERNAL
+from ood.model.data.engines import MONGODB_INTERNAL
 from ood.model.logins import Login
 
 LOOPBACK = "127.0.0.1"
@@ -40,7 +40,7 @@ def new_login(engine: str, port: int, database: str, user: str) -> Login:
 def with_saved_name(login: Login, name: str) -> Login:
     """In a server of its own, a database keeps its number or name, which code may contain."""
     is_numbered = login.database.isdecimal() and name.isdecimal()
-    keeps = is_numbered or (login.engine == MONGODB and name not in {"", *INTERNAL})
+    keeps = is_numbered or (login.engine == MONGODB and name not in {"", *MONGODB_INTERNAL})
     return replace(login, database=name) if keeps else login
 
 

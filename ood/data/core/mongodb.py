@@ -13,8 +13,6 @@ from ood.model.logins import Login
 from ood.text.cutting import cut
 
 ADMIN = "admin"
-INTERNAL = frozenset({"local", "config"})
-"""Databases that belong to the server."""
 OPTIONS = "authSource=admin&directConnection=true&appName=ood"
 """Options of a site's URL. The last one absorbs the ``/NAME`` that many sites append to it."""
 REPLICA_SET = "ood"

@@ -38,7 +38,6 @@ from ood.data.clients import (
 )
 from ood.data.core.mongodb import (
     ADMIN,
-    INTERNAL,
     OPTIONS,
     SNAPSHOT_LOST,
     WITHOUT_EXPIRY,
@@ -61,6 +60,7 @@ from ood.interfaces.data import (
     ITrialEngine,
 )
 from ood.model.copies import Adaptation
+from ood.model.data.engines import MONGODB_INTERNAL
 from ood.model.logins import ClientProgram, LayoutQuery, Login
 from ood.system.program_protocol import HelperProgram, HelperProgramError
 from ood.system.subprograms import SECRET_FD, program_argv
@@ -191,7 +191,7 @@ class MongodbEngine:
 
     async def login(self, name: str) -> Login:
         mongod()
-        free = database_name(name, {ADMIN, *INTERNAL}, NAME_LENGTH_MAX)
+        free = database_name(name, {ADMIN, *MONGODB_INTERNAL}, NAME_LENGTH_MAX)
         port = free_server_port(self._directory, FIRST_PORT)
         return replace(new_login(self.name, port, free, free), options=OPTIONS)
 

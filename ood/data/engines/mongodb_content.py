@@ -13,8 +13,9 @@ from bson.raw_bson import RawBSONDocument
 from pymongo import MongoClient
 from pymongo.errors import OperationFailure
 
-from ood.data.core.mongodb import INTERNAL, SNAPSHOT_LOST, Job
+from ood.data.core.mongodb import SNAPSHOT_LOST, Job
 from ood.data.engines.mongodb_archive import Collection, Writer
+from ood.model.data.engines import MONGODB_INTERNAL
 from ood.system.program_protocol import HelperProgramError
 
 Client = MongoClient[dict[str, Any]]
@@ -29,7 +30,7 @@ RAW = CodecOptions(document_class=RawBSONDocument)
 def is_content(database: str, name: str) -> bool:
     """Whether a collection is a site's, and not the server's."""
     is_system = name.startswith(("system.", "$admin.")) and name != "system.js"
-    return bool(database) and database not in INTERNAL and not is_system
+    return bool(database) and database not in MONGODB_INTERNAL and not is_system
 
 
 @dataclass
@@ -64,7 +65,7 @@ class Content:
     def databases(self) -> list[str]:
         if self.job.login.external:
             return [self.job.login.database]
-        return sorted({*self.client.list_database_names()} - INTERNAL)
+        return sorted({*self.client.list_database_names()} - MONGODB_INTERNAL)
 
     def collections(self) -> list[Collection]:
         return [

@@ -18,6 +18,8 @@ TITLES: Mapping[str, str] = {
 """Display names of the engines that have a server."""
 PORTS: Mapping[str, int] = {POSTGRES: 5432, MARIADB: 3306, REDIS: 6379, MONGODB: 27017}
 """The ports that drivers use by default."""
+MONGODB_INTERNAL = frozenset({"local", "config"})
+"""Databases that belong to a MongoDB server itself."""
 DIALECTS: Mapping[str, Mapping[str, str]] = {
     POSTGRES: {"TYPE": "postgres", "DIALECT": "postgres", "CLIENT": "pg"},
     MARIADB: {"TYPE": "mysql", "DIALECT": "mysql", "CLIENT": "mysql2"},
