@@ -175,6 +175,7 @@ class Audits(TaskService):
             app=name,
             checked=record.checked,
             fault="a scan of the current packages is pending" if is_due else record.scan.fault,
+            pending=is_due,
             packages=record.scan.packages,
             skipped=record.scan.skipped,
             holes=holes,

@@ -34,7 +34,7 @@ export function holeList(name) {
     try {
       const report = await request(method, appPath(name, "audit"));
       const holes = report.holes.filter((hole) => !hole.development);
-      if (report.fault?.endsWith("is pending")) staleAt = performance.now() + PENDING_MS;
+      if (report.pending) staleAt = performance.now() + PENDING_MS;
       text(state, summary(report));
       table.update(holes);
       show(table.node, holes.length > 0);
