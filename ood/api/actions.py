@@ -25,7 +25,7 @@ from ood.api.requests import peek_body, read_query
 from ood.api.router import Handler
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError
-from ood.model.monitoring.actions import DATA_REPLACED, DONE, FAILED, INTERRUPTED, Action
+from ood.model.monitoring.actions import DONE, FAILED, INTERRUPTED, Action
 from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 
 REFUSALS = frozenset(
@@ -42,7 +42,7 @@ REFUSALS = frozenset(
 )
 """Codes of errors after which nothing was tried."""
 
-_REPLACED = re.compile(DATA_REPLACED.format(r"\S+"))
+
 _CLAUSE_END = re.compile(r"[;,.:]")
 
 
@@ -125,12 +125,12 @@ def _describe(
 def _outcome(template: ActionTemplate, answer: object) -> Outcome:
     plain = msgspec.to_builtins(answer) if isinstance(answer, dict | msgspec.Struct) else {}
     match plain:
-        case {"error": {"code": code, "message": message}}:
+        case {"error": {"code": code, "message": message, **fields}}:
             if code in REFUSALS:
                 return None
             outcome = INTERRUPTED if code == "cancelled" else FAILED
-            if template.loads_data and (replaced := _REPLACED.match(message)):
-                return outcome, f"{replaced[0]}the app doesn't start"
+            if template.loads_data and (app := fields.get("dataReplaced")):
+                return outcome, f"the data of {app} is replaced, but the app doesn't start"
             return outcome, "" if template.loads_data else message
     return template.outcome(plain)
 

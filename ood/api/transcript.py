@@ -15,6 +15,7 @@ from ood.api.problems import BadRequestError, WebRequest
 from ood.api.router import Handler
 from ood.api.snapshot import Plain
 from ood.api.types import TEXT_TYPE
+from ood.errors import Remedy, advice_lines
 from ood.model.remarks import NOT_READY, trouble_with
 
 LINGER_SECONDS = 2.0
@@ -67,7 +68,11 @@ class _Transcript:
         if error := event.get("error"):
             yield from (f"  | {line}" for line in error.get("log", ()))
             yield f"Failed: {error['message']}"
-            yield error["hint"]
+            if "remedies" in error:
+                remedies = [Remedy(**remedy) for remedy in error["remedies"]]
+                yield from advice_lines(error["details"], remedies)
+            else:  # from an older cluster member
+                yield error["hint"]
         elif app := event.get("app"):
             yield from app["trouble"]
             yield f"Deployed: {app['name']} is {app['state']} with release {app['release']}"

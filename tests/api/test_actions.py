@@ -13,10 +13,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.actionlog import ActionLog
 from ood.api.actions import recorded
 from ood.api.operations import OPERATIONS
-from ood.errors import OodError
+from ood.errors import DataReplacedError, OodError
 from ood.model.copies import Gap, Replaced
 from ood.model.data.backups import Restored
-from ood.model.monitoring.actions import API, DATA_REPLACED, Actor
+from ood.model.monitoring.actions import API, Actor
 
 GAPS = (Gap(app="shop", text="its uploads"),)
 INCOMPLETE = "not complete: shop: its uploads"
@@ -61,7 +61,7 @@ class OutcomeTests(SynchronousTestCase):
         self.assertEqual(dump, [("done", "not complete: a view")])
 
     def test_rollback_whose_site_does_not_start_says_that_the_data_is_replaced(self) -> None:
-        error = OodError(DATA_REPLACED.format("shop") + "its worker exited: ann@example.org")
+        error = DataReplacedError("shop", OodError("its worker exited: ann@example.org"), "")
         detail = "the data of shop is replaced, but the app doesn't start"
         self.assertEqual(self.lines("rollback_app", error, b'{"copy": "1"}'), [("failed", detail)])
 

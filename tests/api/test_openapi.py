@@ -87,7 +87,8 @@ class DocumentTests(ApiCase):
             self.assertEqual(set(self.ask("GET", path).value), promised)
         error = self.ask("GET", "/nothing").error
         inner = schemas["Error"]["properties"]["error"]
-        self.assertEqual(set(error), set(inner["required"]))
+        self.assertEqual(set(error), {*inner["required"], "details", "remedies"})
+        self.assertLessEqual(set(error), set(inner["properties"]))
 
     def test_balancer_routes_return_only_documented_properties(self) -> None:
         """Every balancer route exists and returns only documented properties."""

@@ -119,7 +119,7 @@ class VerbTests(CliCase):
         """A URL given as an app name is rejected, with its host as a suggestion."""
         for command in ("start https://Shop.Example/", "init https://Shop.Example/ a.zip"):
             error = self.ood(*command.split()).err
-            self.assertIn("is a URL, not a name (did you mean shop.example?)", error)
+            self.assertIn("is a URL, not a name\n  - did you mean shop.example?", error)
 
     def test_names_are_quoted(self) -> None:
         """App names are escaped in the request path."""

@@ -17,7 +17,7 @@ from ood.common.speed import wait_seconds
 from ood.control.verification.history import HomePages
 from ood.control.verification.page_files import page_files
 from ood.detect.facts import Facts
-from ood.errors import WorkerError
+from ood.errors import Remedy, WorkerError
 from ood.events import Event, EventBus
 from ood.interfaces import IApp, ILogs
 from ood.model.deployment.verification import VerificationError
@@ -228,18 +228,17 @@ class FirstStart:
         reason = "died" if last is None else last.reason
         log = () if last is None else last.log
         message = f"{name}: its worker {reason} soon after it started"
-        raise WorkerError(message, f"see: ood why {quote(name)}", log)
+        raise WorkerError(message, Remedy("see", f"ood why {quote(name)}"), log)
 
     async def _raise_page(self, name: str, placed: App, visit: Visit) -> None:
         lines = await self._logs.tail(name, LINES_READ)
         message = f"{name} is running, but its home page fails: {visit.describe()}"
         log = tuple(line.text for line in lines if line.stream != "ood")
-        hint, cause = f"see its log: ood log {quote(name)}", self.logged_cause(name, placed, log)
+        remedies = [Remedy("see its log", f"ood log {quote(name)}")]
+        cause = self.logged_cause(name, placed, log)
         if cause is not None:
-            message, hint = f"{message}, because {cause.text}", cause.advice
+            message, remedies = f"{message}, because {cause.text}", [Remedy(cause.advice)]
         elif visit.status == UNAVAILABLE:
-            hint += (
-                f"; if the 503 is intended, choose a page that works: ood config -a {quote(name)} "
-                "-s healthPath /PATH"
-            )
-        raise VerificationError(message, hint, with_response(log[-LINES_SHOWN:], visit))
+            command = f"ood config -a {quote(name)} -s healthPath /PATH"
+            remedies.append(Remedy("if the 503 is intended, choose a page that works", command))
+        raise VerificationError(message, remedies, with_response(log[-LINES_SHOWN:], visit))

@@ -161,7 +161,7 @@ class Replacer:
 
     async def restart(self, name: str, work: Replacement) -> list[str]:
         """Run the site on its new content; return why it doesn't start, if so."""
-        notes = []
+        notes: list[str] = []
         try:  # the site may have been confined when it was saved and not now, or the reverse
             await self.data.seal(name, settings_of(name, work.after))
             if work.directories:

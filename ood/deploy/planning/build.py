@@ -82,11 +82,11 @@ def check_buildable(situation: Situation) -> None:
         and not facts.recipe.builds
         and BUILD_COMMAND not in situation.commands
     ):
-        hint = (
+        remedies = (
             "deploy without --build",
             how_to_set(situation, "to set a build command", BUILD_COMMAND, "COMMAND"),
         )
-        raise ReleaseError("package.json has no build script", hint)
+        raise ReleaseError("package.json has no build script", remedies)
     check_inside(facts.directory, facts.base, facts.command_directory)
 
 

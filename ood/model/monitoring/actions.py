@@ -6,8 +6,6 @@ import msgspec
 
 OUTCOMES = ("running", "done", "partial", "failed", "interrupted")
 RUNNING, DONE, PARTIAL, FAILED, INTERRUPTED = OUTCOMES
-DATA_REPLACED = "the data of {} is replaced, but "
-"""Begins the error of a rollback whose site then doesn't start."""
 PAGE, COMMAND, API, PUSH, OOD = CHANNELS = ("page", "command", "api", "push", "ood")
 
 

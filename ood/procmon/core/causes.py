@@ -219,9 +219,8 @@ def last_error(lines: Sequence[str]) -> str:
 
 
 def _filled(text: str, values: dict[str, str]) -> str:
-    for name, value in values.items():
-        text = text.replace(f"{{{name}}}", quote(value))
-    return text
+    """Fill in placeholders in one pass, so that none is looked for in a value."""
+    return re.sub(rf"\{{({'|'.join(values)})\}}", lambda found: quote(values[found[1]]), text)
 
 
 def _by_ood(facts: ExitFacts) -> Cause | None:
