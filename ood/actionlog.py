@@ -18,13 +18,13 @@ from twisted.application.service import Service
 from twisted.internet.defer import Deferred, maybeDeferred
 
 import ood
-from ood.common.background import InThread, Pending, deferred
-from ood.common.clock import stamp, wall_time
+from ood.common.background import InThread, PendingWork, deferred
+from ood.common.clock import to_rfc3339, wall_time
 from ood.common.sqlitefile import SqliteFile
-from ood.errors import OodError, UnavailableError, without_logins
+from ood.errors import OodError, UnavailableError, mask_credentials
 from ood.events import Event
 from ood.model.apps.former_names import Rename
-from ood.model.copies import Gap
+from ood.model.copies import DataGap
 from ood.model.monitoring.actions import (
     DONE,
     FAILED,
@@ -82,7 +82,7 @@ class ActionLog(Service):
     ) -> None:
         self._file = SqliteFile(path, "the history", (TABLE, BY_OWN), in_thread)
         self._now = now
-        self._pending = Pending()
+        self._pending = PendingWork()
         self._running: dict[int, Action] = {}
         self._unsaved: dict[int, Action | None] = {}  # None: to be removed
         self._repeats: dict[tuple[str, str], Action] = {}
@@ -152,7 +152,9 @@ class ActionLog(Service):
 
         def work(database: sqlite3.Connection) -> None:
             lines = _read({"app": _apps([rename.old]), "search": "", "limit": -1}, database)
-            _write({old.id: replace(old, apps=rename.of_all(old.apps)) for old in lines}, database)
+            _write(
+                {old.id: replace(old, apps=rename.apply_all(old.apps)) for old in lines}, database
+            )
 
         await self._pending.ended()
         if not await self._file.write(work):
@@ -199,7 +201,7 @@ class ActionLog(Service):
         self.revision = max(round(now.timestamp() * 10**6), self.revision + 1)
         return Action(
             id=self.revision,
-            time=stamp(now),
+            time=to_rfc3339(now),
             kind=kind,
             apps=tuple(apps),
             text=_line(text),
@@ -220,7 +222,7 @@ class ActionLog(Service):
     def _save_soon(self) -> None:
         if self.running and not self._saving:
             self._saving = True
-            _ = self._pending.wait_for(Deferred.fromCoroutine(self._save()))
+            _ = self._pending.track(Deferred.fromCoroutine(self._save()))
 
     async def _save(self) -> None:
         try:
@@ -264,7 +266,7 @@ def outcome_of(error: BaseException) -> tuple[str, str]:
     return (FAILED, error.message) if isinstance(error, OodError) else (INTERRUPTED, "")
 
 
-def incomplete(gaps: Sequence[Gap]) -> str:
+def describe_gaps(gaps: Sequence[DataGap]) -> str:
     """Return the detail for an action that has left something out; empty if it hasn't."""
     lacking = "; ".join(f"{gap.app}: {gap.text}" if gap.app else gap.text for gap in gaps)
     return lacking and f"not complete: {lacking}"
@@ -272,7 +274,7 @@ def incomplete(gaps: Sequence[Gap]) -> str:
 
 def _line(text: str) -> str:
     """Return ``text`` as one line of valid Unicode, without passwords in URLs."""
-    line = " ".join(without_logins(text).split()).encode(errors="replace").decode()
+    line = " ".join(mask_credentials(text).split()).encode(errors="replace").decode()
     return line if len(line) <= TEXT_LENGTH_MAX else f"{line[: TEXT_LENGTH_MAX - 1]}…"
 
 

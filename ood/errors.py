@@ -21,7 +21,7 @@ _APP = re.compile(r"^(ood (?:[a-z-]+ ){1,2})APP\b")
 _WEB_URL = re.compile(r"""https?://[^\s"<>]*""", re.IGNORECASE)
 
 
-def without_logins(text: str) -> str:
+def mask_credentials(text: str) -> str:
     """Mask passwords in URLs, and with HTTP also the user and the query, which often are tokens."""
     if "@" in text:
         text = _LOGIN.sub(_masked, text)
@@ -69,7 +69,9 @@ def _remedies_of(hint: Hint) -> tuple[Remedy, ...]:
     """Return the distinct remedies in ``hint`` that aren't empty, with credentials masked."""
     given = (hint,) if isinstance(hint, str | Remedy) else hint
     remedies = (Remedy(entry) if isinstance(entry, str) else entry for entry in given)
-    masked = (Remedy(without_logins(each.text), without_logins(each.command)) for each in remedies)
+    masked = (
+        Remedy(mask_credentials(each.text), mask_credentials(each.command)) for each in remedies
+    )
     return tuple(dict.fromkeys(filter(str, masked)))
 
 
@@ -90,7 +92,7 @@ class OodError(Exception):
     details: tuple[str, ...] = ()
 
     def __init__(self, message: str, hint: Hint = "") -> None:
-        self.message = without_logins(message)
+        self.message = mask_credentials(message)
         self.remedies = _remedies_of(hint)
         super().__init__(self.message)
 
@@ -113,7 +115,7 @@ class OodError(Exception):
 
     def with_details(self: _Error, *details: str) -> _Error:
         """Append details, and return this error."""
-        added = map(without_logins, filter(None, details))
+        added = map(mask_credentials, filter(None, details))
         self.details = tuple(dict.fromkeys((*self.details, *added)))
         return self
 
@@ -169,7 +171,7 @@ class ConflictError(OodError):
     http_status = 409
 
 
-class ChangedError(ConflictError):
+class ConcurrentChangeError(ConflictError):
     """A conditional update failed, because the value has changed since the client read it."""
 
     code = "changed"
@@ -192,7 +194,7 @@ class WorkerError(OodError):
 
     def __init__(self, message: str, hint: Hint = "", log: tuple[str, ...] = ()) -> None:
         super().__init__(message, hint)
-        self.log = tuple(map(without_logins, log))
+        self.log = tuple(map(mask_credentials, log))
 
 
 class DataReplacedError(WorkerError):
@@ -225,7 +227,7 @@ class MissingProgramError(ReleaseError):
         self.packages = (package,)
 
 
-class OtherSourcesError(ReleaseError):
+class SourcesChangedError(ReleaseError):
     """The sources of the current release have changed or are gone, so it can't be built again."""
 
     code = "other_sources"
@@ -237,7 +239,7 @@ class NoReleaseError(ReleaseError):
     http_status = 409
 
 
-class UnsafeError(ConflictError):
+class DataLossRiskError(ConflictError):
     """The operation needs a confirmation of its own, because it may lose data; nothing was done."""
 
     code = "unsafe"
@@ -284,7 +286,7 @@ class Choice:
 
 
 @dataclass(frozen=True)
-class SiteWithApi:
+class FrontendWithApi:
     """Two programs in one repository that form one site.
 
     :ivar frontend: the directory of the server with the pages.
@@ -317,7 +319,7 @@ class QuestionError(OodError):
         question: str,
         option: str,
         choices: tuple[Choice, ...] = (),
-        site: SiteWithApi | None = None,
+        site: FrontendWithApi | None = None,
     ) -> None:
         values = " or ".join(quote(choice.value) for choice in choices)
         super().__init__(question, f"answer with --{option} {values or 'VALUE'}")

@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 from twisted.logger import Logger
 
-from ood.errors import without_logins
+from ood.errors import mask_credentials
 from ood.model.monitoring.notify import KINDS, Event
 
 __all__ = ["EVENTS_KEPT", "KINDS", "Event", "EventBus"]
@@ -46,7 +46,7 @@ class EventBus:
         """Notify every subscriber; return the event."""
         assert kind in KINDS, kind
         time = self._now().isoformat(timespec="milliseconds").replace("+00:00", "Z")
-        text = without_logins(text)
+        text = mask_credentials(text)
         return self.repeat(Event(id=0, time=time, kind=kind, app=app, text=text, data=data))
 
     def repeat(self, event: Event) -> Event:

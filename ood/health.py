@@ -68,7 +68,9 @@ def without_query(path: str) -> str:
     return f"{shown}?***" if mark else shown
 
 
-def is_check(method: bytes, target: bytes, fields: bytes, health_path: str | None) -> bool:
+def is_monitoring_request(
+    method: bytes, target: bytes, fields: bytes, health_path: str | None
+) -> bool:
     """Whether a request comes from a monitoring program, not from a visitor.
 
     ``idle.cjs`` decides the same in a worker.

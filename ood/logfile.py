@@ -13,7 +13,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import BinaryIO
 
-from ood.common.clock import name_after
+from ood.common.clock import next_timestamped_name
 from ood.model.status import LogLine
 
 ROTATE_BYTES = 10 << 20
@@ -38,7 +38,7 @@ Compress = Callable[[Path], None]
 Follower = Callable[[LogLine], None]
 
 
-def follow(followers: list[Follower], callback: Follower) -> Callable[[], None]:
+def add_follower(followers: list[Follower], callback: Follower) -> Callable[[], None]:
     """Add ``callback`` to a log's followers; return a function that removes it."""
     followers.append(callback)
 
@@ -154,7 +154,9 @@ class LogFile:
     def _rotate(self) -> None:
         """Rotate the file; if that fails the current one just grows."""
         names = (path.name.partition(".log")[0] for path in self.rotated())
-        aside = self.directory / f"{name_after(names, self._now(), '%Y%m%dT%H%M%S.%fZ')}.log"
+        aside = (
+            self.directory / f"{next_timestamped_name(names, self._now(), '%Y%m%dT%H%M%S.%fZ')}.log"
+        )
         try:
             os.rename(self.path, aside)
         except OSError:

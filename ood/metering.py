@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from ood.common.progress import Meter, observed_by
+from ood.common.progress import ProgressMeter, observe_progress
 from ood.model.deployment.release import OnStep, Step, TaskProgress
 
 SAMPLE_SECONDS = 1.0
@@ -21,7 +21,7 @@ RATE_SAMPLES = 30
 def reporting_tasks(
     clock: IReactorTime, report: OnStep, *, as_steps: bool = False
 ) -> Iterator[OnStep]:
-    """Report the :func:`~ood.common.progress.metered` tasks of a block, with its current step.
+    """Report the :func:`~ood.common.progress.track_progress` tasks of a block, with its current step.
 
     The block reports its steps to the function that is yielded.
 
@@ -29,7 +29,7 @@ def reporting_tasks(
     """
     sampler = _Sampler(clock, report, as_steps=as_steps)
     try:
-        with observed_by(sampler.watching):
+        with observe_progress(sampler.watching):
             yield sampler.take
     finally:
         sampler.close()
@@ -38,7 +38,7 @@ def reporting_tasks(
 class _Gauge:
     """Reads a meter, and estimates the time left from its recent rate."""
 
-    def __init__(self, meter: Meter) -> None:
+    def __init__(self, meter: ProgressMeter) -> None:
         self._meter = meter
         self._samples: deque[tuple[float, int, int]] = deque(maxlen=RATE_SAMPLES)
 
@@ -83,7 +83,7 @@ class _Sampler:
         self._report(step)
 
     @contextmanager
-    def watching(self, meter: Meter) -> Iterator[None]:
+    def watching(self, meter: ProgressMeter) -> Iterator[None]:
         gauge = _Gauge(meter)
         self._gauges.append(gauge)
         if not self._is_closed:  # background work outlives the operation that started it

@@ -18,14 +18,14 @@ from twisted.python import usage
 from ood.common import cgroups
 from ood.common.bootstrap import use_utf8
 from ood.common.descriptors import raise_descriptor_limit
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 from ood.common.paths import DOCUMENT_FILE, MEMBER_FILE, default_home
 from ood.edgesupervisor.helper import start_helper
 from ood.errors import OodError
 from ood.model.conflicts import check_listeners
 from ood.model.schema.checks import read_document
 from ood.net.systemd import SystemdNotifier
-from ood.upgrade.execve import inherited, taken_over
+from ood.upgrade.execve import read_inheritance, take_over_state
 
 if TYPE_CHECKING:
     from ood.composition import OodService
@@ -58,26 +58,33 @@ def makeService(options: Options) -> OodService:
     """
     use_utf8()
     open_files = raise_descriptor_limit()
-    before = inherited(os.environ)
-    cgroups.enter()
+    before = read_inheritance(os.environ)
+    cgroups.enter_service_cgroup()
     launch, fdstore = start_helper()
     # The following imports aren't needed in the helper and the edges forked from it.
     from twisted.internet import reactor  # noqa: PLC0415 - the one place that chooses it
 
-    from ood.composition import Parts, make_service  # noqa: PLC0415
+    from ood.composition import Subsystems, make_service  # noqa: PLC0415
 
     Factory.noisy = False  # else each outgoing request would log two lines
 
-    home = Home(Path(options["home"]) if options["home"] else default_home())
+    home = StateDirectory(Path(options["home"]) if options["home"] else default_home())
     try:
         home.open()
-        left = taken_over(fdstore, before, home.run)
-        systemd = SystemdNotifier(os.environ, os.getpid(), left.listening)
+        inheritance = take_over_state(fdstore, before, home.run)
+        systemd = SystemdNotifier(os.environ, os.getpid(), inheritance.listening)
         overrides = _overrides(options)
-        parts = Parts(
-            reactor, home, overrides, open_files, systemd, launch=launch, fdstore=fdstore, left=left
+        subsystems = Subsystems(
+            reactor,
+            home,
+            overrides,
+            open_files,
+            systemd,
+            launch=launch,
+            fdstore=fdstore,
+            inheritance=inheritance,
         )
-        return make_service(parts)
+        return make_service(subsystems)
     except OodError as error:
         home.close()
         launch.close()
@@ -92,7 +99,7 @@ def _overrides(options: Options) -> dict[str, int]:
     return {key: port for key, port in chosen.items() if port is not None}
 
 
-def check(home: Path) -> None:
+def check_configuration(home: Path) -> None:
     """Check the configuration in ``home`` before a service of this version starts there.
 
     :raises SystemExit: it can't be used.
@@ -107,14 +114,14 @@ def check(home: Path) -> None:
     except OodError as error:
         raise SystemExit(f"{path}: {error}") from None
     if (home / MEMBER_FILE).exists():
-        from ood.cluster.features.clusterpart import check_part  # noqa: PLC0415 - only members load it
+        from ood.cluster.features.clusterpart import check_cluster_files  # noqa: PLC0415 - only members load it
 
         try:
-            check_part(home)
+            check_cluster_files(home)
         except OodError as error:
             raise SystemExit(str(error)) from None
 
 
 if __name__ == "__main__":
     gc.disable()  # a quarter of the imports' time, in a process that ends right after them
-    check(Path(sys.argv[1]))
+    check_configuration(Path(sys.argv[1]))

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import click
 
-from ood.cli.manual.commands_page import VERBATIM, root_context, subcommands, walk
+from ood.cli.manual.commands_page import VERBATIM, root_context, subcommands, walk_commands
 
 ESCAPES = str.maketrans(
     {"\\": r"\e", "-": r"\-", "'": r"\(aq", '"': r"\(dq", "`": r"\(ga", "~": r"\(ti", "^": r"\(ha"}
@@ -88,7 +88,7 @@ def page(ctx: click.Context, date: str) -> str:
 
 
 def main(directory: str, date: str) -> None:
-    for ctx in walk(root_context()):
+    for ctx in walk_commands(root_context()):
         Path(directory, f"{page_name(ctx)}.1").write_text(page(ctx, date), "ascii")
 
 

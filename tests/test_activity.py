@@ -32,9 +32,9 @@ class ActivityTests(SynchronousTestCase):
         starved = self.start("nice", "-n", "19", *spin)
         statistics = Path(f"/proc/{starved}/schedstat")
         wait_until(lambda: int(statistics.read_text().split()[1]) > 0.5e9, "it has waited")
-        self.assertFalse(activity.Activity(starved, 0).has_stalled(activity.STALLED_SECONDS))
+        self.assertFalse(activity.StallDetector(starved, 0).has_stalled(activity.STALLED_SECONDS))
 
     def test_program_that_sleeps_has_stalled(self) -> None:
         self.patch(activity, "PROGRESS_BYTES", 1 << 30)
-        sleeping = activity.Activity(self.start("sleep", "infinity"), 0)
+        sleeping = activity.StallDetector(self.start("sleep", "infinity"), 0)
         self.assertTrue(sleeping.has_stalled(activity.STALLED_SECONDS))

@@ -16,10 +16,10 @@ from twisted.trial.unittest import TestCase
 from ood.analyzer.service import Analyzer
 from ood.common import landlock
 from ood.common.clock import MonotonicClock
-from ood.detect.request import SOURCES, Request
+from ood.detect.request import SOURCES, AnalysisRequest
 from ood.errors import ReleaseError
 from ood.model.document import App
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.runner import Runner
 from tests.deploy.test_releases import run
 
@@ -52,8 +52,8 @@ class AnalyzerTests(TestCase):
         self.analyzer = Analyzer(self.runner, self.apps)
 
     def analyse(self):
-        request = Request(stage=SOURCES, root=str(self.root), app="shop")
-        return self.analyzer.analyse(request, find(None, None))
+        request = AnalysisRequest(stage=SOURCES, root=str(self.root), app="shop")
+        return self.analyzer.analyse(request, find_account(None, None))
 
     @run
     async def test_crash_leaves_what_is_declared(self):
@@ -64,14 +64,14 @@ class AnalyzerTests(TestCase):
 
     @run
     async def test_process_on_standby_answers(self):
-        async with self.analyzer.standing_by(str(self.root), find(None, None)):
+        async with self.analyzer.prestart(str(self.root), find_account(None, None)):
             facts = await self.analyse()
         self.assertEqual((facts.build.directory, self.runner.started), ("web", 1))
 
     @run
     async def test_process_that_dies_on_standby_is_replaced(self):
         self.runner.victims = 1
-        async with self.analyzer.standing_by(str(self.root), find(None, None)):
+        async with self.analyzer.prestart(str(self.root), find_account(None, None)):
             with contextlib.suppress(ChildProcessError):
                 os.waitid(os.P_PID, self.runner.pid, os.WEXITED | os.WNOWAIT)
             facts = await self.analyse()
@@ -79,7 +79,7 @@ class AnalyzerTests(TestCase):
 
     @run
     async def test_unused_process_ends_with_its_standby(self):
-        async with self.analyzer.standing_by(str(self.root), find(None, None)):
+        async with self.analyzer.prestart(str(self.root), find_account(None, None)):
             pass
         self.assertRaises(ProcessLookupError, os.kill, self.runner.pid, 0)
 

@@ -7,8 +7,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from ood.control.apps.registry import Apps
-from ood.edgesupervisor.apps import ProxyApps, StaticApps
+from ood.control.apps.registry import AppRegistry
+from ood.edgesupervisor.apps import StaticApps, UpstreamApps
 from ood.errors import NotFoundError
 from ood.interfaces import IApp, IApps, IBackends
 from ood.model.apps.types import PROXY, STATIC
@@ -25,8 +25,8 @@ class AppsTests(SynchronousTestCase):
     def setUp(self) -> None:
         clock = Clock()
         traffic = Traffic(clock)
-        external = ProxyApps(lambda _: succeed(None), traffic)
-        self.apps = Apps({PROXY: external, STATIC: StaticApps(traffic)})
+        external = UpstreamApps(lambda _: succeed(None), traffic)
+        self.apps = AppRegistry({PROXY: external, STATIC: StaticApps(traffic)})
         upstreams = UPSTREAMS.parse(["127.0.0.1:1"])
         self.api = App(type=PROXY, port=3000, upstreams=upstreams)
         self.files = App(type=STATIC, port=3001, cwd="/", running=True)

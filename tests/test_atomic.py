@@ -8,7 +8,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.atomic import remedy, replace_file
+from ood.common.atomic import replace_file, write_error_remedy
 
 
 class ReplaceTests(SynchronousTestCase):
@@ -37,7 +37,7 @@ class ReplaceTests(SynchronousTestCase):
             (errno.EACCES, "look at its owner"),
         ):
             error = OSError(number, os.strerror(number))
-            self.assertEqual(remedy(error, "look at its owner"), wanted)
+            self.assertEqual(write_error_remedy(error, "look at its owner"), wanted)
 
     def test_readers_keep_the_old_one(self) -> None:
         """A reader that has the file open keeps reading the old content."""

@@ -3,7 +3,7 @@
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.background import to_the_end
+from ood.common.background import run_shielded
 
 
 async def value_of(deferred):
@@ -13,7 +13,7 @@ async def value_of(deferred):
 class ToTheEndTests(SynchronousTestCase):
     def begin(self, **options):
         work = Deferred()
-        return work, Deferred.fromCoroutine(to_the_end(value_of(work), **options))
+        return work, Deferred.fromCoroutine(run_shielded(value_of(work), **options))
 
     def test_cancellation_takes_effect_after_the_work_has_finished(self):
         work, waiting = self.begin()

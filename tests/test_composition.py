@@ -7,7 +7,7 @@ from twisted.logger import formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
 import ood
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 from ood.composition import OodService
 from ood.errors import StartupError
 from ood.model.document import Settings
@@ -29,7 +29,7 @@ class Starting(SynchronousTestCase):
         said = []
         globalLogPublisher.addObserver(said.append)
         self.addCleanup(globalLogPublisher.removeObserver, said.append)
-        home = Home(Path(self.mktemp()))
+        home = StateDirectory(Path(self.mktemp()))
         home.open()
         self.addCleanup(home.close)
         settings = Settings(http_port=8000, https_port=0)
@@ -39,7 +39,7 @@ class Starting(SynchronousTestCase):
 
     def test_ready_when_it_can_be_stopped(self):
         """Readiness is announced only once the reactor runs and can handle signals."""
-        home = Home(Path(self.mktemp()))
+        home = StateDirectory(Path(self.mktemp()))
         home.open()
         self.addCleanup(home.close)
         waiting = []
@@ -52,7 +52,7 @@ class Starting(SynchronousTestCase):
 
     def test_part_that_can_not_be_started(self):
         """The process exits with one line that says what to do, and announces nothing."""
-        home = Home(Path(self.mktemp()))
+        home = StateDirectory(Path(self.mktemp()))
         home.open()
         self.addCleanup(home.close)
         service = OodService(home, Settings(), SystemdNotifier({}, 0))

@@ -10,13 +10,13 @@ from twisted.internet import reactor
 from twisted.internet.process import reapProcessHandlers
 from twisted.trial.unittest import TestCase
 
-from ood.common.daemons import start_program
+from ood.common.daemons import start_daemon
 
 
 class RunningProcessTests(TestCase):
     def test_pid_of_an_ended_program_can_be_reused(self) -> None:
         """Twisted refuses to spawn a process whose pid it still has on record."""
-        process = start_program(reactor, ["sleep", "600"], {"PATH": os.defpath}, Path("/"))
+        process = start_daemon(reactor, ["sleep", "600"], {"PATH": os.defpath}, Path("/"))
         os.kill(process.pid, signal.SIGKILL)
         os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
         process.doRead()  # before the reactor handles SIGCHLD

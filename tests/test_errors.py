@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.connection.access import ApiError
-from ood.errors import OodError, Remedy, without_logins
+from ood.errors import OodError, Remedy, mask_credentials
 
 
 class RemedyTests(SynchronousTestCase):
@@ -46,10 +46,10 @@ class LoginTests(SynchronousTestCase):
             ("ssh://git@host:22/x", "ssh://git@host:22/x"),
             ("at https://a@b@host:8443/x", "at https://***@host:8443/x"),
         ):
-            self.assertEqual(without_logins(text), shown)
+            self.assertEqual(mask_credentials(text), shown)
 
     def test_longest_line_of_a_log_can_be_masked(self) -> None:
         """In quadratic time, each of these would take half an hour."""
         word = "ab12" * (1 << 18)
         for text in (f"ann@example.org {word}", f"ann@example.org db://{word}"):
-            self.assertEqual(without_logins(text), text)
+            self.assertEqual(mask_credentials(text), text)

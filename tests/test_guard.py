@@ -16,7 +16,7 @@ from tests.support.ports import free_ports
 HERE = Path(__file__).parent / "guard"
 
 
-class GuardTests(TestCase):
+class PreloadTests(TestCase):
     """Each file passes with the oldest and the newest Node of this run."""
 
     #: Some tests wait for limits of seconds, and every test starts several processes.

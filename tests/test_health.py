@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.health import health_request, is_check, read_status
+from ood.health import health_request, is_monitoring_request, read_status
 
 
 class HttpTests(SynchronousTestCase):
@@ -43,15 +43,17 @@ class HttpTests(SynchronousTestCase):
             (b"", False),
         ):
             fields = b"Host: a.example\r\nuser-agent: %b\r\n" % agent
-            self.assertEqual(is_check(b"GET", b"/", fields, "/up"), found, agent)
+            self.assertEqual(is_monitoring_request(b"GET", b"/", fields, "/up"), found, agent)
 
     def test_health_path_is_a_check_only_for_tools(self) -> None:
-        self.assertTrue(is_check(b"GET", b"/up?full", b"User-Agent: curl/8\r\n", "/up"))
-        self.assertTrue(is_check(b"HEAD", b"/up?deep=1", b"", "/up?deep=1"))
-        self.assertFalse(is_check(b"GET", b"/upload", b"", "/up"))
-        self.assertFalse(is_check(b"GET", b"/", b"", "/"))
+        self.assertTrue(
+            is_monitoring_request(b"GET", b"/up?full", b"User-Agent: curl/8\r\n", "/up")
+        )
+        self.assertTrue(is_monitoring_request(b"HEAD", b"/up?deep=1", b"", "/up?deep=1"))
+        self.assertFalse(is_monitoring_request(b"GET", b"/upload", b"", "/up"))
+        self.assertFalse(is_monitoring_request(b"GET", b"/", b"", "/"))
         for field in (b"User-Agent: Mozilla/5.0", b"Accept: text/html", b"cookie: a=1"):
-            self.assertFalse(is_check(b"GET", b"/up", field + b"\r\n", "/up"), field)
+            self.assertFalse(is_monitoring_request(b"GET", b"/up", field + b"\r\n", "/up"), field)
 
     def test_request_that_changes_something_is_no_check(self) -> None:
-        self.assertFalse(is_check(b"POST", b"/up", b"User-Agent: Datadog\r\n", "/up"))
+        self.assertFalse(is_monitoring_request(b"POST", b"/up", b"User-Agent: Datadog\r\n", "/up"))

@@ -20,20 +20,19 @@ from twisted.internet import reactor
 from twisted.trial.unittest import TestCase
 
 import ood
-from ood.audit.core.scan import ScanOrder
+from ood.audit.core.scan import ScanRequest
 from ood.common.userfiles import NOBODY
-from ood.control.logs.search_process import Search, SearchRequest
-from ood.data.clients import Clients
+from ood.control.logs.search_process import LogQuery, SearchRequest
+from ood.data.clients import ClientRunner
 from ood.data.contents.guard.sqlitetables import TablesRequest
 from ood.data.contents.sqliteprogram import SqliteRequest
-from ood.data.core.mongodb import Action
-from ood.data.core.mongodb import Job as MongodbJob
+from ood.data.core.mongodb import Action, MongodbJob
 from ood.data.engines.mariadb_program import Inspect, MariadbRequest
-from ood.data.engines.postgres_program import Job as PostgresJob
+from ood.data.engines.postgres_program import DumpJob as PostgresJob
 from ood.data.relayprogram import RelayRequest
 from ood.deploy.archives.entry import UnpackRequest
 from ood.deploy.nodes.remote_request import NodeRequest
-from ood.detect.request import SOURCES, Request
+from ood.detect.request import SOURCES, AnalysisRequest
 from ood.model.logins import Login
 from ood.system.accounts import SystemUser
 from ood.system.program_protocol import HelperProgram, HelperProgramError
@@ -165,7 +164,7 @@ class OtherUserTests(PrivatePythonCase):
                 request, content, expected = examples[program.request]
                 with memory_file(content) as stdin, tempfile.TemporaryFile() as stdout:
                     try:
-                        result = await Clients(reactor).call(
+                        result = await ClientRunner(reactor).call(
                             program,
                             request,
                             USER,
@@ -195,7 +194,7 @@ class OtherUserTests(PrivatePythonCase):
         for path in (app, target, *app.iterdir()):
             os.chown(path, NOBODY, NOBODY)
         zipped, url = (private / "zip").read_bytes(), f"https://127.0.0.1:{port}"
-        scan = ScanOrder(
+        scan = ScanRequest(
             top=str(app), directory=str(app), env={"npm_config_registry": url}, is_static=True
         )
         node = NodeRequest(mirror=url, registry=url, platform="", scratch=str(app), target="")
@@ -211,10 +210,14 @@ class OtherUserTests(PrivatePythonCase):
         )
         mongodb = MongodbJob(login=login)
         return {
-            Request: (Request(stage=SOURCES, root=str(app), app="shop"), b"", "^Facts"),
-            ScanOrder: (scan, b"", "^Scan.*refused"),
+            AnalysisRequest: (
+                AnalysisRequest(stage=SOURCES, root=str(app), app="shop"),
+                b"",
+                "^Facts",
+            ),
+            ScanRequest: (scan, b"", "^Scan.*refused"),
             list[bytes]: ([bytes(app)], b"", r"^\[\([1-9]"),
-            SearchRequest: (SearchRequest(str(app), "shop", Search()), b"", r"^\[\]"),
+            SearchRequest: (SearchRequest(str(app), "shop", LogQuery()), b"", r"^\[\]"),
             SqliteRequest: (SqliteRequest(bytes(private / "db"), bytes(app / "db")), b"", "^{}"),
             TablesRequest: (TablesRequest([bytes(app / "db")], 1, False), b"", "'notes': 0"),
             RelayRequest: (RelayRequest(shared, compressed=True), SQL.encode(), "^None"),

@@ -12,7 +12,7 @@ from twisted.logger import formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.connection.access import api_port
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 from ood.common.paths import default_home
 from ood.errors import StartupError
 
@@ -21,11 +21,11 @@ STRANGER = 54321
 
 
 class Opening(SynchronousTestCase):
-    """Tests of :meth:`Home.open`."""
+    """Tests of :meth:`StateDirectory.open`."""
 
     def setUp(self):
         self.path = Path(self.mktemp()).absolute()
-        self.home = Home(self.path)
+        self.home = StateDirectory(self.path)
         self.addCleanup(self.home.close)
 
     def mode(self, path):
@@ -45,8 +45,8 @@ class Opening(SynchronousTestCase):
     def test_second_service_on_the_same_home_fails(self):
         """A second service on the same home fails with the first one's pid."""
         self.home.open()
-        self.home.announce(2016)
-        second = Home(self.path)
+        self.home.write_api_port(2016)
+        second = StateDirectory(self.path)
         error = self.assertRaises(StartupError, second.open)
         self.assertIn(f"(process {os.getpid()})", error.message)
         second.close()
@@ -58,7 +58,7 @@ class Opening(SynchronousTestCase):
     def test_api_port_is_announced_only_while_the_service_runs(self):
         """The CLI finds the API's port while the service runs, and only then."""
         self.home.open()
-        self.home.announce(2017)
+        self.home.write_api_port(2017)
         file = self.home.run / "api.json"
         self.assertEqual(json.loads(file.read_text()), {"port": 2017, "pid": os.getpid()})
         self.home.close()
@@ -67,25 +67,25 @@ class Opening(SynchronousTestCase):
     def test_announcement_on_a_full_disk(self):
         """On a full disk the port is announced by a symlink, which needs no space."""
         self.home.open()
-        self.home.announce(2017)
+        self.home.write_api_port(2017)
         full = self.home.run / ".api.json.new"
         full.mkdir()  # simulates a full disk
-        self.assertFalse(self.home.announce(2018))
+        self.assertFalse(self.home.write_api_port(2018))
         self.assertEqual(api_port(self.path), 2018)
         full.rmdir()
-        self.assertTrue(self.home.announce(2018))
+        self.assertTrue(self.home.write_api_port(2018))
         self.assertEqual(json.loads((self.home.run / "api.json").read_text())["port"], 2018)
 
     def test_announcement_that_cannot_be_made(self):
         """If even the symlink fails, ood logs that and removes the stale announcement."""
         self.home.open()
-        self.home.announce(2017)
+        self.home.write_api_port(2017)
         (self.home.run / ".api.json.new").mkdir()
         self.patch(Path, "symlink_to", lambda *_: os.stat("/nowhere"))
         said = []
         globalLogPublisher.addObserver(said.append)
         self.addCleanup(globalLogPublisher.removeObserver, said.append)
-        self.home.announce(2018)
+        self.home.write_api_port(2018)
         self.assertFalse((self.home.run / "api.json").exists())
         self.assertIn("api.json", formatEvent(said[-1]))
 
@@ -93,7 +93,7 @@ class Opening(SynchronousTestCase):
         """A home that can't be created gives an error that names it."""
         file = Path(self.mktemp())
         file.write_text("")
-        error = self.assertRaises(StartupError, Home(file / "home").open)
+        error = self.assertRaises(StartupError, StateDirectory(file / "home").open)
         self.assertIn(str(file), error.message)
         self.assertIn("--home", error.hint)
 
@@ -120,7 +120,7 @@ class Opening(SynchronousTestCase):
         os.chown(path, STRANGER, STRANGER)
         os.seteuid(STRANGER)
         try:
-            error = self.assertRaises(StartupError, Home(path).open)
+            error = self.assertRaises(StartupError, StateDirectory(path).open)
         finally:
             os.seteuid(0)
         self.assertIn("certs: Permission denied", error.message)
@@ -130,7 +130,7 @@ class Opening(SynchronousTestCase):
         """Apps are kept out of hidden directories, where Express won't serve files."""
         (self.path / ".ood" / "apps" / "shop").mkdir(parents=True)  # left by an earlier ood
         (self.path / "ood-apps" / "shop").mkdir(parents=True)  # the user's own
-        home = Home(self.path / ".ood")
+        home = StateDirectory(self.path / ".ood")
         for _ in range(2):
             home.open()
             self.assertEqual(home.apps, self.path / "ood-apps-2")
@@ -140,7 +140,7 @@ class Opening(SynchronousTestCase):
 
     def test_hidden_home_after_a_crash(self):
         """An interrupted move of the apps directory is completed at the next start."""
-        home = Home(self.path / ".ood")
+        home = StateDirectory(self.path / ".ood")
         crash = self.patch(Path, "rename", lambda *_: os.stat("/nowhere"))
         home.open()
         home.close()

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import ood_launcher
 from ood.model.monitoring.problems import Trouble
-from ood.problems.sources.interpreter import troubles
+from ood.problems.sources.interpreter import interpreter_troubles
 
 
 class ProblemTests(SynchronousTestCase):
@@ -23,7 +23,7 @@ class ProblemTests(SynchronousTestCase):
             (root / name).touch()
         (root / "usr/python3").symlink_to(system)
         (root / "venv/bin/python").symlink_to(root / link)
-        return troubles(root / "venv/bin/python", 11, root / "usr/python3")
+        return interpreter_troubles(root / "venv/bin/python", 11, root / "usr/python3")
 
     def test_current_newer_or_private_python_is_no_problem(self) -> None:
         self.assertEqual(self.found("usr/python3", "python3.11"), [])

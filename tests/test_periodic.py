@@ -3,21 +3,21 @@
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 
 
 class PeriodicTests(SynchronousTestCase):
     def setUp(self):
         self.clock = Clock()
         self.calls = []
-        self.work = Periodic(self.clock, 10, lambda: self.calls.append(self.clock.seconds()))
+        self.work = PeriodicCall(self.clock, 10, lambda: self.calls.append(self.clock.seconds()))
 
     def test_calls_come_at_each_interval_or_on_demand(self):
         """Calls come at each interval, and ``now()`` calls at once and restarts the interval."""
         self.work.start()
         self.clock.pump([5] * 5)
         self.assertEqual(self.calls, [10, 20])
-        self.work.now()
+        self.work.call_now()
         self.clock.pump([5] * 4)
         self.assertEqual(self.calls, [10, 20, 25, 35, 45])
 
@@ -30,13 +30,13 @@ class PeriodicTests(SynchronousTestCase):
         def end():
             ending.stop()
 
-        ending = Periodic(self.clock, 10, end)
+        ending = PeriodicCall(self.clock, 10, end)
         ending.start()
         self.clock.advance(10)
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_calls_continue_after_one_raises(self):
-        failing = Periodic(self.clock, 10, lambda: self.calls.append(1 / len(self.calls)))
+        failing = PeriodicCall(self.clock, 10, lambda: self.calls.append(1 / len(self.calls)))
         failing.start()
         self.assertRaises(ZeroDivisionError, self.clock.advance, 10)
         self.calls.append(1)

@@ -11,7 +11,7 @@ from unittest import skipUnless
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.programs import run_program
-from ood.common.userfiles import Identity, user_of
+from ood.common.userfiles import UserIdentity, user_of
 
 
 class ProgramTests(SynchronousTestCase):
@@ -34,7 +34,7 @@ class ProgramTests(SynchronousTestCase):
         self.assertIsNone(user_of(script))
         os.chown(script, 64_101, 64_101)
         self.assertIsNone(user_of(script), "nobody but root comes there")
-        user = Identity(64_101, 64_102, (64_103,))
+        user = UserIdentity(64_101, 64_102, (64_103,))
         self.assertRaises(PermissionError, run_program, [str(script)], user=user, cwd=str(top))
         done = run_program([str(script)], user=user, timeout=20)
         self.assertEqual(done.stdout.split(), ["64101", "64102", "64103"])

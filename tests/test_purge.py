@@ -11,7 +11,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.systemd import Installation, unit_text
-from ood.common.paths import recovery_key
+from ood.common.paths import recovery_key_path
 from ood.model.document import Document, Settings, to_plain
 
 SCRIPTS = Path(__file__).resolve().parents[1] / "scripts/debian"
@@ -36,7 +36,7 @@ class PurgeTests(SynchronousTestCase):
     def back_up_to(self, place: str) -> Path:
         document = to_plain(Document(settings=Settings(backup_to=place)))
         self.put(self.home / "config.json", json.dumps(document, indent=2))
-        return self.put(recovery_key(self.home, place), "THE-KEY")
+        return self.put(recovery_key_path(self.home, place), "THE-KEY")
 
     def put_repository(self, path: Path) -> list[Path]:
         names = ("config", "keys/1", "recovery.key", "snapshots/1")

@@ -6,8 +6,8 @@ from twisted.internet.defer import CancelledError, Deferred, fail
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.reporting import logged
-from ood.data.clients import undoing
+from ood.common.reporting import log_on_error
+from ood.data.clients import undo_on_failure
 from ood.errors import OodError, StoreError
 
 
@@ -16,7 +16,7 @@ class ReportingTests(SynchronousTestCase):
         """Raise ``original`` in a block whose undo fails too; return the log."""
 
         async def work() -> None:
-            async with undoing(lambda: fail(OodError("refused")), "can't undo"):
+            async with undo_on_failure(lambda: fail(OodError("refused")), "can't undo"):
                 raise original
 
         with capturedLogs() as events:
@@ -35,8 +35,8 @@ class ReportingTests(SynchronousTestCase):
         self.assertEqual(self.fail_twice(CancelledError()), ["can't undo: refused"])
 
     def test_other_exceptions_are_logged_only_if_listed(self) -> None:
-        with capturedLogs() as events, logged("can't remove", OSError):
+        with capturedLogs() as events, log_on_error("can't remove", OSError):
             raise OSError("busy")
         self.assertEqual([formatEvent(event) for event in events], ["can't remove: busy"])
-        with self.assertRaises(OSError), logged("can't remove"):
+        with self.assertRaises(OSError), log_on_error("can't remove"):
             raise OSError("busy")

@@ -6,13 +6,13 @@ from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.background import RETRY_SECONDS, Retries
+from ood.common.background import RETRY_SECONDS, RetryService
 
 
 class RetriesTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        self.retries = Retries(self.clock)
+        self.retries = RetryService(self.clock)
         self.retries.startService()
 
     def test_until_it_succeeds(self) -> None:

@@ -17,16 +17,16 @@ from zope.interface.verify import verifyObject
 
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
-from ood.balancer.part import BalancerPart
-from ood.certs.part import CertificatesPart
+from ood.balancer.part import BalancerSubsystem
+from ood.certs.part import CertificateService
 from ood.common.clock import MonotonicClock
 from ood.events import EventBus
 from ood.model.document import App, Document, Settings
 from ood.model.http.upstreams import UPSTREAMS
 from ood.model.monitoring.notify import NotifyTarget
 from ood.net.listen import bind
-from ood.notify.senders import Sender
-from ood.notify.service import Notifier, Surroundings
+from ood.notify.senders import NotificationSender
+from ood.notify.service import Notifier, NotifierDependencies
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.proxy.external.loadbalancer import ExternalApps
@@ -120,9 +120,11 @@ class EveryService(TestCase):
                 Path(self.mktemp()),
                 self.clock,
                 events,
-                Sender(reactor, self.clock, Runner(reactor, self.clock).run_as_service, "web1"),
+                NotificationSender(
+                    reactor, self.clock, Runner(reactor, self.clock).run_as_service, "web1"
+                ),
                 pace=self.clock,
-                around=Surroundings(),
+                deps=NotifierDependencies(),
             )
             target = NotifyTarget(command=("sleep", "60"))
             notifier.converge(Document(settings=Settings(notify=(target,))))
@@ -138,9 +140,9 @@ class EveryService(TestCase):
         (self.directory / "config.json").write_text(document)
         store = FileStore(self.directory, deferToThread)
 
-        def make() -> BalancerPart:
+        def make() -> BalancerSubsystem:
             record = self.directory / "balancer.json"
-            part = BalancerPart(
+            part = BalancerSubsystem(
                 store,
                 "userspace",
                 reactor,
@@ -162,8 +164,8 @@ class EveryService(TestCase):
         settings = Settings(https_port=8443, acme_agree_tos=True, acme_directory=url)
         app = App(cwd="/", port=3001, domains=("shop.example.com",), running=True)
 
-        def make() -> CertificatesPart:
-            part = CertificatesPart(
+        def make() -> CertificateService:
+            part = CertificateService(
                 self.directory / "certs", reactor, self.clock, root=False, run=run_command
             )
             part.converge(Document(settings=settings, apps={"shop": app}))

@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.system import stalls
-from ood.upgrade.execve import NewVersionError, check_next
+from ood.upgrade.execve import NewVersionError, check_new_version
 
 
 class StallTests(SynchronousTestCase):
@@ -32,5 +32,5 @@ class StallTests(SynchronousTestCase):
         python.write_text("#!/bin/sh\nexec sleep 600\n")
         python.chmod(0o755)
         self.patch(sys, "executable", str(python))
-        error = self.assertRaises(NewVersionError, check_next, "home")
+        error = self.assertRaises(NewVersionError, check_new_version, "home")
         self.assertIn("hangs while loading, so the old one keeps running", error.message)

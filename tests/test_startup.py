@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.control.startup import start_with_document
 from ood.errors import OodError, StartupError
 from ood.model.document import Document, Settings
-from ood.store.file import WorkingDocument
+from ood.store.file import LastGoodDocument
 
 
 class StartupTests(SynchronousTestCase):
@@ -37,7 +37,7 @@ class StartupTests(SynchronousTestCase):
     def test_last_working_document_is_the_fallback(self) -> None:
         """If the document doesn't work for any reason, the last working one is used."""
         worked = Settings(http_port=81)
-        WorkingDocument(self.home).keep(Document(settings=Settings(http_port=90)), worked)
+        LastGoodDocument(self.home).keep(Document(settings=Settings(http_port=90)), worked)
         for text in (
             "{",
             '{"settings": {"httpPort": 90}}',
@@ -51,7 +51,7 @@ class StartupTests(SynchronousTestCase):
         """If the fallback fails too, the original error is reported."""
         self.assertRaises(OodError, self.start, "{")
         taken = Settings(http_port=90)
-        WorkingDocument(self.home).keep(Document(settings=taken), taken)
+        LastGoodDocument(self.home).keep(Document(settings=taken), taken)
         error = self.assertRaises(OodError, self.start, "{")
         self.assertIn("{ begins here", error.message)
 

@@ -74,7 +74,7 @@ class OrdinaryTests(Trees):
         self.assertEqual(self.read(Path("page")), "site/page")
         os.close(userfiles.open_file(site / "new", os.O_WRONLY | os.O_CREAT, 0o640))
         self.assertEqual((site / "new").stat().st_uid, os.geteuid())
-        with userfiles.directory(self.top / "whole") as handle:
+        with userfiles.open_directory(self.top / "whole") as handle:
             self.assertEqual(sorted(os.listdir(handle)), ["current", "new", "page"])
 
     def test_errors_name_the_path(self) -> None:
@@ -153,7 +153,7 @@ class RightsTests(Trees):
             os.chown(shared / "link", BOB, BOB, follow_symlinks=False)
             self.assertEqual(self.read(shared / "own"), f"{name}/own")
             self.refused(shared / "link")
-            with userfiles.directory(shared) as handle:
+            with userfiles.open_directory(shared) as handle:
                 self.assertRaises(PermissionError, os.open, "own", os.O_RDONLY, dir_fd=handle)
 
     def test_new_file_belongs_to_the_owner_and_cannot_be_redirected(self) -> None:
@@ -167,14 +167,14 @@ class RightsTests(Trees):
     def test_open_directory_stays_the_same_when_swapped_for_a_symlink(self) -> None:
         (self.home / "site").mkdir()
         os.chown(self.home / "site", ANN, ANN)
-        with userfiles.entry(self.home / "site/secret") as (above, name):
+        with userfiles.open_parent(self.home / "site/secret") as (above, name):
             (self.home / "site").rename(self.home / "aside")
             (self.home / "site").symlink_to(self.top)
             self.assertRaises(FileNotFoundError, os.stat, name, dir_fd=above)
 
     def test_user_is_switched_for_one_thread_only(self) -> None:
         """``acting_as`` switches user and groups for one thread only, then restores them."""
-        identity = userfiles.Identity(ANN, ANN, (BOB,))
+        identity = userfiles.UserIdentity(ANN, ANN, (BOB,))
         self.file("for-bob", 0, 0o640)
         os.chown(self.top / "for-bob", 0, BOB)
         seen: list[str] = []
@@ -191,7 +191,7 @@ class RightsTests(Trees):
         with userfiles.acting_as(identity):
             self.assertRaises(PermissionError, self.secret.read_text)
             self.assertEqual((self.top / "for-bob").read_text(), "for-bob")
-            with userfiles.acting_as(userfiles.Identity(0, 0, ())):
+            with userfiles.acting_as(userfiles.UserIdentity(0, 0, ())):
                 self.assertRaises(PermissionError, self.secret.read_text)
             begin.set()
             read.wait(10)
@@ -205,10 +205,10 @@ class RightsTests(Trees):
             (self.top / "server").chmod(0o600)
             server.listen()
             (self.home / "link").symlink_to(self.top / "server")
-            with userfiles.entry(self.home / "link") as (above, name):
+            with userfiles.open_parent(self.home / "link") as (above, name):
                 way = f"/proc/self/fd/{above}/{name}"
                 self.assertRaises(PermissionError, client.connect, way)
-            with userfiles.entry(self.top / "server") as (above, name):
+            with userfiles.open_parent(self.top / "server") as (above, name):
                 client.connect(f"/proc/self/fd/{above}/{name}")
 
     def test_key_of_root_in_a_user_directory_is_readable_but_no_other_file(self) -> None:

@@ -21,8 +21,8 @@ import tree_sitter_javascript
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from ood.analyzer.blocking import analyse
-from ood.detect.request import BUILT, SOURCES, Request
+from ood.analyzer.blocking import analyse_blocking
+from ood.detect.request import BUILT, SOURCES, AnalysisRequest
 from tests.support.ood import RunningOod
 
 ROUNDS = 3
@@ -97,7 +97,7 @@ def parse_all(app: Path) -> None:
 
 
 def run_analysis(app: Path, stage: str) -> None:
-    if failure := analyse(Request(stage=stage, root=str(app), app=HOST)).failure:
+    if failure := analyse_blocking(AnalysisRequest(stage=stage, root=str(app), app=HOST)).failure:
         raise SystemExit(failure)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from ood.detect.facts import Facts
-from ood.detect.request import Request
+from ood.detect.request import AnalysisRequest
 from ood.errors import ReleaseError
 from ood.system.program_protocol import HelperProgram, HelperProgramError
 from ood.system.subprograms import ProgramCrashError
@@ -21,7 +21,11 @@ FACTS_BYTES_MAX = 4 << 20
 """Size of the facts, which the service decodes; a large project has a hundredth of that."""
 
 PROGRAM = HelperProgram(
-    "the source analysis", "ood.analyzer.program", Request, Facts, reply_bytes_max=FACTS_BYTES_MAX
+    "the source analysis",
+    "ood.analyzer.program",
+    AnalysisRequest,
+    Facts,
+    reply_bytes_max=FACTS_BYTES_MAX,
 )
 
 

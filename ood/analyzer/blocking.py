@@ -11,13 +11,13 @@ import msgspec
 from ood.analyzer.answer import PROGRAM, SECONDS_MAX, AnalysisError, as_release_errors
 from ood.common import userfiles
 from ood.detect.facts import Facts
-from ood.detect.request import Request
+from ood.detect.request import AnalysisRequest
 from ood.errors import OodError, ReleaseError
-from ood.system.accounts import SystemUser, find, obstacle
+from ood.system.accounts import SystemUser, blocking_path, find_account
 from ood.system.subprograms import call_blocking
 
 
-def analyse(request: Request) -> Facts:
+def analyse_blocking(request: AnalysisRequest) -> Facts:
     """Like :meth:`ood.analyzer.service.Analyzer.analyse`, as the directory's owner."""
     try:
         return _run(request)
@@ -26,7 +26,7 @@ def analyse(request: Request) -> Facts:
         return msgspec.structs.replace(declared, failure=error.message)
 
 
-def _run(request: Request) -> Facts:
+def _run(request: AnalysisRequest) -> Facts:
     try:
         with as_release_errors():
             return call_blocking(PROGRAM, request, _reader(Path(request.root)), seconds=SECONDS_MAX)
@@ -36,7 +36,7 @@ def _run(request: Request) -> Facts:
 
 def _reader(directory: Path) -> SystemUser:
     with suppress(OSError, OodError):
-        owner = find(str(userfiles.owner_of(directory)), None)
-        if obstacle(owner, directory, os.R_OK) is None:
+        owner = find_account(str(userfiles.owner_of(directory)), None)
+        if blocking_path(owner, directory, os.R_OK) is None:
             return owner
-    return find(None, None)
+    return find_account(None, None)

@@ -8,22 +8,24 @@ from pathlib import Path
 
 from ood.analyzer.answer import CPU_SECONDS_MAX, FACTS_BYTES_MAX, MEMORY_BYTES_MAX
 from ood.common import landlock
-from ood.detect.analysis import analyse
+from ood.detect.analysis import analyse_project
 from ood.detect.core.project import BrokenPackageError
 from ood.detect.detection import detectors
-from ood.detect.directory import Directory
+from ood.detect.directory import DiskFiles
 from ood.detect.facts import Facts
-from ood.detect.request import RUNNING, Request
+from ood.detect.request import RUNNING, AnalysisRequest
 from ood.system.program_protocol import HelperProgramError
 
 detectors()  # a process on standby loads them while it waits for its request
 
 
-def main(request: Request) -> Facts:
+def main(request: AnalysisRequest) -> Facts:
     restrict()
-    files = Directory(Path(request.root), confined=request.stage != RUNNING, hidden=request.hidden)
+    files = DiskFiles(
+        Path(request.root), inside_only=request.stage != RUNNING, hidden=request.hidden
+    )
     try:
-        return analyse(files, request)
+        return analyse_project(files, request)
     except BrokenPackageError as error:
         raise HelperProgramError(str(error)) from None
 

@@ -22,13 +22,13 @@ from ood.analyzer.answer import (
 )
 from ood.common import userfiles
 from ood.common.atomic import replace_file
-from ood.common.background import Background, completed
+from ood.common.background import Background, wait_shielded
 from ood.detect.facts import Facts
-from ood.detect.request import RUNNING, Request, Start
+from ood.detect.request import RUNNING, AnalysisRequest, StartScript
 from ood.errors import OodError
 from ood.model.deployment.release import FACTS, release_directory
 from ood.model.document import App
-from ood.system.accounts import SystemUser, find
+from ood.system.accounts import SystemUser, find_account
 from ood.system.runner import Runner
 
 OWN_DIRECTORY_SECONDS = 5.0
@@ -48,7 +48,7 @@ class _Remembered(NamedTuple):
 
 class _Stored(msgspec.Struct, frozen=True):
     version: str
-    start: Start
+    start: StartScript
     facts: Facts
 
 
@@ -62,7 +62,7 @@ class Analyzer:
         self._standby: dict[str, tuple[BinaryIO, Deferred[Facts]]] = {}
 
     @asynccontextmanager
-    async def standing_by(self, root: str, account: SystemUser) -> AsyncIterator[None]:
+    async def prestart(self, root: str, account: SystemUser) -> AsyncIterator[None]:
         """Start the block's analysis of ``root`` early: its imports take most of its time."""
         tasks, (reading, writing) = Background(), os.pipe()
         with open(writing, "wb", buffering=0) as pipe:
@@ -77,9 +77,9 @@ class Analyzer:
                     expiry.cancel()
                 self._standby.pop(root, None)
                 _ = answer.addErrback(lambda _: None)  # it had no request, or was awaited
-                await completed(tasks.stop())
+                await wait_shielded(tasks.stop())
 
-    async def analyse(self, request: Request, account: SystemUser) -> Facts:
+    async def analyse(self, request: AnalysisRequest, account: SystemUser) -> Facts:
         """Return the facts; if that fails, only those that the project declares.
 
         :raises ReleaseError: not even those can be read.
@@ -92,14 +92,14 @@ class Analyzer:
             declared = await self._run(replace(request, reads_code=False), account)
             return replace(declared, failure=error.message)
 
-    async def _run(self, request: Request, account: SystemUser) -> Facts:
+    async def _run(self, request: AnalysisRequest, account: SystemUser) -> Facts:
         encoded = msgspec.json.encode(request)
         if (standby := self._standby.pop(request.root, None)) and _sent(standby[0], encoded):
             return await standby[1]
         return await self._answer(request, account)
 
     async def _answer(
-        self, request: Request | None, account: SystemUser, pipe: int | None = None
+        self, request: AnalysisRequest | None, account: SystemUser, pipe: int | None = None
     ) -> Facts:
         with as_release_errors():
             return await self._runner.call(
@@ -140,7 +140,7 @@ class Analyzer:
         if not userfiles.is_directory(root) or (app.release and not any(Path(root).glob("*"))):
             return Facts(failure="the app's files aren't on this server")
         directory, version = app.directory if app.release else "", _version(app)
-        request = Request(
+        request = AnalysisRequest(
             stage=RUNNING,
             root=root,
             app=name,
@@ -150,7 +150,7 @@ class Analyzer:
             start=_start(app),
         )
         try:
-            facts = await self.analyse(request, find(app.user, app.group))
+            facts = await self.analyse(request, find_account(app.user, app.group))
         except OodError as error:
             facts = Facts(failure=error.message)
         else:
@@ -160,7 +160,7 @@ class Analyzer:
         self._remembered[name] = _Remembered(app.release or app.cwd, version, expires, facts)
         return facts
 
-    def store(self, name: str, release: str, start: Start, facts: Facts) -> None:
+    def store(self, name: str, release: str, start: StartScript, facts: Facts) -> None:
         path = Path(release_directory(self._apps, name, release) + FACTS)
         with suppress(OSError):  # they can be found again
             replace_file(path, msgspec.json.encode(_Stored(ood.__version__, start, facts)))
@@ -176,8 +176,8 @@ def _sent(pipe: BinaryIO, request: bytes) -> bool:
     return False
 
 
-def _start(app: App) -> Start:
-    return Start(app.script or "", app.interpreter)
+def _start(app: App) -> StartScript:
+    return StartScript(app.script or "", app.interpreter)
 
 
 def _version(app: App) -> object:

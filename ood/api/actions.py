@@ -20,7 +20,7 @@ from ood.api.browser import SAFE_METHODS, actor_of
 from ood.api.operation import ActionTemplate, Operation
 from ood.api.operations.apps import PURGE_QUERY
 from ood.api.outcomes import Outcome
-from ood.api.problems import WebRequest, problem
+from ood.api.problems import WebRequest, error_body
 from ood.api.requests import peek_body, read_query
 from ood.api.router import Handler
 from ood.common.leafresource import LeafResource
@@ -46,7 +46,7 @@ REFUSALS = frozenset(
 _CLAUSE_END = re.compile(r"[;,.:]")
 
 
-def recorded(log: ActionLog, operation: Operation, handler: Handler) -> Handler:
+def with_action_log(log: ActionLog, operation: Operation, handler: Handler) -> Handler:
     """Return a handler that also records its requests.
 
     A request that one machine of a cluster passes on to another is recorded by the first.
@@ -68,7 +68,7 @@ def recorded(log: ActionLog, operation: Operation, handler: Handler) -> Handler:
             result = await handler(request, **parameters)
             ended = _outcome(template, getattr(request, "last_line", result))
         except OodError as error:
-            ended = _outcome(template, problem(error))
+            ended = _outcome(template, error_body(error))
             raise
         except Exception:
             ended = FAILED, "ood's log has the details"
@@ -104,8 +104,8 @@ def _describe(
     purges: bool,
 ) -> tuple[str, list[str]]:
     """Return an action's text, and the apps that it concerns."""
-    sites = body.get("sites")
-    named = sites if isinstance(sites, list) else [parameters.get("app", body.get("app"))]
+    requested = body.get("sites")
+    named = requested if isinstance(requested, list) else [parameters.get("app", body.get("app"))]
     if template.app_key:
         named = [body.get(template.app_key)]
     apps = [name for name in named if isinstance(name, str) and name.isprintable()]
@@ -115,7 +115,7 @@ def _describe(
     words: defaultdict[str, object] = defaultdict(str, {**body, **parameters})
     words.update(
         keys=", ".join(key for key in body if key not in {IF_UNCHANGED, OVERWRITE}),
-        sites=", ".join(apps) or "all apps",
+        apps=", ".join(apps) or "all apps",
         on="on" if body.get("on") else "off",
         purged=" with its releases, data and logs" if purges else "",
     )

@@ -16,13 +16,20 @@ from urllib.parse import parse_qsl
 from twisted.internet.address import IPv4Address
 from twisted.python.failure import Failure
 
-from ood.api.browser import cookie_of, set_cookie
-from ood.api.problems import MethodError, NoRouteError, NoTokenError, WebRequest, answer, refuse
+from ood.api.browser import session_cookie_of, set_cookie
+from ood.api.problems import (
+    MethodNotAllowedError,
+    NoRouteError,
+    UnauthorizedError,
+    WebRequest,
+    error_response,
+    json_response,
+)
 from ood.api.router import respond
-from ood.api.sessions import LogIn, Sessions
+from ood.api.sessions import Sessions, SessionSecrets
 from ood.api.settingslayout import settings_layout
 from ood.api.types import UI_PATH
-from ood.api.users import Users
+from ood.api.users import UserStore
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError
 from ood.net.socketowners import connected_user
@@ -109,7 +116,7 @@ POLICY = "; ".join(
 class AdminPage(LeafResource):
     """Everything below ``/ui``."""
 
-    def __init__(self, sessions: Sessions, users: Users) -> None:
+    def __init__(self, sessions: Sessions, users: UserStore) -> None:
         self._sessions = sessions
         self._users = users
         self._assets = Assets(FILES)
@@ -122,18 +129,18 @@ class AdminPage(LeafResource):
         try:
             return self._answer(request, name)
         except OodError as error:
-            return refuse(request, error)
+            return error_response(request, error)
 
     def _answer(self, request: WebRequest, name: str) -> bytes | int:
         reading = request.method in {b"GET", b"HEAD"}
         if name in {"login", "logout"} and request.method == b"POST":
             return self._log_in(request) if name == "login" else self._log_out(request)
         if name == "logout":
-            raise MethodError(f"{UI_PATH}logout takes POST", ("POST",))
+            raise MethodNotAllowedError(f"{UI_PATH}logout takes POST", ("POST",))
         if name == "login" and reading:
             return self._follow_link(request)
         if not reading:
-            raise MethodError(f"{UI_PATH}{name} is read-only", ("GET", "HEAD"))
+            raise MethodNotAllowedError(f"{UI_PATH}{name} is read-only", ("GET", "HEAD"))
         if not name and not request.path.endswith(b"/"):
             return _redirect(request, UI_PATH)
         asset = self._find(name or INDEX)
@@ -171,24 +178,24 @@ class AdminPage(LeafResource):
         login = self._sessions.begin(user) if user and not gone else None
         return self._logged_in(request, login, "the name or the password is wrong")
 
-    def _logged_in(self, request: WebRequest, login: LogIn | None, refused: str) -> bytes:
+    def _logged_in(self, request: WebRequest, login: SessionSecrets | None, refused: str) -> bytes:
         """Respond to a login; ``refused`` says why it failed."""
         form = "text/html" in (request.getHeader("accept") or "")
         if login is None and form:
             return _redirect(request, f"{UI_PATH}#refused")
         if login is None:
-            raise NoTokenError(refused, "create a new link: ood web")
+            raise UnauthorizedError(refused, "create a new link: ood web")
         if form:
             return self._redirect_with_session(request, login)
         set_cookie(request, login.cookie)
-        return answer(request, 200, {"key": login.key})
+        return json_response(request, 200, {"key": login.key})
 
-    def _redirect_with_session(self, request: WebRequest, login: LogIn) -> bytes:
+    def _redirect_with_session(self, request: WebRequest, login: SessionSecrets) -> bytes:
         set_cookie(request, login.cookie)
         return _redirect(request, f"{UI_PATH}#key={login.key}")
 
     def _log_out(self, request: WebRequest) -> bytes:
-        cookie = cookie_of(request)
+        cookie = session_cookie_of(request)
         if cookie is not None:
             self._sessions.end(cookie)
         set_cookie(request, "")

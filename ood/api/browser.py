@@ -11,10 +11,10 @@ from urllib.parse import unquote
 
 from twisted.logger import Logger
 
-from ood.api.access.gate import beyond_apps
+from ood.api.access.gate import insufficient_role_error
 from ood.api.operation import Role
-from ood.api.problems import ForbiddenError, NoTokenError, WebRequest
-from ood.api.sessions import TOKEN_HOLDER, Grantee, Sessions, SystemUser, Who
+from ood.api.problems import ForbiddenError, UnauthorizedError, WebRequest
+from ood.api.sessions import TOKEN_HOLDER, Caller, LimitedCaller, Sessions, SystemUser
 from ood.api.types import (
     KEY_HEADER,
     KEY_HEADER_ALIAS,
@@ -53,12 +53,12 @@ def cookie_name(request: WebRequest) -> str:
     return f"ood-{port if port.isascii() and port.isdigit() else 0}"
 
 
-def cookie_of(request: WebRequest) -> str | None:
+def session_cookie_of(request: WebRequest) -> str | None:
     value: bytes | None = request.getCookie(cookie_name(request).encode())
     return None if value is None else value.decode("utf-8", "replace")
 
 
-def key_of(request: WebRequest) -> str:
+def session_key_of(request: WebRequest) -> str:
     return request.getHeader(KEY_HEADER) or request.getHeader(KEY_HEADER_ALIAS) or ""
 
 
@@ -76,7 +76,7 @@ def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
     :raises OodError: the session is invalid, or a read-only user attempts a change.
     """
     _check_source(request)
-    key = key_of(request)
+    key = session_key_of(request)
     if request.path == EVENTS_PATH and request.method in SAFE_METHODS and not key:
         key = next(iter(request.args.get(KEY_QUERY.encode(), [])), b"").decode("utf-8", "replace")
     elif request.getHeader(PAGE_HEADER) != PAGE_NAME:
@@ -86,12 +86,12 @@ def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
         )
     who = sessions.authenticate(cookie, key, public=is_public(request))
     if who is None:
-        raise NoTokenError(
+        raise UnauthorizedError(
             "the session has expired, or belongs to an earlier run of ood", "log in: ood web"
         )
     request.who = who
     request.actor = Actor(PAGE, who.login if isinstance(who, SystemUser) else who.name)
-    sessions.admit(cookie, request)
+    sessions.track_request(cookie, request)
     if request.method not in SAFE_METHODS:
         check_role(request, Role.DEVELOPER)
     if who.name and request.method not in SAFE_METHODS:
@@ -118,9 +118,9 @@ def actor_of(request: WebRequest) -> Actor | None:
     return actor
 
 
-def requester(request: WebRequest) -> Who:
+def caller_of(request: WebRequest) -> Caller:
     """Return the session's user, or the token holder if the request has no session."""
-    who: Who = getattr(request, "who", TOKEN_HOLDER)
+    who: Caller = getattr(request, "who", TOKEN_HOLDER)
     return who
 
 
@@ -129,9 +129,9 @@ def check_role(request: WebRequest, role: Role) -> None:
 
     :raises ForbiddenError: the user lacks the role.
     """
-    who = requester(request)
-    if isinstance(who, Grantee) and role > (Role.VIEWER if who.read_only else Role.DEVELOPER):
-        raise beyond_apps(who)
+    who = caller_of(request)
+    if isinstance(who, LimitedCaller) and role > (Role.VIEWER if who.read_only else Role.DEVELOPER):
+        raise insufficient_role_error(who)
     if who.read_only and role > Role.VIEWER:
         raise ForbiddenError(
             f"{who.name} has read-only access, which doesn't allow this", READ_ONLY_HINT
@@ -140,9 +140,9 @@ def check_role(request: WebRequest, role: Role) -> None:
 
 def _check_source(request: WebRequest) -> None:
     """Check the browser-supplied headers that describe a request's origin."""
-    site = request.getHeader("sec-fetch-site")
+    fetch_site = request.getHeader("sec-fetch-site")
     unsafe = request.method not in SAFE_METHODS
-    if (site or "same-origin") != "same-origin":
+    if (fetch_site or "same-origin") != "same-origin":
         raise ForbiddenError("cross-site requests are not allowed", "use ood's own web interface")
-    if unsafe and site is None and request.getHeader("origin") is None:
+    if unsafe and fetch_site is None and request.getHeader("origin") is None:
         raise ForbiddenError("the request has no Origin header", "use a browser that sends Origin")

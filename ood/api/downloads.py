@@ -21,9 +21,9 @@ from twisted.internet.interfaces import IDelayedCall, IPushProducer, IReactorTim
 from twisted.web.server import NOT_DONE_YET
 from zope.interface import implementer
 
-from ood.api.problems import MethodError, TooManyError, WebRequest, refuse
-from ood.common.atomic import room_bytes
-from ood.common.clock import watched
+from ood.api.problems import MethodNotAllowedError, TooManyRequestsError, WebRequest, error_response
+from ood.common.atomic import unreserved_bytes
+from ood.common.clock import run_with_checks
 from ood.common.leafresource import LeafResource
 from ood.errors import ConflictError, NotFoundError, Remedy, UnavailableError
 from ood.model.logins import DumpFile
@@ -41,7 +41,7 @@ PIECE_BYTES = 1 << 18
 ROOM_SECONDS = 0.5
 """Interval between looks at the disk's free space while a file is written."""
 
-Write = Callable[[Path], Awaitable[DumpFile]]
+WriteDump = Callable[[Path], Awaitable[DumpFile]]
 """``write(path)`` creates the file."""
 
 
@@ -97,7 +97,7 @@ class Downloads(LeafResource):
         self._writing = 0
         self._ready: dict[str, _Download] = {}
 
-    async def offer(self, write: Write) -> dict[str, object]:
+    async def offer(self, write: WriteDump) -> dict[str, object]:
         """Have a file written; return its link, name, size and gaps.
 
         :raises OodError: it failed, or it would take the disk space that sites need.
@@ -106,10 +106,12 @@ class Downloads(LeafResource):
         if directory is None:
             raise UnavailableError("this service doesn't support downloads")
         if self._writing >= DOWNLOADS_MAX:
-            raise TooManyError("too many dumps are being written", "wait until one is complete")
+            raise TooManyRequestsError(
+                "too many dumps are being written", "wait until one is complete"
+            )
 
         def check_room() -> None:
-            if room_bytes(os.statvfs(directory)) < 0:
+            if unreserved_bytes(os.statvfs(directory)) < 0:
                 hint = Remedy(
                     "on the server, write it to another disk", "ood database dump APP FILE"
                 )
@@ -126,7 +128,7 @@ class Downloads(LeafResource):
 
         self._writing += 1
         try:
-            written = await watched(self._clock, ROOM_SECONDS, check_room, writing())
+            written = await run_with_checks(self._clock, ROOM_SECONDS, check_room, writing())
             file = path.open("rb")
         finally:
             self._writing -= 1
@@ -156,12 +158,14 @@ class Downloads(LeafResource):
 
     def render(self, request: WebRequest) -> bytes | int:
         if request.method != b"GET":
-            return refuse(request, MethodError("a download takes only GET", ("GET",)))
+            return error_response(
+                request, MethodNotAllowedError("a download takes only GET", ("GET",))
+            )
         key = b"/".join(request.postpath).decode()
         download = self._ready.get(key)
         if download is None or download.request is not None:
             reason = "this link has expired or was already used"
-            return refuse(request, NotFoundError(reason, "start the download again"))
+            return error_response(request, NotFoundError(reason, "start the download again"))
         download.expiry.cancel()
         download.request = request
         request.setHeader("Content-Type", "application/octet-stream")

@@ -16,13 +16,13 @@ import msgspec
 from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.access.view import View
-from ood.api.follow import Follower
+from ood.api.access.view import RestrictedView
+from ood.api.follow import ResponseStream
 from ood.api.problems import WebRequest
-from ood.api.snapshot import Plain, SharedState, only
+from ood.api.snapshot import Plain, StatusTracker, change_for_app
 from ood.api.types import EVENT_STREAM_TYPE, STATUS_EVENT
-from ood.common.background import Background, in_slices
-from ood.common.clock import Periodic
+from ood.common.background import Background, collect_in_slices
+from ood.common.clock import PeriodicCall
 from ood.errors import UnavailableError
 from ood.events import Event, EventBus
 from ood.interfaces import IController
@@ -46,7 +46,7 @@ _encode = msgspec.json.Encoder().encode
 class EventFilter:
     """A client's conditions for events.
 
-    :ivar kinds: kinds of events, including ``status``; empty means all.
+    :ivar kinds: kinds of events, including ``wants_status``; empty means all.
     :ivar app: only events about this app.
     :ivar last: number of past events to start with.
     :ivar seconds: duration of the stream; None: endless.
@@ -57,7 +57,7 @@ class EventFilter:
     app: str | None = None
     last: int = 0
     seconds: int | None = None
-    view: View | None = None
+    view: RestrictedView | None = None
 
     def wants(self, kind: str, app: str) -> bool:
         if self.view is not None and app not in self.view.apps:
@@ -65,12 +65,14 @@ class EventFilter:
         return (not self.kinds or kind in self.kinds) and self.app in {None, app}
 
     @property
-    def status(self) -> bool:
+    def wants_status(self) -> bool:
         """Whether to send the apps' state, too."""
         return not self.kinds or STATUS_EVENT in self.kinds
 
 
-def message(kind: str, data: object, id_: str = "", view: View | None = None) -> bytes:
+def encode_event(
+    kind: str, data: object, id_: str = "", view: RestrictedView | None = None
+) -> bytes:
     data = data if view is None else view(data)
     head = f"id: {id_}\n" if id_ else ""
     return f"{head}event: {kind}\ndata: ".encode() + _encode(data) + b"\n\n"
@@ -98,11 +100,11 @@ class EventStreams:
         self._events = events
         self._clock = clock
         self._run = secrets.token_hex(4)  # event ids restart with each run of the service
-        self._streams: dict[Follower, EventFilter] = {}
-        self._snapshot: SharedState | None = None
+        self._streams: dict[ResponseStream, EventFilter] = {}
+        self._sent_state: StatusTracker | None = None
         self._reading = DeferredLock()
         self._background = Background()
-        self._ticking = Periodic(clock, TICK_SECONDS, self._tick)
+        self._ticking = PeriodicCall(clock, TICK_SECONDS, self._tick)
         self._ticks = 0
         self._stopped = False
         self._unsubscribe: Callable[[], None] = lambda: None
@@ -123,12 +125,12 @@ class EventStreams:
         self._check_capacity()
         if wanted.app is not None:
             self._controller.status(wanted.app)
-        stream = Follower(request, EVENT_STREAM_TYPE, bytes)
-        state = await self._current_state() if wanted.status else None
+        stream = ResponseStream(request, EVENT_STREAM_TYPE, bytes)
+        state = await self._current_state() if wanted.wants_status else None
         self._check_capacity()
         first = [*self._missed(request.getHeader("last-event-id"), wanted)]
         if state is not None:
-            first.append(message(STATUS_EVENT, state.whole(wanted.app), view=wanted.view))
+            first.append(encode_event(STATUS_EVENT, state.full_state(wanted.app), view=wanted.view))
         self._add(stream, wanted)
         end = None
         if wanted.seconds is not None:
@@ -147,25 +149,25 @@ class EventStreams:
                 f"there are already {len(self._streams)} event streams", "close one of them"
             )
 
-    def _add(self, stream: Follower, wanted: EventFilter) -> None:
+    def _add(self, stream: ResponseStream, wanted: EventFilter) -> None:
         if not self._streams:
             self._unsubscribe = self._events.subscribe(self._on_event)
             self._ticking.start()
         self._streams[stream] = wanted
 
-    def _remove(self, stream: Follower) -> None:
+    def _remove(self, stream: ResponseStream) -> None:
         del self._streams[stream]
         if self._streams:
             return
         self._unsubscribe()
-        self._snapshot = None
+        self._sent_state = None
         self._ticking.stop()
 
     def _id(self, number: int) -> str:
         return f"{self._run}.{number}"
 
-    def _message(self, event: Event, view: View | None = None) -> bytes:
-        return message(event.kind, event, self._id(event.id), view)
+    def _message(self, event: Event, view: RestrictedView | None = None) -> bytes:
+        return encode_event(event.kind, event, self._id(event.id), view)
 
     def _missed(self, last_seen: str | None, wanted: EventFilter) -> Iterable[bytes]:
         """Yield the events that a client has missed."""
@@ -174,7 +176,7 @@ class EventStreams:
         if last_seen:
             events = self._after(last_seen)
             if events is None:
-                yield message("reset", {"lastId": last_id}, self._id(last_id))
+                yield encode_event("reset", {"lastId": last_id}, self._id(last_id))
         else:
             events = self._events.after(max(last_id - wanted.last, 0))
             events = events if wanted.last else []
@@ -196,18 +198,18 @@ class EventStreams:
                 stream.send(self._message(event, wanted.view) if wanted.view else encoded)
 
     async def _states(self) -> list[Plain]:
-        return await in_slices(
+        return await collect_in_slices(
             self._clock, (msgspec.to_builtins(one) for one in self._controller.statuses())
         )
 
-    async def _current_state(self) -> SharedState:
+    async def _current_state(self) -> StatusTracker:
         """Return the state last sent to clients, refreshing it for the first client."""
         async with self._reading:
-            if self._snapshot is None:
-                state = SharedState()
+            if self._sent_state is None:
+                state = StatusTracker()
                 state.update(await self._read_states(), self._extras())
-                self._snapshot = state
-            return self._snapshot
+                self._sent_state = state
+            return self._sent_state
 
     def _tick(self) -> None:
         self._ticks += 1
@@ -220,9 +222,9 @@ class EventStreams:
 
     async def _send_changes(self) -> None:
         async with self._reading:
-            if not any(wanted.status for wanted in self._streams.values()):
-                self._snapshot = None
-            state = self._snapshot
+            if not any(wanted.wants_status for wanted in self._streams.values()):
+                self._sent_state = None
+            state = self._sent_state
             change = (
                 None if state is None else state.update(await self._read_states(), self._extras())
             )
@@ -230,10 +232,10 @@ class EventStreams:
             return
 
         @cache  # once for all clients, and once for each watched app and each view
-        def encoded(app: str | None, view: View | None) -> bytes:
-            part = change if app is None else only(change, app)
-            return message(STATUS_EVENT, part, view=view) if part else b""
+        def encoded(app: str | None, view: RestrictedView | None) -> bytes:
+            relevant = change if app is None else change_for_app(change, app)
+            return encode_event(STATUS_EVENT, relevant, view=view) if relevant else b""
 
         for stream, wanted in tuple(self._streams.items()):
-            if wanted.status and encoded(wanted.app, wanted.view):
+            if wanted.wants_status and encoded(wanted.app, wanted.view):
                 stream.send(encoded(wanted.app, wanted.view))

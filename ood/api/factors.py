@@ -28,7 +28,7 @@ RECOVERY_BYTES = 10
 """Random bytes of a recovery code: too many to guess, even from a fast hash."""
 
 
-class Invitation(msgspec.Struct, frozen=True):
+class UserInvitation(msgspec.Struct, frozen=True):
     """:ivar digest: of the secret in its link.
     :ivar expires: Unix time.
     """
@@ -37,7 +37,7 @@ class Invitation(msgspec.Struct, frozen=True):
     expires: float
 
 
-class Factor(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+class SecondFactor(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """:ivar recovery: digests of the unused recovery codes.
     :ivar used_step: the time step of the last accepted code; only later ones are valid.
     :ivar wrong: wrong codes since the last login.
@@ -55,7 +55,7 @@ class Factor(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     def is_recovery_code(self, code: str) -> bool:
         return digest_of(_normalize(code)) in self.recovery
 
-    def use(self, code: str, now: float) -> Factor | None:
+    def use(self, code: str, now: float) -> SecondFactor | None:
         """Return the factor with ``code`` used up; None if the code is refused."""
         code = _normalize(code)
         if self.is_recovery_code(code):
@@ -70,13 +70,13 @@ class Factor(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
         return None
 
 
-def new_factor(key: bytes) -> tuple[Factor, list[str]]:
+def new_factor(key: bytes) -> tuple[SecondFactor, list[str]]:
     """Return a factor, and its recovery codes."""
     codes = [secrets.token_bytes(RECOVERY_BYTES).hex("-", 2) for _ in range(RECOVERY_CODES)]
-    return Factor(key, frozenset(digest_of(_normalize(code)) for code in codes)), codes
+    return SecondFactor(key, frozenset(digest_of(_normalize(code)) for code in codes)), codes
 
 
-def new_key(user: str, domain: str) -> dict[str, object]:
+def new_totp_key(user: str, domain: str) -> dict[str, object]:
     """Return a key for an authenticator app: as text, and as the rows of a QR code."""
     import segno  # noqa: PLC0415 - only invitations need it
 
@@ -86,8 +86,8 @@ def new_key(user: str, domain: str) -> dict[str, object]:
     return {"key": base64.b32encode(key).decode(), "qr": rows}
 
 
-def parse_key(text: str) -> bytes:
-    """:raises ValueError: the text is not in the format of :func:`new_key`."""
+def parse_totp_key(text: str) -> bytes:
+    """:raises ValueError: the text is not in the format of :func:`new_totp_key`."""
     key = base64.b32decode(text)
     if len(key) != KEY_BYTES:
         raise ValueError("the key has the wrong length")

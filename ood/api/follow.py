@@ -11,7 +11,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IPushProducer
 from zope.interface import implementer
 
-from ood.api.problems import WebRequest, encode, problem, visible
+from ood.api.problems import WebRequest, encode_json_line, error_body, filter_for_caller
 from ood.api.types import LINES_TYPE, TEXT_TYPE
 from ood.errors import OodError
 from ood.model.deployment.release import OnStep, Step
@@ -31,7 +31,7 @@ _DECODER = msgspec.json.Decoder()  # noqa: TID251 - ood's own lines
 
 
 @implementer(IPushProducer)
-class Follower:
+class ResponseStream:
     """Writes objects to a response, one JSON line each, until either side ends it.
 
     :param media_type: the response's media type.
@@ -45,7 +45,7 @@ class Follower:
         self,
         request: WebRequest,
         media_type: str = LINES_TYPE,
-        encode: Callable[[Any], bytes] = encode,
+        encode: Callable[[Any], bytes] = encode_json_line,
         placeholder: Placeholder | None = None,
     ) -> None:
         self._request = request
@@ -69,8 +69,10 @@ class Follower:
         is_filtered = self._media_type == LINES_TYPE and hasattr(self._request, "view")
         if not (is_filtered or self._transcribe):
             return encoded
-        objects = (visible(self._request, plain) for plain in _DECODER.decode_lines(encoded))
-        return b"".join(map(self._transcribe or encode, objects))
+        objects = (
+            filter_for_caller(self._request, plain) for plain in _DECODER.decode_lines(encoded)
+        )
+        return b"".join(map(self._transcribe or encode_json_line, objects))
 
     def start(self, first: Iterable[object]) -> None:
         """Start the response with ``first``, unless the client has disconnected."""
@@ -157,15 +159,15 @@ class Follower:
 
 
 def when_streaming(request: WebRequest) -> Deferred[None]:
-    """Return a Deferred that fires if a :class:`Follower` starts the response."""
+    """Return a Deferred that fires if a :class:`ResponseStream` starts the response."""
     streaming: Deferred[None] = Deferred()
     request.streaming = streaming
     return streaming
 
 
-def cut_off(request: WebRequest) -> None:
+def abort_response(request: WebRequest) -> None:
     """Send nothing more in response to a request: end its stream, or close its connection."""
-    follower: Follower | None = getattr(request, "follower", None)
+    follower: ResponseStream | None = getattr(request, "follower", None)
     if follower is None:
         request.channel.forceAbortClient()
     else:
@@ -189,7 +191,7 @@ class ProgressStream(Generic[T]):
     def __init__(self, request: WebRequest, *, detached: bool = False) -> None:
         self._request = request
         self._detached = detached
-        self.follower = Follower(request, placeholder=self._missed)
+        self.follower = ResponseStream(request, placeholder=self._missed)
         self._step = Step(step="", elapsed_ms=0)
         self._begun = False
         self._ended = False
@@ -207,11 +209,11 @@ class ProgressStream(Generic[T]):
         try:
             last = last_of(await command)
         except CancelledError:
-            last = problem(CancelledDeploymentError("the deployment was cancelled"))
+            last = error_body(CancelledDeploymentError("the deployment was cancelled"))
         except OodError as error:
             if not self._begun:
                 raise
-            last = problem(error)
+            last = error_body(error)
         finally:
             self._ended = True
         self._request.last_line = last  # the history judges the outcome by it

@@ -19,20 +19,20 @@ from twisted.web.resource import IResource
 from twisted.web.server import Request
 from zope.interface import implementer
 
-from ood.api.access.gate import ASK, Gate, beyond_apps
-from ood.api.access.tokens import PREFIX, Tokens
+from ood.api.access.gate import ASK, AppAuthorizer, insufficient_role_error
+from ood.api.access.tokens import PREFIX, TokenStore
 from ood.api.adminpage import RedirectToPage
-from ood.api.browser import check_session, cookie_of, identify_token_holder, requester
+from ood.api.browser import caller_of, check_session, identify_token_holder, session_cookie_of
 from ood.api.problems import (
     BadRequestError,
+    BodyTooLargeError,
+    ErrorResource,
     ForbiddenError,
     NoRouteError,
-    NoTokenError,
-    Refusal,
-    TooLargeError,
+    UnauthorizedError,
     WebRequest,
 )
-from ood.api.sessions import Grantee, Sessions
+from ood.api.sessions import LimitedCaller, Sessions
 from ood.api.types import LOOPBACK
 from ood.errors import OodError
 from ood.model.monitoring.actions import API, Actor
@@ -123,7 +123,7 @@ class Mount:
 
 
 @implementer(IResource)
-class Branch:
+class BranchResource:
     """A resource that always delegates to a child: even ``/`` has a path segment, the empty one."""
 
     isLeaf = False
@@ -138,7 +138,7 @@ class Branch:
         raise AssertionError(request)
 
 
-class Guard(Branch):
+class AuthenticatingRoot(BranchResource):
     """The API's root: checks each request, then passes it on.
 
     :ivar inner: handles everything outside of mounts.
@@ -155,8 +155,8 @@ class Guard(Branch):
         public: frozenset[str],
         sessions: Sessions,
         *,
-        tokens: Tokens,
-        gate: Gate,
+        tokens: TokenStore,
+        gate: AppAuthorizer,
         tls_hosts: frozenset[str] = frozenset(),
     ) -> None:
         self.inner = inner
@@ -170,10 +170,10 @@ class Guard(Branch):
 
     def getChildWithDefault(self, path: bytes, request: WebRequest) -> IResource:
         """Return the resource for ``request``: a refusal, a mount or the API."""
-        set_headers(request)
+        set_default_headers(request)
         mount = self.mounts.get(path.decode("utf-8", "replace"))
         try:
-            check_target(request)
+            check_encoding(request)
             self._check_host(request)
             if request.path.strip(b"/").partition(b"/")[0].decode() in NOT_SERVED:
                 raise NoRouteError(f"there is no {request.path.decode()} here")
@@ -184,12 +184,12 @@ class Guard(Branch):
                     identify_token_holder(request)
                 else:
                     self._check_token(request, mount.token_header if mount else "")
-            check_size(request)
+            check_body_size(request)
         except OodError as error:
-            return Refusal(error)
+            return ErrorResource(error)
         return self._resource_for(request, mount)
 
-    def admit(self, path: bytes, request: WebRequest) -> IResource:
+    def trusted_resource(self, path: bytes, request: WebRequest) -> IResource:
         """Return the resource for a request that needs no token, such as another machine's."""
         mount = self.mounts.get(path.decode("utf-8", "replace"))
         if mount is not None and mount.token_header:
@@ -198,8 +198,12 @@ class Guard(Branch):
 
     def _resource_for(self, request: WebRequest, mount: Mount | None) -> IResource:
         if mount is not None:
-            who = requester(request)
-            return Refusal(beyond_apps(who)) if isinstance(who, Grantee) else mount.resource
+            who = caller_of(request)
+            return (
+                ErrorResource(insufficient_role_error(who))
+                if isinstance(who, LimitedCaller)
+                else mount.resource
+            )
         request.gate = self._gate  # for the router, of which a cluster has several
         # The inner routes match the whole path, so put the consumed segment back.
         request.postpath.insert(0, request.prepath.pop())
@@ -240,7 +244,7 @@ class Guard(Branch):
 
         :raises OodError: the request has a session cookie, but doesn't come from the page.
         """
-        cookie = cookie_of(request)
+        cookie = session_cookie_of(request)
         shows_token = request.getHeader("authorization") is not None
         if cookie is None or shows_token or not self._needs_credentials(request, mount):
             return False
@@ -258,13 +262,13 @@ class Guard(Branch):
     def _admit_named_token(self, request: WebRequest, token: str) -> bool:
         """Record a named token's holder; return False for another kind of token.
 
-        :raises NoTokenError: it is not valid.
+        :raises UnauthorizedError: it is not valid.
         """
         if who := self._tokens.authenticate(token):
             request.who, request.actor = who, Actor(API, who.name)
-            self._tokens.admit(who.name, request)
+            self._tokens.track_request(who.name, request)
         elif token.startswith(PREFIX):
-            raise NoTokenError("the token is wrong, has expired or was revoked", ASK)
+            raise UnauthorizedError("the token is wrong, has expired or was revoked", ASK)
         return who is not None
 
     def _check_token(self, request: WebRequest, token_header: str) -> None:
@@ -277,28 +281,28 @@ class Guard(Branch):
         if self._admit_named_token(request, token):
             return
         what = "the token is wrong" if token else "the request carries no token"
-        raise NoTokenError(
+        raise UnauthorizedError(
             what, "send 'Authorization: Bearer TOKEN' with the token in the file api-token"
         )
 
 
-def set_headers(request: WebRequest) -> None:
+def set_default_headers(request: WebRequest) -> None:
     request.setHeader("Server", "ood")
     request.setHeader("Cache-Control", "no-store")
     request.setHeader("X-Content-Type-Options", "nosniff")
     request.setHeader("Cross-Origin-Resource-Policy", "same-origin")
 
 
-def check_size(request: WebRequest) -> None:
-    """:raises TooLargeError: the body is too long."""
+def check_body_size(request: WebRequest) -> None:
+    """:raises BodyTooLargeError: the body is too long."""
     if isinstance(request, LimitedRequest) and request.too_large:
-        raise TooLargeError(
+        raise BodyTooLargeError(
             f"the request's body is longer than {request.body_bytes_max} bytes",
             "no valid request is that long",
         )
 
 
-def check_target(request: WebRequest) -> None:
+def check_encoding(request: WebRequest) -> None:
     """:raises BadRequestError: path or headers aren't UTF-8."""
     try:
         for part in (*request.prepath, *request.postpath, request.path):

@@ -20,15 +20,15 @@ WARNINGS: Schema = {
 }
 
 
-def text(description: str, **more: Any) -> Schema:
-    return described("string", description, **more)
+def string_schema(description: str, **more: Any) -> Schema:
+    return schema_of("string", description, **more)
 
 
 def reference(name: str) -> Schema:
     return {"$ref": f"#/components/schemas/{name}"}
 
 
-def described(kind: str, description: str, **more: Any) -> Schema:
+def schema_of(kind: str, description: str, **more: Any) -> Schema:
     return {"type": kind, "description": description, **more}
 
 

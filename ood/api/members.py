@@ -6,12 +6,18 @@ from collections.abc import Callable
 
 from twisted.web.resource import IResource
 
-from ood.api.guard import Branch, Guard, check_size, check_target, set_headers
-from ood.api.problems import NoRouteError, Refusal, WebRequest
+from ood.api.guard import (
+    AuthenticatingRoot,
+    BranchResource,
+    check_body_size,
+    check_encoding,
+    set_default_headers,
+)
+from ood.api.problems import ErrorResource, NoRouteError, WebRequest
 from ood.errors import OodError
 
 
-class MemberRoutes(Branch):
+class MemberRoutes(BranchResource):
     """Routes for members only: below ``/cluster/``, with a resource for each feature.
 
     On the server::
@@ -26,7 +32,7 @@ class MemberRoutes(Branch):
         await cluster.members.ask("server2", "GET", "/cluster/releases/shop.example")
 
     A handler can read its body with :func:`~ood.api.requests.json_body`. Long or endless responses
-    are written with a :class:`~ood.api.follow.Follower`, after which the handler returns ``b""``;
+    are written with a :class:`~ood.api.follow.ResponseStream`, after which the handler returns ``b""``;
     the other machine receives them with ``cluster.members.receive``.
     """
 
@@ -41,7 +47,7 @@ class MemberRoutes(Branch):
 
     def getChildWithDefault(self, path: bytes, request: WebRequest) -> IResource:
         found = self._mounted.get(path.decode("utf-8", "replace"))
-        return found or Refusal(
+        return found or ErrorResource(
             NoRouteError(
                 f"there is no {request.path.decode('utf-8', 'replace')} here",
                 "check that all cluster members run the same version of ood",
@@ -49,36 +55,38 @@ class MemberRoutes(Branch):
         )
 
 
-class MembersRoot(Branch):
+class MembersRoot(BranchResource):
     """The root of the port for members.
 
     Certificates identify both sides, so there is no token, and Host is irrelevant.
 
-    :param guard: the API's root for other clients.
+    :param api_root: the API's root for other clients.
     :param routes: additional routes for members.
     :param entrance: returns the resource for a client that isn't a member yet, None for members.
     """
 
     def __init__(
         self,
-        guard: Guard,
+        api_root: AuthenticatingRoot,
         routes: MemberRoutes,
         entrance: Callable[[WebRequest], IResource | None],
     ) -> None:
-        self._guard = guard
+        self._api_root = api_root
         self._routes = routes
         self._entrance = entrance
 
     def getChildWithDefault(self, path: bytes, request: WebRequest) -> IResource:
-        set_headers(request)
+        set_default_headers(request)
         try:
-            check_target(request)
-            check_size(request)
+            check_encoding(request)
+            check_body_size(request)
         except OodError as error:
-            return Refusal(error)
+            return ErrorResource(error)
         entrance = self._entrance(request)
         if entrance is not None:
             # The routes match the whole path, so put the consumed segment back.
             request.postpath.insert(0, request.prepath.pop())
             return entrance
-        return self._routes if path == b"cluster" else self._guard.admit(path, request)
+        return (
+            self._routes if path == b"cluster" else self._api_root.trusted_resource(path, request)
+        )

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.problems import MethodError, WebRequest, refuse
+from ood.api.problems import MethodNotAllowedError, WebRequest, error_response
 from ood.api.router import report_bug, respond
-from ood.common.background import in_slices
+from ood.common.background import collect_in_slices
 from ood.common.leafresource import LeafResource
 from ood.interfaces import Histogram, Metric
 
@@ -26,11 +26,11 @@ PIECE_METRICS = 64
 """Number of metrics per chunk."""
 PIECES_PER_TURN = 4
 """Chunks to write before yielding to the reactor; a histogram takes about 50 µs."""
-Measured = Metric | Histogram
-Collect = Callable[[], Awaitable[Sequence[Measured]]]
+Measurement = Metric | Histogram
+CollectMetrics = Callable[[], Awaitable[Sequence[Measurement]]]
 
 
-def families(metrics: Iterable[Measured]) -> list[MetricFamily]:
+def metric_families(metrics: Iterable[Measurement]) -> list[MetricFamily]:
     """Group ``metrics`` into Prometheus families, one per name."""
     from prometheus_client import core  # noqa: PLC0415 - see the module's docstring
 
@@ -58,11 +58,11 @@ def _cumulative(metric: Histogram) -> list[tuple[str, int]]:
     return buckets
 
 
-async def render(clock: IReactorTime, metrics: Iterable[Measured]) -> tuple[str, bytes]:
+async def render_metrics(clock: IReactorTime, metrics: Iterable[Measurement]) -> tuple[str, bytes]:
     """Return media type and body of the response."""
     from prometheus_client import CONTENT_TYPE_LATEST  # noqa: PLC0415 - see the module's docstring
 
-    named: dict[str, list[Measured]] = {}
+    named: dict[str, list[Measurement]] = {}
     for metric in metrics:
         named.setdefault(metric.name, []).append(metric)
     pieces = (
@@ -70,17 +70,17 @@ async def render(clock: IReactorTime, metrics: Iterable[Measured]) -> tuple[str,
         for group in named.values()
         for start in range(0, len(group), PIECE_METRICS)
     )
-    return CONTENT_TYPE_LATEST, b"".join(await in_slices(clock, pieces, PIECES_PER_TURN))
+    return CONTENT_TYPE_LATEST, b"".join(await collect_in_slices(clock, pieces, PIECES_PER_TURN))
 
 
-def _text(metrics: Sequence[Measured], *, with_head: bool) -> bytes:
+def _text(metrics: Sequence[Measurement], *, with_head: bool) -> bytes:
     """Format metrics of one name.
 
     :param with_head: whether to include the HELP and TYPE lines.
     """
     from prometheus_client import generate_latest  # noqa: PLC0415
 
-    collector: Any = SimpleNamespace(collect=lambda: families(metrics))
+    collector: Any = SimpleNamespace(collect=lambda: metric_families(metrics))
     text = generate_latest(collector)
     return text if with_head else text.split(b"\n", 2)[2]
 
@@ -88,20 +88,22 @@ def _text(metrics: Sequence[Measured], *, with_head: bool) -> bytes:
 class MetricsResource(LeafResource):
     """:param collect: returns all current metrics."""
 
-    def __init__(self, collect: Collect, clock: IReactorTime) -> None:
+    def __init__(self, collect: CollectMetrics, clock: IReactorTime) -> None:
         self._collects = [collect]
         self._clock = clock
 
-    def add(self, collect: Collect) -> None:
+    def add(self, collect: CollectMetrics) -> None:
         self._collects.append(collect)
 
     def render(self, request: WebRequest) -> Any:
         if request.method not in {b"GET", b"HEAD"}:
-            return refuse(request, MethodError("/metrics is read-only", ("GET", "HEAD")))
+            return error_response(
+                request, MethodNotAllowedError("/metrics is read-only", ("GET", "HEAD"))
+            )
         return respond(request, self._answer(request), report_bug)
 
     async def _answer(self, request: WebRequest) -> bytes:
         metrics = [one for collect in self._collects for one in await collect()]
-        media_type, body = await render(self._clock, metrics)
+        media_type, body = await render_metrics(self._clock, metrics)
         request.setHeader(b"Content-Type", media_type.encode())
         return body

@@ -12,9 +12,9 @@ from typing import Any, Protocol, TypeVar
 from twisted.internet.defer import Deferred
 
 from ood.api import outcomes
-from ood.api.follow import Follower
+from ood.api.follow import ResponseStream
 from ood.api.problems import WebRequest
-from ood.api.requests import FLAG, Body, Parameter, read_query
+from ood.api.requests import FLAG, QueryParameter, RequestBody, read_query
 from ood.api.types import PREFIX
 from ood.errors import UnavailableError
 
@@ -45,7 +45,7 @@ class Scope(Enum):
     """Yes: it concerns the caller, or has lists that :mod:`ood.api.access.view` filters."""
 
 
-class Place(Enum):
+class RunsOn(Enum):
     """The machine of a cluster that carries out an operation."""
 
     THIS = auto()
@@ -54,9 +54,9 @@ class Place(Enum):
     """The one that is asked: the operation concerns only what the machines share."""
     ALL = auto()
     """The one that is asked, which involves the others."""
-    NEW_SITE = auto()
+    NEW_APP = auto()
     """One that the new site's setting ``machines`` names; by default the one that is asked."""
-    SITE = auto()
+    APP = auto()
     """One that runs the site."""
     DATA = auto()
     """One that runs the site, and has its parts and databases, if there is such a machine."""
@@ -66,7 +66,7 @@ class Place(Enum):
     """The one with the site's database in the path's ``{engine}``."""
 
 
-STEPS = Parameter(
+STEPS = QueryParameter(
     "steps",
     FLAG,
     "Respond with one JSON object per line: steps, then the result or an error.",
@@ -74,8 +74,8 @@ STEPS = Parameter(
 )
 """Makes a stream of a response that is a single object by default."""
 
-Sites = Callable[[str, Mapping[str, Any]], Sequence[object]]
-"""``sites(app, body)`` returns the sites that a request concerns; the body is unchecked."""
+SelectApps = Callable[[str, Mapping[str, Any]], Sequence[object]]
+"""``apps(app, body)`` returns the sites that a request concerns; the body is unchecked."""
 
 
 @dataclass(frozen=True)
@@ -104,7 +104,7 @@ class Operation:
     :ivar route: method and path; ``{app}`` is a placeholder for an app's name.
     :ivar answer: name of the response's schema; empty without a body.
     :ivar place: where it is carried out in a cluster.
-    :ivar sites: for ``place``, unless it is the path's ``{app}``; none means the machine asked.
+    :ivar apps: for ``place``, unless it is the path's ``{app}``; none means the machine asked.
     :ivar file: the body's key that may name a file or directory on the machine that is asked.
     :ivar role: the lowest role that may use it.
     :ivar scope: whether callers that are limited to some apps may use it.
@@ -125,17 +125,17 @@ class Operation:
     summary: str
     answer: str = ""
     _: KW_ONLY
-    place: Place
-    sites: Sites | None = None
+    place: RunsOn
+    apps: SelectApps | None = None
     file: str = ""
     role: Role = Role.ADMIN
     scope: Scope = Scope.SERVER
     open_keys: tuple[str, ...] = ()
     status: int = 200
-    body: Body | str = ""
+    body: RequestBody | str = ""
     lines: bool = False
     media: str = ""
-    query: tuple[Parameter, ...] = ()
+    query: tuple[QueryParameter, ...] = ()
     costly: bool = False
     errors: tuple[int, ...] = ()
     action: ActionTemplate | Callable[[Mapping[str, Any]], ActionTemplate] | None = ActionTemplate()
@@ -169,7 +169,7 @@ class Operation:
 
 
 class Dispatcher(Protocol):
-    """Has requests carried out at their operation's :class:`Place`."""
+    """Has requests carried out at their operation's :class:`RunsOn`."""
 
     async def dispatch(
         self,
@@ -184,8 +184,8 @@ class Dispatcher(Protocol):
         """
 
 
-def operation(route: str, answer: str = "", *, place: Place, **fields: Any) -> Callable[[F], F]:
-    """Declare a method of :class:`Handlers` an :class:`Operation`; its docstring is the summary.
+def operation(route: str, answer: str = "", *, place: RunsOn, **fields: Any) -> Callable[[F], F]:
+    """Declare a method of :class:`OperationGroup` an :class:`Operation`; its docstring is the summary.
 
     The method takes the request and the parameters in the path. It returns the value to respond
     with, or ``b""`` after it has streamed the response.
@@ -199,22 +199,22 @@ def operation(route: str, answer: str = "", *, place: Place, **fields: Any) -> C
     return declare
 
 
-def available(part: T | None, reason: str) -> T:
+def require_subsystem(subsystem: T | None, reason: str) -> T:
     """Return an optional part of the service, or raise UnavailableError if it is absent."""
-    if part is None:
+    if subsystem is None:
         raise UnavailableError(f"this service {reason}")
-    return part
+    return subsystem
 
 
-def stopping() -> UnavailableError:
+def stopping_error() -> UnavailableError:
     return UnavailableError("ood is stopping", "try again when it is running")
 
 
-class Handlers:
+class OperationGroup:
     """A group of operations, with their open responses."""
 
     def __init__(self) -> None:
-        self._followers: set[Follower] = set()
+        self._open_streams: set[ResponseStream] = set()
         self._waiting: set[Deferred[Any]] = set()
         self._stopping = False
 
@@ -225,10 +225,10 @@ class Handlers:
     def stop(self) -> None:
         """End all open responses: streams end, commands get 503."""
         self._stopping = True
-        for follower in tuple(self._followers):
+        for follower in tuple(self._open_streams):
             follower.finish()
         for waiting in tuple(self._waiting):
-            waiting.errback(stopping())
+            waiting.errback(stopping_error())
 
     async def _run(self, begin: Callable[[], Deferred[T]]) -> T:
         """Wait for a controller command, which keeps running if the client disconnects.
@@ -237,7 +237,7 @@ class Handlers:
         request's cancellation.
         """
         if self._stopping:
-            raise stopping()
+            raise stopping_error()
         command = begin()
         waiting: Deferred[T] = Deferred()
         self._waiting.add(waiting)
@@ -254,10 +254,10 @@ class Handlers:
             self._waiting.discard(waiting)
 
     @contextmanager
-    def _open(self, follower: Follower) -> Iterator[None]:
+    def _open(self, follower: ResponseStream) -> Iterator[None]:
         """Register a stream so that :meth:`stop` ends it."""
-        self._followers.add(follower)
+        self._open_streams.add(follower)
         try:
             yield
         finally:
-            self._followers.discard(follower)
+            self._open_streams.discard(follower)

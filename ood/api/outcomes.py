@@ -7,8 +7,8 @@ from typing import Any
 
 import msgspec
 
-from ood.actionlog import incomplete
-from ood.model.copies import Gap
+from ood.actionlog import describe_gaps
+from ood.model.copies import DataGap
 from ood.model.monitoring.actions import DONE, FAILED
 
 Response = Mapping[str, Any]
@@ -57,7 +57,7 @@ def of_snapshot(response: Response) -> Outcome:
 
 
 def of_dump(response: Response) -> Outcome:
-    return DONE, incomplete([Gap(app="", text=text) for text in response.get("gaps", ())])
+    return DONE, describe_gaps([DataGap(app="", text=text) for text in response.get("gaps", ())])
 
 
 def of_loading_dump(response: Response) -> Outcome:
@@ -87,4 +87,4 @@ def of_test_message(response: Response) -> Outcome:
 
 
 def _describe_gaps(plain: object) -> str:
-    return incomplete(msgspec.convert(plain, list[Gap]))
+    return describe_gaps(msgspec.convert(plain, list[DataGap]))

@@ -21,7 +21,7 @@ class BadRequestError(OodError):
     http_status = 400
 
 
-class NoTokenError(OodError):
+class UnauthorizedError(OodError):
     """The request has no token, or a wrong one."""
 
     code = "unauthorized"
@@ -42,7 +42,7 @@ class NoRouteError(OodError):
     http_status = 404
 
 
-class MethodError(OodError):
+class MethodNotAllowedError(OodError):
     """The path exists, but not with this method.
 
     :ivar allowed: the valid methods.
@@ -56,12 +56,12 @@ class MethodError(OodError):
         self.allowed = allowed
 
 
-class TooLargeError(OodError):
+class BodyTooLargeError(OodError):
     code = "too_large"
     http_status = 413
 
 
-class TooManyError(OodError):
+class TooManyRequestsError(OodError):
     """Too many concurrent requests of this kind."""
 
     code = "too_many"
@@ -82,7 +82,7 @@ class InternalError(OodError):
     http_status = 500
 
 
-def problem(error: OodError) -> dict[str, Any]:
+def error_body(error: OodError) -> dict[str, Any]:
     """Return ``error`` as a JSON value."""
     inner = error.json_fields()
     if isinstance(error, InvalidError):
@@ -102,39 +102,39 @@ def problem(error: OodError) -> dict[str, Any]:
     return {"error": inner}
 
 
-def encode(value: object) -> bytes:
+def encode_json_line(value: object) -> bytes:
     """Encode ``value`` as JSON with a final newline, for terminals."""
     return msgspec.json.encode(value) + b"\n"
 
 
-def visible(request: WebRequest, value: object) -> object:
+def filter_for_caller(request: WebRequest, value: object) -> object:
     """Return what the caller may see of ``value``; see :mod:`ood.api.access.view`."""
     return request.view(value) if hasattr(request, "view") else value
 
 
-def answer(request: WebRequest, status: int, value: object) -> bytes:
+def json_response(request: WebRequest, status: int, value: object) -> bytes:
     """Set the response's status and content type; return its body."""
     request.setResponseCode(status)
-    body = encode(visible(request, value))
+    body = encode_json_line(filter_for_caller(request, value))
     request.setHeader(b"Content-Type", JSON_TYPE.encode())
     request.setHeader(b"Content-Length", str(len(body)).encode())
     return body
 
 
-def refuse(request: WebRequest, error: OodError) -> bytes:
+def error_response(request: WebRequest, error: OodError) -> bytes:
     """Set the response's status for ``error``; return its body."""
-    if isinstance(error, MethodError):
+    if isinstance(error, MethodNotAllowedError):
         request.setHeader(b"Allow", ", ".join(error.allowed).encode())
-    if isinstance(error, NoTokenError):
+    if isinstance(error, UnauthorizedError):
         request.setHeader(b"WWW-Authenticate", b'Bearer realm="ood"')
-    return answer(request, error.http_status, problem(error))
+    return json_response(request, error.http_status, error_body(error))
 
 
-class Refusal(LeafResource):
+class ErrorResource(LeafResource):
     """Responds to every request with the same error."""
 
     def __init__(self, error: OodError) -> None:
         self._error = error
 
     def render(self, request: WebRequest) -> bytes:
-        return refuse(request, self._error)
+        return error_response(request, self._error)

@@ -12,7 +12,7 @@ from twisted.internet.interfaces import IReactorSocket, IReactorTime
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
-from ood.api.follow import cut_off
+from ood.api.follow import abort_response
 from ood.api.guard import BODY_BYTES_MAX, LimitedRequest
 from ood.api.public.page import LOGIN_PATH
 from ood.api.service import ApiService
@@ -36,7 +36,7 @@ HEARTBEAT_SECONDS = 15
 HEARTBEATS = {LINES_TYPE: b" ", TEXT_TYPE: b"\n"}
 """Bytes that don't change a stream's meaning, by media type. The event stream has its own."""
 
-SITE = App(
+WEB_INTERFACE_APP = App(
     type=PROXY,
     running=True,
     https="only",
@@ -81,7 +81,7 @@ class PublicRequest(LimitedRequest):
         """Keep a silent stream open through other proxies, as long as its domain is served."""
         untyped: Any = self
         if untyped.site.resource.domain != domain:
-            cut_off(self)
+            abort_response(self)
         elif self.chunked and self.sentLength == self._sent_at_last_tick:
             media_type = self.responseHeaders.getRawHeaders("content-type", [""])[0]
             untyped.write(HEARTBEATS.get(media_type.partition(";")[0], b""))
@@ -115,14 +115,16 @@ class PublicListener(MultiService):
         if document.settings.web_domain and not self._upstreams:
             self._listen()
 
-    def with_site(self, document: Document) -> Document:
+    def with_web_interface(self, document: Document) -> Document:
         """Return the document for edges and certificates, with a site named after the domain."""
         domain = document.settings.web_domain
         if domain is None:
             return document
-        site = replace(SITE, upstreams=self._upstreams, allow=document.settings.web_allow)
+        app = replace(
+            WEB_INTERFACE_APP, upstreams=self._upstreams, allow=document.settings.web_allow
+        )
         # Of two sites with the same host, the first gets its requests.
-        return replace(document, apps={domain: site, **document.without_app(domain).apps})
+        return replace(document, apps={domain: app, **document.without_app(domain).apps})
 
     def _listen(self) -> None:
         sock = socket.socket(socket.AF_UNIX)

@@ -37,7 +37,7 @@ _TYPES = {
 }
 
 
-def typed(
+def json_type(
     schema: Schema, allowed: str, problem: str = WRONG, valid: Callable[[Any], bool] | None = None
 ) -> ValueType:
     """Return a type for JSON values that match the ``type`` in ``schema`` and satisfy ``valid``.
@@ -58,7 +58,7 @@ def typed(
 
 
 def one_of(*words: str) -> ValueType:
-    return typed({**TEXT, "enum": list(words)}, ", ".join(words), valid=words.__contains__)
+    return json_type({**TEXT, "enum": list(words)}, ", ".join(words), valid=words.__contains__)
 
 
 def whole_number(least: int, most: int) -> ValueType:
@@ -78,14 +78,14 @@ def whole_number(least: int, most: int) -> ValueType:
     return ValueType(parse, f"a whole number from {least} to {most}", schema)
 
 
-ANY_TEXT = typed(TEXT, "a string")
+ANY_TEXT = json_type(TEXT, "a string")
 
 _TRUTH = one_of("true", "false")
 FLAG = replace(_TRUTH, parse=lambda text: _TRUTH.parse(text) == "true")
 
 
 @dataclass(frozen=True)
-class Parameter:
+class QueryParameter:
     """A parameter of the query string."""
 
     name: str
@@ -94,7 +94,7 @@ class Parameter:
     default: Any = None
 
 
-def read_query(request: WebRequest, parameters: Sequence[Parameter]) -> dict[str, Any]:
+def read_query(request: WebRequest, parameters: Sequence[QueryParameter]) -> dict[str, Any]:
     """Return the values of all ``parameters`` by name.
 
     :raises InvalidError: with all errors.
@@ -113,7 +113,7 @@ def read_query(request: WebRequest, parameters: Sequence[Parameter]) -> dict[str
 
 
 @dataclass(frozen=True)
-class Body:
+class RequestBody:
     """A JSON object in a request.
 
     :ivar name: the name of its schema in the OpenAPI document.
@@ -180,7 +180,7 @@ def json_body(request: WebRequest) -> Mapping[str, Any]:
     return value
 
 
-def parse_order(body: Mapping[str, Any], kind: type[T]) -> T:
+def parse_struct(body: Mapping[str, Any], kind: type[T]) -> T:
     """Convert a request's body to a struct.
 
     :raises InvalidError: the body is invalid.

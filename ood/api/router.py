@@ -18,20 +18,20 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.web.server import NOT_DONE_YET
 
-from ood.api.browser import check_role, requester
+from ood.api.browser import caller_of, check_role
 from ood.api.follow import when_streaming
 from ood.api.operation import Operation, Role
 from ood.api.problems import (
     InternalError,
-    MethodError,
+    MethodNotAllowedError,
     NoRouteError,
-    TooManyError,
+    TooManyRequestsError,
     WebRequest,
-    answer,
-    refuse,
+    error_response,
+    json_response,
 )
-from ood.api.sessions import READ_ONLY_REQUESTS_MAX, REQUESTS_MAX, Grantee
-from ood.api.turns import Turns
+from ood.api.sessions import READ_ONLY_REQUESTS_MAX, REQUESTS_MAX, LimitedCaller
+from ood.api.turns import ClientQueues
 from ood.common.atomic import FULL_ERRORS
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError, UnavailableError
@@ -72,11 +72,11 @@ class Router(LeafResource):
             )
             for operation, handler in routes
         ]
-        self._turns = Turns("requests of this kind", REQUESTS_MAX)
+        self._turns = ClientQueues("requests of this kind", REQUESTS_MAX)
         self._shared: defaultdict[str, DeferredLock] = defaultdict(DeferredLock)
         self._running: Counter[str] = Counter()
 
-    def knows(self, request: WebRequest) -> bool:
+    def has_route(self, request: WebRequest) -> bool:
         with suppress(OodError):
             return bool(self._find(request))
         return False
@@ -86,9 +86,9 @@ class Router(LeafResource):
             operation, handler, parameters = self._find(request)
             check_role(request, operation.role)
         except OodError as error:
-            return refuse(request, error)
+            return error_response(request, error)
         work = partial(_call, handler, request, parameters, operation)
-        who = requester(request)
+        who = caller_of(request)
         if who.is_admin:
             return respond(request, work())
         if operation.costly:
@@ -100,9 +100,11 @@ class Router(LeafResource):
     ) -> bytes | None:
         """Limit the operations of all but administrators; they go on after a disconnection."""
         if self._running[name] >= REQUESTS_MAX:
-            raise TooManyError(f"{name} has too many requests in progress", "try again in a minute")
+            raise TooManyRequestsError(
+                f"{name} has too many requests in progress", "try again in a minute"
+            )
         if self._running.total() >= READ_ONLY_REQUESTS_MAX:
-            raise TooManyError("too many requests are in progress", "try again in a minute")
+            raise TooManyRequestsError("too many requests are in progress", "try again in a minute")
         self._running[name] += 1
         try:
             return await work()
@@ -118,7 +120,7 @@ class Router(LeafResource):
         """
         gone: list[Failure] = []
         _ = request.notifyFinish().addErrback(gone.append)
-        async with self._turns.of((path, requester(request).name)), self._shared[path]:
+        async with self._turns.turn((path, caller_of(request).name)), self._shared[path]:
             if gone:
                 return None
             over: Deferred[None] = Deferred()
@@ -138,7 +140,7 @@ class Router(LeafResource):
         """Return the handler for ``request``; HEAD is treated like GET.
 
         :raises NoRouteError: the path doesn't exist.
-        :raises MethodError: the path doesn't support this method.
+        :raises MethodNotAllowedError: the path doesn't support this method.
         """
         segments = [part.decode("utf-8") for part in request.postpath] or [""]
         if len(segments) > 1 and not segments[-1]:
@@ -153,7 +155,7 @@ class Router(LeafResource):
                 allowed |= methods
         path = request.path.decode("utf-8", "replace")
         if allowed:
-            raise MethodError(f"{path} does not take {method}", tuple(sorted(allowed)))
+            raise MethodNotAllowedError(f"{path} does not take {method}", tuple(sorted(allowed)))
         raise NoRouteError(f"there is no {path} here", "see /openapi.json")
 
 
@@ -181,7 +183,7 @@ async def _call(
     named, status = dict(parameters), operation.status
     with suppress(KeyError, ValueError):  # no app has an invalid name
         named["app"] = parse_name(named["app"])
-    if isinstance(who := requester(request), Grantee):
+    if isinstance(who := caller_of(request), LimitedCaller):
         await request.gate.admit(request, who, operation, named.get("app"))
     try:
         result = await handler(request, **named)
@@ -194,7 +196,7 @@ async def _call(
         return b""
     if result is None or isinstance(result, bytes):
         return result
-    return answer(request, status, result)
+    return json_response(request, status, result)
 
 
 def _failed(failure: Failure, request: WebRequest) -> bytes | None:
@@ -202,7 +204,7 @@ def _failed(failure: Failure, request: WebRequest) -> bytes | None:
     if isinstance(error, OSError) and error.errno in FULL_ERRORS:
         error = UnavailableError("the disk is full", "free some space, then try again", 0)
     if isinstance(error, OodError):
-        return refuse(request, error)
+        return error_response(request, error)
     if isinstance(error, CancelledError):
         return None
     return report_bug(failure, request)
@@ -210,7 +212,9 @@ def _failed(failure: Failure, request: WebRequest) -> bytes | None:
 
 def report_bug(failure: Failure, request: WebRequest) -> bytes:
     _log.failure("{path} failed", failure=failure, path=request.path)
-    return refuse(request, InternalError("ood failed", "its log has the details; please report it"))
+    return error_response(
+        request, InternalError("ood failed", "its log has the details; please report it")
+    )
 
 
 def respond(

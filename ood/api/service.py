@@ -175,7 +175,7 @@ class ApiService(Service):
         # The reactor uses its own duplicate of the descriptor.
         self._sock.close()
 
-    def review(self, may_stay: Callable[[Any], bool]) -> None:
+    def prune_connections(self, may_stay: Callable[[Any], bool]) -> None:
         """Abort connections for which ``may_stay`` returns False, even if they are busy."""
         self._connections.abort(may_stay)
 

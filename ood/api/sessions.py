@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.follow import cut_off
-from ood.api.problems import TooManyError, WebRequest
+from ood.api.follow import abort_response
+from ood.api.problems import TooManyRequestsError, WebRequest
 
 SECRET_BYTES = 32
 """Random bytes of a code, a cookie and a key."""
@@ -35,14 +35,14 @@ READ_ONLY_REQUESTS_MAX = 96
 
 
 @dataclass(frozen=True)
-class LogIn:
+class SessionSecrets:
     """A session's two secrets, issued to a browser at login."""
 
     cookie: str
     key: str
 
 
-class Who(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class Caller(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A session's user.
 
     :ivar name: empty for a login with the token, or a link made with it.
@@ -56,10 +56,10 @@ class Who(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def is_admin(self) -> bool:
-        return not (self.read_only or isinstance(self, Grantee))
+        return not (self.read_only or isinstance(self, LimitedCaller))
 
 
-class Grantee(Who, frozen=True, kw_only=True):
+class LimitedCaller(Caller, frozen=True, kw_only=True):
     """A user or token that is limited to some apps: their viewer, or else their developer.
 
     :ivar grants: see :mod:`ood.model.access.grants`.
@@ -68,13 +68,13 @@ class Grantee(Who, frozen=True, kw_only=True):
     grants: tuple[str, ...]
 
 
-class SystemUser(Who, frozen=True, kw_only=True):
+class SystemUser(Caller, frozen=True, kw_only=True):
     """A user of the ``ood`` command, or of a login link that it has made."""
 
     login: str
 
 
-TOKEN_HOLDER = Who()
+TOKEN_HOLDER = Caller()
 """A client with the token, which has all rights."""
 
 
@@ -82,7 +82,7 @@ TOKEN_HOLDER = Who()
 class _Session:
     key: str
     used: float
-    who: Who
+    who: Caller
     public: bool
     requests: set[WebRequest] = field(default_factory=set)
 
@@ -105,13 +105,13 @@ class Sessions:
     def __init__(self, clock: IReactorTime, token: str) -> None:
         self._now = clock.seconds
         self._token = token
-        self._codes: dict[bytes, tuple[float, Who]] = {}
+        self._codes: dict[bytes, tuple[float, Caller]] = {}
         self._sessions: dict[bytes, _Session] = {}
 
     def __len__(self) -> int:
         return len(self._sessions)
 
-    def make_code(self, who: Who = TOKEN_HOLDER) -> str:
+    def make_code(self, who: Caller = TOKEN_HOLDER) -> str:
         """Return a code that allows one browser to log in, once, as the user who asks for it."""
         self._codes = {code: held for code, held in self._codes.items() if held[0] > self._now()}
         while len(self._codes) >= CODES_MAX:
@@ -120,16 +120,16 @@ class Sessions:
         self._codes[digest_of(code)] = self._now() + CODE_SECONDS, who
         return code
 
-    def use_code(self, code: str) -> LogIn | None:
+    def use_code(self, code: str) -> SessionSecrets | None:
         """Log in with a code; return None if it is wrong, used or expired."""
         held = self._codes.pop(digest_of(code), None)
         return self.begin(held[1]) if held is not None and held[0] > self._now() else None
 
-    def use_token(self, token: str) -> LogIn | None:
+    def use_token(self, token: str) -> SessionSecrets | None:
         """Log in with the API's token; return None if it is wrong."""
         return self.begin(TOKEN_HOLDER) if _same(token, self._token) else None
 
-    def authenticate(self, cookie: str, key: str, *, public: bool = False) -> Who | None:
+    def authenticate(self, cookie: str, key: str, *, public: bool = False) -> Caller | None:
         """Return the user of the session that matches both secrets, if any, and record activity."""
         self._forget_idle()
         session = self._sessions.get(digest_of(cookie))
@@ -138,10 +138,10 @@ class Sessions:
         session.used = self._now()
         return session.who
 
-    def admit(self, cookie: str, request: WebRequest) -> None:
+    def track_request(self, cookie: str, request: WebRequest) -> None:
         """Tie a request to its session: it counts as use, and doesn't outlast the session.
 
-        :raises TooManyError: its user has too many in progress.
+        :raises TooManyRequestsError: its user has too many in progress.
         """
         session = self._sessions[digest_of(cookie)]
         who, sessions = session.who, self._sessions.values()
@@ -151,7 +151,9 @@ class Sessions:
             who.read_only and read_only >= READ_ONLY_REQUESTS_MAX
         ):
             whose = f"{who.name} has" if own >= REQUESTS_MAX else "read-only users have"
-            raise TooManyError(f"{whose} too many requests in progress", "close some browser tabs")
+            raise TooManyRequestsError(
+                f"{whose} too many requests in progress", "close some browser tabs"
+            )
 
         def ended(_result: object) -> None:
             session.requests.discard(request)
@@ -178,9 +180,9 @@ class Sessions:
     def _end(self, digest: bytes, answering: WebRequest = None) -> None:
         session = self._sessions.pop(digest, None)
         for request in () if session is None else session.requests - {answering}:
-            cut_off(request)
+            abort_response(request)
 
-    def begin(self, who: Who, *, public: bool = False) -> LogIn:
+    def begin(self, who: Caller, *, public: bool = False) -> SessionSecrets:
         """Create a session for an authenticated user.
 
         :param public: whether it is valid only on the public domain, or only elsewhere.
@@ -188,7 +190,9 @@ class Sessions:
         self._forget_idle()
         if len(own := self._of(who.name)) >= SESSIONS_MAX:
             self._end(min(own, key=lambda digest: self._last_use(self._sessions[digest])))
-        made = LogIn(secrets.token_urlsafe(SECRET_BYTES), secrets.token_urlsafe(SECRET_BYTES))
+        made = SessionSecrets(
+            secrets.token_urlsafe(SECRET_BYTES), secrets.token_urlsafe(SECRET_BYTES)
+        )
         self._sessions[digest_of(made.cookie)] = _Session(made.key, self._now(), who, public)
         return made
 

@@ -32,11 +32,11 @@ def _layout(key: Key) -> dict[str, Any]:
         "needsBuild": key.needs_build,
         "secret": key.secret,
         "forDevelopers": key.for_developers,
-        "parts": _parts(key),
+        "parts": _merge_unit(key),
     }
 
 
-def _parts(key: Key) -> str | None:
+def _merge_unit(key: Key) -> str | None:
     """Return the parts of a value that two users can change independently, if it has any."""
     if key.kind.entries:
         return "entries"

@@ -16,26 +16,26 @@ from twisted.web.resource import IResource
 from twisted.web.server import Site
 
 from ood.actionlog import ActionLog
-from ood.api.access.gate import Gate
-from ood.api.access.grants import Grants
-from ood.api.access.tokens import Tokens
-from ood.api.actions import recorded
+from ood.api.access.gate import AppAuthorizer
+from ood.api.access.grants import AppGrants
+from ood.api.access.tokens import TokenStore
+from ood.api.actions import with_action_log
 from ood.api.adminpage import AdminPage
 from ood.api.downloads import MOUNT, Downloads
 from ood.api.eventstream import EventStreams
-from ood.api.guard import Guard, LimitedRequest, Mount
+from ood.api.guard import AuthenticatingRoot, LimitedRequest, Mount
 from ood.api.openapi import openapi_document
 from ood.api.operation import Dispatcher, Operation, Role
 from ood.api.operations import OPERATIONS
 from ood.api.operations.apps import AppHandlers
 from ood.api.operations.backups import BackupHandlers, MoveHandlers
-from ood.api.operations.breakins import BreakInHandlers
+from ood.api.operations.breakins import IncidentHandlers
 from ood.api.operations.certificates import CertificateHandlers
 from ood.api.operations.clones import CloneHandlers
-from ood.api.operations.cluster import AddressHandlers, ClusterAccess, ClusterHandlers
+from ood.api.operations.cluster import ClusterAccess, ClusterHandlers, FloatingIpHandlers
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.monitoring import MonitoringHandlers, SearchLog
-from ood.api.operations.page import PageHandlers
+from ood.api.operations.page import WebInterfaceHandlers
 from ood.api.operations.plans import PlanHandlers
 from ood.api.operations.problems import ProblemHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
@@ -44,25 +44,25 @@ from ood.api.operations.service import ServiceHandlers
 from ood.api.operations.snapshots import SnapshotHandlers
 from ood.api.operations.tokens import TokenHandlers
 from ood.api.problems import WebRequest
-from ood.api.public.accounts import Accounts
-from ood.api.public.guard import PublicGuard
+from ood.api.public.accounts import PublicAccounts
+from ood.api.public.guard import PublicRoot
 from ood.api.public.page import PublicPage
 from ood.api.router import Handler, Router
 from ood.api.sessions import Sessions
 from ood.api.snapshot import Plain
 from ood.api.transcript import with_transcript
 from ood.api.uploads import Uploads
-from ood.api.users import Users
+from ood.api.users import UserStore
 from ood.common.background import InThread
 from ood.events import EventBus
-from ood.interfaces import IBuilds, ICertificateAdmin, IController, IHistory, IStore
+from ood.interfaces import IBuilds, ICertificateAdmin, IController, IStatsHistory, IStore
 from ood.interfaces.backups import IBackups, IMoves
-from ood.interfaces.breakins import IBreakIns
+from ood.interfaces.breakins import IIncidentCommands
 from ood.interfaces.clones import IClones
 from ood.interfaces.data import IDatabaseAdmin
 from ood.interfaces.problems import IProblems
 from ood.interfaces.renames import IRenames
-from ood.interfaces.storage import ISnapshotAdmin, IStorageReports
+from ood.interfaces.storage import ISnapshotCommands, IStorageReports
 from ood.model.monitoring.resources import MachineUsage
 
 IDLE_SECONDS = 60
@@ -72,7 +72,7 @@ NO_MOUNTS: Mapping[str, Mount] = MappingProxyType({})
 
 
 @dataclass(frozen=True)
-class PageFiles:
+class WebInterfaceFiles:
     """Files of the web page.
 
     :ivar users: the file of users.
@@ -91,7 +91,7 @@ class PageFiles:
 
 NO_CLUSTER = ClusterAccess()
 """A machine that can't create or join a cluster."""
-NO_FILES = PageFiles()
+NO_FILES = WebInterfaceFiles()
 """No users, and no uploads."""
 
 
@@ -124,21 +124,21 @@ class Api:
         *,
         store: IStore | None = None,
         certificates: ICertificateAdmin | None = None,
-        history: IHistory | None = None,
+        history: IStatsHistory | None = None,
         actions: ActionLog | None = None,
         builds: IBuilds | None = None,
         databases: IDatabaseAdmin | None = None,
-        break_ins: IBreakIns | None = None,
+        incidents: IIncidentCommands | None = None,
         search: SearchLog | None = None,
         backups: IBackups | None = None,
         clones: IClones | None = None,
         renames: IRenames | None = None,
-        snapshots: ISnapshotAdmin | None = None,
+        snapshots: ISnapshotCommands | None = None,
         storage: IStorageReports | None = None,
         moves: IMoves | None = None,
         problems: IProblems | None = None,
         usage: Callable[[], MachineUsage] | None = None,
-        page: PageFiles = NO_FILES,
+        page: WebInterfaceFiles = NO_FILES,
         events: EventBus | None = None,
         clock: IReactorTime | None = None,
         tls_hosts: frozenset[str] = frozenset(),
@@ -157,13 +157,13 @@ class Api:
         }
         self.streams = EventStreams(controller, events or EventBus(), clock, extras=self.extras)
         self.sessions = sessions = Sessions(clock, token)
-        self.users = users = Users(page.users, clock, page.in_thread)
-        self.accounts = Accounts(users)
-        self.tokens = Tokens(page.tokens, clock)
-        self.grants = Grants(controller, store)
+        self.users = users = UserStore(page.users, clock, page.in_thread)
+        self.accounts = PublicAccounts(users)
+        self.tokens = TokenStore(page.tokens, clock)
+        self.grants = AppGrants(controller, store)
         self._uploads = Uploads(page.uploads, clock, page.certificates)
         self._downloads = Downloads(page.uploads, clock)
-        self.address_handlers = AddressHandlers()
+        self.address_handlers = FloatingIpHandlers()
         self.cluster_handlers = ClusterHandlers(cluster)
         self._groups = (
             MonitoringHandlers(
@@ -183,13 +183,13 @@ class Api:
             RenameHandlers(controller, renames),
             build_handlers,
             ServiceHandlers(controller, openapi_document),
-            PageHandlers(
+            WebInterfaceHandlers(
                 sessions, users, self._uploads, self.grants, accounts=self.accounts, web_url=web_url
             ),
             TokenHandlers(self.tokens, self.grants),
             CertificateHandlers(certificates, self._uploads),
             DatabaseHandlers(controller, databases, self._downloads),
-            BreakInHandlers(controller, break_ins),
+            IncidentHandlers(controller, incidents),
             self.cluster_handlers,
             self.address_handlers,
             BackupHandlers(backups),
@@ -202,15 +202,15 @@ class Api:
             **mounts,
         }
         routes = [
-            (operation, self._placed(operation, getattr(group, operation.name)))
+            (operation, self._with_dispatch(operation, getattr(group, operation.name)))
             for group in self._groups
             for operation in group.operations()
         ]
         if actions is not None:
-            routes = [(route[0], recorded(actions, *route)) for route in routes]
+            routes = [(route[0], with_action_log(actions, *route)) for route in routes]
         router = Router(routes)
-        gate = Gate(self.grants, self._uploads)
-        self.root = Guard(
+        gate = AppAuthorizer(self.grants, self._uploads)
+        self.root = AuthenticatingRoot(
             router,
             token,
             mounts,
@@ -221,11 +221,11 @@ class Api:
             tls_hosts=tls_hosts,
         )
         public_page = PublicPage(sessions, users, self.accounts)
-        self.public_root = PublicGuard(
+        self.public_root = PublicRoot(
             self.root, public_page, token, sessions, tokens=self.tokens, gate=gate
         )
 
-    def _placed(self, operation: Operation, handler: Handler) -> Handler:
+    def _with_dispatch(self, operation: Operation, handler: Handler) -> Handler:
         async def handle(request: WebRequest, **parameters: str) -> object:
             here = partial(handler, request, **parameters)
             if self.dispatcher is None:

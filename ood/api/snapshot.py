@@ -38,14 +38,14 @@ def _change(before: Plain, now: Plain) -> Plain:
     return {**change, "workers": workers} if workers else change
 
 
-class SharedState:
+class StatusTracker:
     """The state last sent to clients."""
 
     def __init__(self) -> None:
         self._apps: dict[str, Plain] = {}
         self._extras: Plain = {}
 
-    def whole(self, app: str | None = None) -> Plain:
+    def full_state(self, app: str | None = None) -> Plain:
         """Return the complete state, or that of one app."""
         named = app is not None
         apps = {name: one for name, one in self._apps.items() if not named or name == app}
@@ -74,7 +74,7 @@ class SharedState:
         return {"full": False, "apps": apps, "removed": removed, **other}
 
 
-def only(change: Plain, app: str) -> Plain | None:
+def change_for_app(change: Plain, app: str) -> Plain | None:
     """Return the part of ``change`` about ``app``, None if there is none."""
     apps = {name: one for name, one in change["apps"].items() if name == app}
     removed = [name for name in change["removed"] if name == app]

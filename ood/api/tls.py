@@ -17,7 +17,7 @@ from ood.model.http.api_tls import ApiTls
 
 
 @implementer(IOpenSSLContextFactory)
-class ClientsWithCertificates:
+class MutualTlsOptions:
     """TLS options of the API's port.
 
     :param tls: the setting.

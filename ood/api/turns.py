@@ -7,10 +7,10 @@ from contextlib import asynccontextmanager
 
 from twisted.internet.defer import DeferredLock
 
-from ood.api.problems import TooManyError
+from ood.api.problems import TooManyRequestsError
 
 
-class Turns:
+class ClientQueues:
     """One queue for each client.
 
     :param what: the work, in the plural, for the error.
@@ -23,14 +23,16 @@ class Turns:
         self._locks: dict[Hashable, DeferredLock] = {}
 
     @asynccontextmanager
-    async def of(self, client: Hashable) -> AsyncIterator[None]:
+    async def turn(self, client: Hashable) -> AsyncIterator[None]:
         """Wait until the client's earlier work is done.
 
-        :raises TooManyError: its queue is full.
+        :raises TooManyRequestsError: its queue is full.
         """
         lock = self._locks.setdefault(client, DeferredLock())
         if lock.locked + len(lock.waiting) >= self._queued_max:
-            raise TooManyError(f"too many {self._what} are in progress", "try again in a minute")
+            raise TooManyRequestsError(
+                f"too many {self._what} are in progress", "try again in a minute"
+            )
         await lock.acquire()
         try:
             yield

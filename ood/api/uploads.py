@@ -16,9 +16,9 @@ from pathlib import Path
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.sessions import Grantee
+from ood.api.sessions import LimitedCaller
 from ood.api.types import UPLOAD_BYTES_MAX
-from ood.common.atomic import remedy, room_bytes
+from ood.common.atomic import unreserved_bytes, write_error_remedy
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, UnavailableError
 
 UPLOADS_MAX = 8
@@ -40,7 +40,7 @@ class _Upload:
     path: Path
     size: int
     used: float
-    owner: Grantee | None
+    owner: LimitedCaller | None
 
 
 class Uploads:
@@ -86,7 +86,7 @@ class Uploads:
             if self._kept is not None and directory.parent == self._kept:
                 shutil.rmtree(directory, ignore_errors=True)
 
-    def begin(self, name: str, size: int, owner: Grantee | None = None) -> tuple[str, Path]:
+    def begin(self, name: str, size: int, owner: LimitedCaller | None = None) -> tuple[str, Path]:
         """Create a file; return its id and path.
 
         :raises InvalidError: with all errors.
@@ -107,7 +107,7 @@ class Uploads:
         try:
             path.parent.mkdir(parents=True, mode=0o700)
             path.touch(mode=0o600)
-            room = room_bytes(os.statvfs(path))
+            room = unreserved_bytes(os.statvfs(path))
         except OSError as error:
             raise _not_written(error) from None
         self._files[key] = _Upload(path, size, self._clock.seconds(), owner)
@@ -116,7 +116,7 @@ class Uploads:
             raise ConflictError(f"there isn't enough disk space for {name}", "free some disk space")
         return key, path
 
-    def _make_room(self, owner: Grantee | None) -> None:
+    def _make_room(self, owner: LimitedCaller | None) -> None:
         oldest = self._clock.seconds() - KEPT_SECONDS
         for key in [key for key, file in self._files.items() if file.used < oldest]:
             self.remove(key, self._files[key].owner)
@@ -124,15 +124,15 @@ class Uploads:
         while len(own := [key for key, file in self._files.items() if file.owner == owner]) >= most:
             self.remove(min(own, key=lambda key: self._files[key].used), owner)
 
-    def is_owner(self, owner: Grantee, path: object) -> bool:
+    def is_owner(self, owner: LimitedCaller, path: object) -> bool:
         return any((file.owner, str(file.path)) == (owner, path) for file in self._files.values())
 
-    def remove(self, key: str, owner: Grantee | None = None) -> None:
+    def remove(self, key: str, owner: LimitedCaller | None = None) -> None:
         """Remove a file, if it still exists."""
         if key in self._files and self._files[key].owner == owner:
             shutil.rmtree(self._files.pop(key).path.parent, ignore_errors=True)
 
-    def add(self, key: str, offset: int, chunk: bytes, owner: Grantee | None = None) -> int:
+    def add(self, key: str, offset: int, chunk: bytes, owner: LimitedCaller | None = None) -> int:
         """Write a chunk of a file; return the file's new size.
 
         :raises OodError: there is no such file, or the chunk doesn't fit.
@@ -154,5 +154,5 @@ class Uploads:
 
 def _not_written(error: OSError) -> UnavailableError:
     return UnavailableError(
-        f"the file can't be saved: {error.strerror}", remedy(error, "see ood's log")
+        f"the file can't be saved: {error.strerror}", write_error_remedy(error, "see ood's log")
     )

@@ -14,10 +14,10 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.api.factors import Factor, Invitation
-from ood.api.problems import TooManyError
-from ood.api.sessions import Grantee, Who
-from ood.api.turns import Turns
+from ood.api.factors import SecondFactor, UserInvitation
+from ood.api.problems import TooManyRequestsError
+from ood.api.sessions import Caller, LimitedCaller
+from ood.api.turns import ClientQueues
 from ood.common.atomic import replace_file
 from ood.common.background import InThread
 from ood.errors import Fault, InvalidError, NotFoundError, StartupError
@@ -36,17 +36,17 @@ PENDING_MAX = 64
 """Maximum number of one system user's logins in progress; each keeps a connection."""
 
 
-class _Entry(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+class _StoredUser(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """:ivar grants: None if the user isn't limited to some apps."""
 
     password: str
     read_only: bool = False
     grants: tuple[str, ...] | None = None
-    factor: Factor | None = None
-    invitation: Invitation | None = None
+    factor: SecondFactor | None = None
+    invitation: UserInvitation | None = None
 
 
-def _for_file(entry: _Entry) -> _Entry:
+def _for_file(entry: _StoredUser) -> _StoredUser:
     """Put a limited user's role before the hash, so that no older ood lets that user log in.
 
     It would ignore ``grants``, and drop them when it writes the file.
@@ -57,14 +57,14 @@ def _for_file(entry: _Entry) -> _Entry:
     return replace(entry, password=f"{role}:{entry.password}", read_only=True)
 
 
-def _from_file(entry: _Entry) -> _Entry:
+def _from_file(entry: _StoredUser) -> _StoredUser:
     role, _, hashed = entry.password.rpartition(":")
     if not role:
         return entry
     return replace(entry, password=hashed, read_only=role != "developer", grants=entry.grants or ())
 
 
-class Users:
+class UserStore:
     """:param path: the users file; None disables persistence.
     :raises StartupError: the file can't be read.
     """
@@ -78,9 +78,9 @@ class Users:
         self._clock = clock
         self._in_thread = in_thread
         self._hashing = DeferredLock()  # each hash takes a processor, and 16 MB
-        self._turns = Turns("logins", WAITING_MAX + 1)
+        self._turns = ClientQueues("logins", WAITING_MAX + 1)
         self._pending: Counter[object] = Counter()
-        self._entries: dict[str, _Entry] = {}
+        self._entries: dict[str, _StoredUser] = {}
         self.read()
 
     def read(self) -> None:
@@ -91,7 +91,7 @@ class Users:
         path = self._path
         if path is not None and path.exists():
             try:
-                entries = msgspec.json.decode(path.read_bytes(), type=dict[str, _Entry])  # noqa: TID251 - ood's own record
+                entries = msgspec.json.decode(path.read_bytes(), type=dict[str, _StoredUser])  # noqa: TID251 - ood's own record
             except (OSError, msgspec.MsgspecError) as error:
                 raise StartupError(
                     f"can't read the web interface's users from {path}: {error}",
@@ -99,15 +99,15 @@ class Users:
                 ) from None
             self._entries = {name: _from_file(entry) for name, entry in entries.items()}
 
-    def listed(self) -> list[Who]:
+    def listed(self) -> list[Caller]:
         return [self.who(name) for name in sorted(self._entries)]
 
-    def who(self, name: str) -> Who:
+    def who(self, name: str) -> Caller:
         """Return an existing user with all limits, as a session needs it."""
         entry = self._entries[name]
         if entry.grants is None:
-            return Who(name=name, read_only=entry.read_only)
-        return Grantee(name=name, read_only=entry.read_only, grants=entry.grants)
+            return Caller(name=name, read_only=entry.read_only)
+        return LimitedCaller(name=name, read_only=entry.read_only, grants=entry.grants)
 
     async def put(
         self,
@@ -115,16 +115,16 @@ class Users:
         password: str | None,
         read_only: bool | None,
         grants: tuple[str, ...] | msgspec.UnsetType | None = msgspec.UNSET,
-    ) -> Who:
+    ) -> Caller:
         """Add a user, or change one; None leaves password or role unchanged.
 
         :param grants: None gives access to the whole server.
         :raises InvalidError: with all errors.
         """
         self._check_change(name, password)
-        stored = "" if password is None else await self.hashed(password)
+        stored = "" if password is None else await self.hash_password(password)
         self._check_change(name, password)  # another change may have come first
-        known = self._entries.get(name, _Entry(password=stored))
+        known = self._entries.get(name, _StoredUser(password=stored))
         entry = replace(
             known,
             password=stored or known.password,
@@ -137,18 +137,18 @@ class Users:
     def __contains__(self, name: str) -> bool:
         return name in self._entries
 
-    def factor(self, name: str) -> Factor | None:
+    def factor(self, name: str) -> SecondFactor | None:
         return self._entries[name].factor if name in self else None
 
-    def invitations(self) -> dict[str, Invitation]:
+    def invitations(self) -> dict[str, UserInvitation]:
         return {name: entry.invitation for name, entry in self._entries.items() if entry.invitation}
 
     def set_factor(
         self,
         name: str,
-        factor: Factor | None,
+        factor: SecondFactor | None,
         *,
-        invitation: Invitation | None = None,
+        invitation: UserInvitation | None = None,
         hashed: str = "",
     ) -> None:
         """Replace a user's second factor and invitation, and with ``hashed`` the password."""
@@ -163,7 +163,7 @@ class Users:
             name, password, known=name in self._entries, full=len(self._entries) >= USERS_MAX
         )
 
-    async def hashed(self, password: str) -> str:
+    async def hash_password(self, password: str) -> str:
         salt = secrets.token_bytes(SALT_BYTES)
         made: str = await self._in_thread(make_hash, password.encode(), salt)
         return made
@@ -174,29 +174,29 @@ class Users:
             raise NotFoundError(f"there is no user {name}", "see: ood user list")
         self._save({key: entry for key, entry in self._entries.items() if key != name})
 
-    def _save(self, entries: Mapping[str, _Entry]) -> None:
+    def _save(self, entries: Mapping[str, _StoredUser]) -> None:
         if self._path is not None:
             stored = {name: _for_file(entry) for name, entry in entries.items()}
             replace_file(self._path, msgspec.json.format(msgspec.json.encode(stored), indent=2))
         self._entries = dict(entries)
 
-    async def check(self, name: str, password: str, source: object) -> Who | None:
+    async def check(self, name: str, password: str, source: object) -> Caller | None:
         """Return the user; None, after a delay, if name or password is wrong.
 
         Each source gets one guess at a time for each name, so that guessing is slow, but delays no
         other user, nor the same user from another source.
 
         :param source: the system user who has connected, or else the address.
-        :raises TooManyError: too many logins are queued.
+        :raises TooManyRequestsError: too many logins are queued.
         """
         if self._pending[source] >= PENDING_MAX:
-            raise TooManyError("too many logins are in progress", "try again in a minute")
+            raise TooManyRequestsError("too many logins are in progress", "try again in a minute")
         known = name if name in self._entries else ""  # others may be mistyped passwords
         self._pending[source] += 1
         try:
-            async with self._turns.of((source, known)):
+            async with self._turns.turn((source, known)):
                 entry = self._entries.get(name)
-                if entry is None or not await self._is_right(entry, password):
+                if entry is None or not await self._password_matches(entry, password):
                     entry = None
                     who = known or "an unknown user"
                     self.log.warn("wrong login as {who} from {source}", who=who, source=source)
@@ -206,7 +206,7 @@ class Users:
         # The user may have been changed or removed meanwhile.
         return self.who(name) if entry is not None and self._entries.get(name) == entry else None
 
-    async def _is_right(self, entry: _Entry, password: str) -> bool:
+    async def _password_matches(self, entry: _StoredUser, password: str) -> bool:
         if len(password) > PASSWORD_BYTES[1]:
             return False
         async with self._hashing:

@@ -9,16 +9,16 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from ood.audit.core.scan import ScanError, ScanOrder
+from ood.audit.core.scan import ScanError, ScanRequest
 from ood.common import userfiles
 from ood.deploy.core.pinning import LOCK_BYTES_MAX, locked_versions, yarn_entries
 from ood.detect.building.managers import LOCK_FILES
-from ood.detect.building.workspaces import commands, members, patterns
-from ood.detect.core.project import BrokenPackageError, Project, texts
-from ood.detect.directory import Directory
+from ood.detect.building.workspaces import expand_scripts, members, patterns
+from ood.detect.core.project import BrokenPackageError, Project, string_entries
+from ood.detect.directory import DiskFiles
 from ood.model.security.vulnerabilities import PACKAGE_NAME
 from ood.model.values import semver
-from ood.system.command import package as manifest_of
+from ood.system.command import read_manifest as manifest_of
 
 PACKAGES_MAX = 20_000
 """Most packages of a site: the largest known apps have 4,000."""
@@ -32,7 +32,7 @@ Package = tuple[str, str]
 _WORD = re.compile(r"[\w@./-]+")
 
 
-def installed(order: ScanOrder) -> dict[Package, bool]:
+def installed_packages(order: ScanRequest) -> dict[Package, bool]:
     """Return a site's public packages, each with whether only development tools use it.
 
     A package that nothing declares counts as used.
@@ -42,7 +42,7 @@ def installed(order: ScanOrder) -> dict[Package, bool]:
     directory = os.path.realpath(order.directory)
     if not os.access(directory, os.R_OK | os.X_OK):
         raise ScanError("the app's user can't read the app's directory")
-    project = Project(Directory(Path(directory)))
+    project = Project(DiskFiles(Path(directory)))
     try:
         declared, tools = project.dependencies, project.development
         words = _start_words(project, order)
@@ -63,7 +63,7 @@ def installed(order: ScanOrder) -> dict[Package, bool]:
         tree.add(tree.resolved(place, needed), development=False)
     tree.add(tree.resolved(directory, tools), development=True)
     for place in inner:
-        own_tools = texts(manifest_of(place).get("devDependencies"))
+        own_tools = string_entries(manifest_of(place).get("devDependencies"))
         tree.add(tree.resolved(place, own_tools), development=True)
     for place in (directory, *inner):
         tree.add(tree.unknown(_children(place)), development=False)
@@ -72,7 +72,7 @@ def installed(order: ScanOrder) -> dict[Package, bool]:
     return tree.packages
 
 
-def locked(order: ScanOrder) -> set[Package]:
+def locked_packages(order: ScanRequest) -> set[Package]:
     """Return what a release's lock files name, including the tools removed after its build."""
     directory, found = Path(order.directory), set[Package]()
     for place in (directory, *directory.parents):
@@ -86,12 +86,12 @@ def locked(order: ScanOrder) -> set[Package]:
     }
 
 
-def _start_words(project: Project, order: ScanOrder) -> list[str]:
+def _start_words(project: Project, order: ScanRequest) -> list[str]:
     """Return the words of the command that starts a site, and of the scripts that it runs."""
     script = order.script or "start"
-    text = " ".join((script, *order.arguments, commands(project, f"pre{script}", script)))
+    text = " ".join((script, *order.arguments, expand_scripts(project, f"pre{script}", script)))
     if (content := project.text(script)).startswith("#!/bin/"):
-        text += f" {content} {commands(project, *_WORD.findall(content))}"
+        text += f" {content} {expand_scripts(project, *_WORD.findall(content))}"
     relative = os.path.relpath(os.path.join(order.directory, script), order.directory)
     return [relative, *_WORD.findall(text)]
 
@@ -128,10 +128,10 @@ def _visible(directory: str) -> list[str]:
 
 def _needs(manifest: Mapping[str, Any]) -> Iterator[str]:
     """Yield a package's dependencies; its optional peers are used only if the site has them."""
-    yield from texts(manifest.get("dependencies"))
-    yield from texts(manifest.get("optionalDependencies"))
+    yield from string_entries(manifest.get("dependencies"))
+    yield from string_entries(manifest.get("optionalDependencies"))
     optional = manifest.get("peerDependenciesMeta")
-    for name in texts(manifest.get("peerDependencies")):
+    for name in string_entries(manifest.get("peerDependencies")):
         if not isinstance(optional, dict) or name not in optional:
             yield name
 
@@ -169,7 +169,7 @@ class _Tree:
         """Whether a command names a package, one of its files, or one of its programs."""
         programs = {name.rpartition("/")[2]}
         for path in self.resolved(directory, [name]):
-            programs |= texts(manifest_of(path).get("bin")).keys()
+            programs |= string_entries(manifest_of(path).get("bin")).keys()
         return any(
             f"{word.rpartition(f'{MODULES}/')[2]}/".startswith(f"{name}/")
             or word.rpartition(".bin/")[2] in programs

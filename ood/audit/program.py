@@ -9,9 +9,9 @@ from contextlib import suppress
 
 from ood.audit.core import advisories
 from ood.audit.core.npmrc import Registry, registry_of
-from ood.audit.core.scan import Affected, Scan, ScanError, ScanOrder
-from ood.audit.installed import Package, installed, locked
-from ood.audit.registries import Client, NoAdvisoriesError, settings_of
+from ood.audit.core.scan import AffectedPackage, ScanError, ScanRequest, ScanResult
+from ood.audit.installed import Package, installed_packages, locked_packages
+from ood.audit.registries import NoAdvisoriesError, RegistryClient, npm_settings
 from ood.model.security.vulnerabilities import SEVERITIES
 from ood.system.program_protocol import HelperProgramError
 
@@ -21,7 +21,7 @@ VERSIONS_SECONDS_MAX = 60.0
 """Time for looking up fixed versions; the gravest holes come first."""
 
 
-def main(request: ScanOrder) -> Scan:
+def main(request: ScanRequest) -> ScanResult:
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
     try:
         return scan(request)
@@ -29,21 +29,21 @@ def main(request: ScanOrder) -> Scan:
         raise HelperProgramError(str(error)) from None
 
 
-def scan(order: ScanOrder) -> Scan:
+def scan(order: ScanRequest) -> ScanResult:
     """Check a site's packages; each registry learns only of those that come from it.
 
     :raises ScanError: its packages or registries are unknown.
     """
-    present = {} if order.is_static else installed(order)
-    packages = dict.fromkeys(locked(order), True) | present
+    present = {} if order.is_static else installed_packages(order)
+    packages = dict.fromkeys(locked_packages(order), True) | present
     if not packages:
-        return Scan()
-    settings = settings_of(order)
-    client, main_registry = Client(settings, order.env), registry_of(settings, "")
+        return ScanResult()
+    settings = npm_settings(order)
+    client, main_registry = RegistryClient(settings, order.env), registry_of(settings, "")
     by_registry: dict[Registry, dict[Package, bool]] = {}
     for package, development in packages.items():
         by_registry.setdefault(registry_of(settings, package[0]), {})[package] = development
-    affected: list[Affected] = []
+    affected: list[AffectedPackage] = []
     skipped: set[str] = set()
     unanswered: set[str] = set()
     fault = ""
@@ -57,7 +57,7 @@ def scan(order: ScanOrder) -> Scan:
             else:
                 fault = str(error)
                 unanswered |= {"@".join(package) for package in own}
-    return Scan(
+    return ScanResult(
         packages=len(present or packages),
         affected=tuple(affected),
         unanswered=frozenset(unanswered),
@@ -67,11 +67,11 @@ def scan(order: ScanOrder) -> Scan:
 
 
 def _check(
-    client: Client,
+    client: RegistryClient,
     registry: Registry,
     packages: Mapping[Package, bool],
     present: Collection[Package],
-) -> tuple[list[Affected], str]:
+) -> tuple[list[AffectedPackage], str]:
     """Return the affected ones among a registry's packages, and why their fixes are unknown.
 
     :param present: the packages on disk; for the others, only malware counts.
@@ -93,7 +93,7 @@ def _check(
     except ScanError as error:
         more, published, fault = {}, {}, str(error)
     return [
-        advisories.affected(
+        advisories.describe_affected(
             name,
             version,
             (*answer[name], *more.get(name, ())),
@@ -104,13 +104,15 @@ def _check(
     ], fault
 
 
-def _applies(answer: advisories.Answer, package: Package, present: Collection[Package]) -> bool:
+def _applies(
+    answer: advisories.AdvisoriesByPackage, package: Package, present: Collection[Package]
+) -> bool:
     entries = answer.get(package[0], ())
     relevant = (entry for entry in entries if entry.is_malware or package in present)
-    return bool(advisories.applying(relevant, package[1]))
+    return bool(advisories.matching_advisories(relevant, package[1]))
 
 
-def _urgency(entries: Sequence[advisories.Entry], *, development: bool) -> tuple[bool, int]:
+def _urgency(entries: Sequence[advisories.AdvisoryRange], *, development: bool) -> tuple[bool, int]:
     return min(
         (development and not entry.is_malware, SEVERITIES.index(entry.advisory().severity))
         for entry in entries

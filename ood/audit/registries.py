@@ -17,10 +17,10 @@ from typing import Any, TypeVar
 import msgspec
 
 from ood.audit.core import npmrc
-from ood.audit.core.advisories import Answer, Entry, printable
+from ood.audit.core.advisories import AdvisoriesByPackage, AdvisoryRange, printable
 from ood.audit.core.npmrc import Registry
-from ood.audit.core.scan import ScanError, ScanOrder
-from ood.detect.directory import Directory
+from ood.audit.core.scan import ScanError, ScanRequest
+from ood.detect.directory import DiskFiles
 from ood.model.values import semver
 
 BULK = "-/npm/v1/security/advisories/bulk"
@@ -49,13 +49,13 @@ class _Versions(msgspec.Struct):
     versions: dict[str, msgspec.Raw]
 
 
-def settings_of(order: ScanOrder) -> dict[str, str]:
+def npm_settings(order: ScanRequest) -> dict[str, str]:
     """Return the settings with which a site's packages are installed, as npm's.
 
     :raises ScanError: a file can't be read.
     """
-    env, files = order.env, Directory(Path("/"))
-    from_env = npmrc.of_environment(env)
+    env, files = order.env, DiskFiles(Path("/"))
+    from_env = npmrc.settings_from_env(env)
     prefix = os.path.dirname(os.path.dirname(os.path.realpath(order.node or "/")))
     home, directory = env.get("HOME", "/"), Path(order.directory)
     within = [path for path in directory.parents if order.top and path.is_relative_to(order.top)]
@@ -68,7 +68,7 @@ def settings_of(order: ScanOrder) -> dict[str, str]:
     ]
     settings: dict[str, str] = {}
     for name, path in paths:
-        settings |= npmrc.of_file(name, files.text(path) or "", env)
+        settings |= npmrc.settings_from_file(name, files.text(path) or "", env)
     return settings | from_env
 
 
@@ -79,7 +79,7 @@ class _NoRedirects(urllib.request.HTTPRedirectHandler):
         return None
 
 
-class Client:
+class RegistryClient:
     """Sends requests through the site's proxy, trusting its certificate authorities."""
 
     def __init__(self, settings: Mapping[str, str], env: Mapping[str, str]) -> None:
@@ -98,7 +98,9 @@ class Client:
             _NoRedirects(),
         )
 
-    def advisories(self, registry: Registry, versions: Mapping[str, Collection[str]]) -> Answer:
+    def advisories(
+        self, registry: Registry, versions: Mapping[str, Collection[str]]
+    ) -> AdvisoriesByPackage:
         """Return the advisories that apply to any of the given versions of packages.
 
         :raises ScanError: there is no valid answer.
@@ -107,7 +109,7 @@ class Client:
         request = urllib.request.Request(  # noqa: S310 - a registry's scheme is http or https
             registry.url + BULK, body, {"Content-Type": "application/json"}
         )
-        return self._ask(registry, request, dict[str, list[Entry]], ADVISORIES_BYTES_MAX)
+        return self._ask(registry, request, dict[str, list[AdvisoryRange]], ADVISORIES_BYTES_MAX)
 
     def versions(self, registry: Registry, package: str) -> list[str]:
         """Return the stable versions of a package.
@@ -118,7 +120,7 @@ class Client:
         request = urllib.request.Request(url, headers={"Accept": _ABBREVIATED})  # noqa: S310
         listed = self._ask(registry, request, _Versions, VERSIONS_BYTES_MAX).versions
         stable = filter(semver.is_stable, filter(semver.is_version, listed))
-        return sorted(stable, key=semver.order)[-VERSIONS_MAX:]
+        return sorted(stable, key=semver.sort_key)[-VERSIONS_MAX:]
 
     def _ask(
         self, registry: Registry, request: urllib.request.Request, kind: type[T], bytes_max: int

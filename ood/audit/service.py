@@ -15,21 +15,21 @@ from twisted.internet.interfaces import IReactorTime
 from zope.interface import implementer
 
 from ood.audit.core import verdict
-from ood.audit.core.scan import Affected, Scan, ScanOrder
+from ood.audit.core.scan import AffectedPackage, ScanRequest, ScanResult
 from ood.common.background import Background, TaskService
-from ood.common.clock import Periodic, stamp, wall_time
+from ood.common.clock import PeriodicCall, to_rfc3339, wall_time
 from ood.common.recordfile import RecordFile
 from ood.deploy.archives.unpack import downloader_environment
 from ood.detect.facts import Facts
 from ood.errors import ConflictError, OodError
 from ood.events import Event, EventBus
 from ood.interfaces import IAudits
-from ood.model.deployment.release import cache_directory, placed, release_directory
+from ood.model.deployment.release import cache_directory, release_directory, resolve_app
 from ood.model.document import App, Document
-from ood.model.security.findings import Finding
+from ood.model.security.findings import SecurityFinding
 from ood.model.security.vulnerabilities import AuditReport
 from ood.system import environment
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.command import NodeRuntime
 from ood.system.confinement import outgoing
 from ood.system.confinement.confiner import build_home
@@ -48,7 +48,7 @@ SCAN_SECONDS_MAX = 1200.0
 SCAN_BYTES_MAX = 1 << 20
 """Largest result: a project neglected for years gives 200 KB."""
 PROGRAM = HelperProgram(
-    "the scan", "ood.audit.program", ScanOrder, Scan, reply_bytes_max=SCAN_BYTES_MAX
+    "the scan", "ood.audit.program", ScanRequest, ScanResult, reply_bytes_max=SCAN_BYTES_MAX
 )
 RECORD_BYTES_MAX = 4 * SCAN_BYTES_MAX
 MANUAL = "OOD_AUDIT_ON_REQUEST"
@@ -69,7 +69,7 @@ class _Record(msgspec.Struct, frozen=True, kw_only=True):
     checked: str | None = None
     tried: str = ""
     failing: str = ""
-    scan: Scan = Scan()
+    scan: ScanResult = ScanResult()
     since: Mapping[str, str] = {}
     told: tuple[str, ...] = ()
     attempts: Mapping[str, int] = {}
@@ -84,7 +84,7 @@ def _has_packages(app: App) -> bool:
 
 
 @implementer(IAudits)
-class Audits(TaskService):
+class VulnerabilityScanner(TaskService):
     """Tracks the vulnerabilities of the apps on this server.
 
     :param directory: holds a record for each app.
@@ -117,13 +117,13 @@ class Audits(TaskService):
         self._facts = facts
         self._document = Document()
         self._records: dict[str, RecordFile[_Record]] = {}
-        self._findings: dict[str, tuple[object, tuple[Finding, ...]]] = {}
+        self._findings: dict[str, tuple[object, tuple[SecurityFinding, ...]]] = {}
         self._locks: dict[str, DeferredLock] = {}
         self._restarted: set[str] = set()
         self._updating = DeferredLock()
         self._sweeping = False
         self._background = Background()
-        self._timer = Periodic(clock, LOOK_SECONDS, self._sweep_soon)
+        self._timer = PeriodicCall(clock, LOOK_SECONDS, self._sweep_soon)
         events.subscribe(self._take)
 
     def startService(self) -> None:
@@ -167,9 +167,11 @@ class Audits(TaskService):
         """
         app = self._enabled(name)
         if not _has_packages(app):
-            return AuditReport(app=name, checked=stamp(wall_time()))
+            return AuditReport(app=name, checked=to_rfc3339(wall_time()))
         record = self._file(name).record
-        holes = verdict.holes(record.scan.affected, app.acknowledged, record.since)
+        vulnerabilities = verdict.list_vulnerabilities(
+            record.scan.affected, app.acknowledged, record.since
+        )
         is_due = record.subject != _subject(app)
         return AuditReport(
             app=name,
@@ -178,8 +180,8 @@ class Audits(TaskService):
             pending=is_due,
             packages=record.scan.packages,
             skipped=record.scan.skipped,
-            holes=holes,
-            fixes=verdict.fixes(record.scan.affected, holes),
+            holes=vulnerabilities,
+            fixes=verdict.choose_fixes(record.scan.affected, vulnerabilities),
         )
 
     def _enabled(self, name: str) -> App:
@@ -189,7 +191,7 @@ class Audits(TaskService):
             raise ConflictError("vulnerability scans are turned off", hint)
         return app
 
-    def findings(self, name: str) -> tuple[Finding, ...]:
+    def findings(self, name: str) -> tuple[SecurityFinding, ...]:
         """Return an app's critical holes, and whether its check has failed."""
         app = self._document.apps.get(name)
         if app is None or not self._covers(app):
@@ -199,7 +201,7 @@ class Audits(TaskService):
             return ()
         basis = (record, app.acknowledged, app.running)
         if name not in self._findings or self._findings[name][0] != basis:
-            found = verdict.findings(self.report(name), record.failing, running=app.running)
+            found = verdict.list_findings(self.report(name), record.failing, running=app.running)
             self._findings[name] = basis, found
         return self._findings[name][1]
 
@@ -274,34 +276,38 @@ class Audits(TaskService):
 
         return self.tracked(work)
 
-    async def _scan(self, name: str, app: App) -> Scan:
+    async def _scan(self, name: str, app: App) -> ScanResult:
         try:
-            account = find(app.user, app.group)
+            account = find_account(app.user, app.group)
             if app.allow_outgoing:
-                account = outgoing.marked(account, outgoing.DOWNLOADS)
+                account = outgoing.with_marker_group(account, outgoing.DOWNLOADS)
             home = account.home
             if app.confine and app.release:  # what the site leaves in its own isn't installed with
                 home = build_home(cache_directory(str(self._apps), name, account.uid))
-            env = environment.defaults(self._inherited, account.name, home, instance=0, port=0)
+            env = environment.default_variables(
+                self._inherited, account.name, home, instance=0, port=0
+            )
             order = await self._order(name, app, {**env, **app.env})
             env = downloader_environment(order.env)
             return await self._runner.call(
                 PROGRAM, order, account, seconds=SCAN_SECONDS_MAX, env=env
             )
         except ProgramCrashError as error:
-            return Scan(fault=error.summary)  # a traceback might quote a registry's token
+            return ScanResult(fault=error.summary)  # a traceback might quote a registry's token
         except HelperProgramError as error:
-            return Scan(fault=error.message)
+            return ScanResult(fault=error.message)
         except (OodError, OSError) as error:
-            return Scan(fault=f"the scan can't be started ({getattr(error, 'message', error)})")
+            return ScanResult(
+                fault=f"the scan can't be started ({getattr(error, 'message', error)})"
+            )
 
-    async def _order(self, name: str, app: App, env: Mapping[str, str]) -> ScanOrder:
+    async def _order(self, name: str, app: App, env: Mapping[str, str]) -> ScanRequest:
         node, runtime = "", (await self._facts(name, app)).runtime
         with suppress(OodError):
             node = self._runtime.for_app(app).node()
-        return ScanOrder(
+        return ScanRequest(
             top=release_directory(self._apps, name, app.release) if app.release else "",
-            directory=placed(self._apps, name, app).cwd,
+            directory=resolve_app(self._apps, name, app).cwd,
             script=app.script or "",
             arguments=(app.interpreter, *app.node_args, *app.args),
             imported=runtime.packages,
@@ -311,20 +317,22 @@ class Audits(TaskService):
             is_static=not app.is_program,
         )
 
-    def _store(self, name: str, app: App, scan: Scan, *, regular: bool) -> None:
+    def _store(self, name: str, app: App, scan: ScanResult, *, regular: bool) -> None:
         """Record a result; a failed check closes no hole.
 
         A command's check doesn't put off the regular one, which alone leads to automatic updates.
         """
-        file, now = self._file(name), stamp(wall_time())
+        file, now = self._file(name), to_rfc3339(wall_time())
         before = file.record
 
-        def may_remain(package: Affected) -> bool:
+        def may_remain(package: AffectedPackage) -> bool:
             unknown = bool(scan.fault) and not scan.packages
             return unknown or f"{package.package}@{package.version}" in scan.unanswered
 
         affected = (*scan.affected, *filter(may_remain, before.scan.affected))
-        keys = (hole.key for hole in verdict.holes(affected, (), {}))
+        keys = (
+            vulnerability.key for vulnerability in verdict.list_vulnerabilities(affected, (), {})
+        )
         since = {key: before.since.get(key, now) for key in keys}
         file.change(
             subject=_subject(app),
@@ -339,12 +347,16 @@ class Audits(TaskService):
     def _notify(self, name: str) -> None:
         """Publish one event for the critical holes of which the admin hasn't heard."""
         file, report = self._file(name), self.report(name)
-        new = [hole for hole in report.holes if hole.is_urgent and hole.key not in file.record.told]
+        new = [
+            vulnerability
+            for vulnerability in report.holes
+            if vulnerability.is_urgent and vulnerability.key not in file.record.told
+        ]
         if not new or not self._leads(name):
             return
-        file.change(told=(*file.record.told, *(hole.key for hole in new)))
-        groups = groupby(new, lambda hole: (hole.package, hole.version))
-        found = [verdict.finding(report, list(group)) for _, group in groups]
+        file.change(told=(*file.record.told, *(vulnerability.key for vulnerability in new)))
+        groups = groupby(new, lambda vulnerability: (vulnerability.package, vulnerability.version))
+        found = [verdict.package_finding(report, list(group)) for _, group in groups]
         causes = " ".join(finding.cause for finding in found[: verdict.FINDINGS_MAX])
         commands = " or ".join(sorted({finding.command for finding in found}, reverse=True))
         self._events.publish(
@@ -353,5 +365,5 @@ class Audits(TaskService):
             name,
             finding=found[0].kind,
             subject=found[0].subject,
-            advisories=sorted({hole.advisory for hole in new}),
+            advisories=sorted({vulnerability.advisory for vulnerability in new}),
         )

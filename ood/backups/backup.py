@@ -13,30 +13,30 @@ from pathlib import Path
 import msgspec
 from twisted.internet.task import deferLater
 
-from ood.backups.context import SETTINGS_FILE, BackupContext, Progress, write_gaps
+from ood.backups.context import SETTINGS_FILE, BackupContext, StepReporter, write_gaps
 from ood.backups.core.snapshots import (
     PARTIAL_TAG,
-    Contents,
-    Snapshot,
-    expired_snapshots,
-    irreplaceable,
-    last_snapshots,
-    last_whole,
+    RepositoryContents,
+    ResticSnapshot,
+    app_tags,
+    expired_backups,
+    irreplaceable_backups,
     member_tags,
+    newest_complete_backup,
+    newest_of_deleted_apps,
     settings_tags,
-    site_tags,
 )
-from ood.backups.errors import BackupError, IncompleteError, NoRoomError
-from ood.backups.failures import SETTINGS, Failures, disk_errors
-from ood.backups.pieces import DEPLOYMENT_CHECK_SECONDS, Pieces, note_status
+from ood.backups.errors import BackupError, BackupSpaceError, IncompleteBackupError
+from ood.backups.failures import SETTINGS, FailureCollector, translate_disk_errors
+from ood.backups.pieces import DEPLOYMENT_CHECK_SECONDS, PieceUploader, update_meter
 from ood.backups.restic import Restic
 from ood.common.paths import USERS_FILE
-from ood.common.progress import metered
-from ood.common.reporting import logged
+from ood.common.progress import track_progress
+from ood.common.reporting import log_on_error
 from ood.errors import OodError, PartlySavedError
-from ood.model.apps.former_names import identity
-from ood.model.copies import Gap
-from ood.model.data.backups import OFF, DisturbedError
+from ood.model.apps.former_names import stable_app_id
+from ood.model.copies import DataGap
+from ood.model.data.backups import OFF, BackupInterruptedError
 from ood.model.document import Settings, to_plain
 
 ALL_WITHIN = timedelta(days=1)
@@ -49,12 +49,12 @@ DEPLOYMENT_SECONDS_MAX = 900
 """Time to wait for such a command: most builds take less, and other apps are waiting."""
 
 
-async def make(context: BackupContext, progress: Progress) -> None:
+async def create_backup(context: BackupContext, progress: StepReporter) -> None:
     """Save all sites and the settings, and remove old backups.
 
     :raises OodError: the backup is incomplete.
     """
-    if context.place == OFF:
+    if context.repository == OFF:
         raise BackupError("backups are off", "to turn them on: ood backup --to REPOSITORY")
     if context.is_out():
         raise BackupError(
@@ -66,9 +66,9 @@ async def make(context: BackupContext, progress: Progress) -> None:
         now = record.record.tried + SECOND  # each backup has a name of its own
     interrupted = record.record.begun
     record.change(tried=now, begun=True)
-    failures, names = Failures(), context.local_apps
+    failures, names = FailureCollector(), context.local_apps
     try:
-        with disk_errors():
+        with translate_disk_errors():
             progress("opening the backup repository")
             restic = await _open(context)
             await _Backup(context, restic, now, failures).run(progress, interrupted=interrupted)
@@ -92,11 +92,11 @@ async def _open(context: BackupContext) -> Restic:
 
     It is initialized only once: if it is missing later, its disk may not be mounted.
     """
-    place = context.place
-    if context.record.record.place == place:
-        return await context.repositories.open(place)
-    restic = await context.repositories.open_or_create(place)
-    context.adopt(place)
+    repository = context.repository
+    if context.record.record.place == repository:
+        return await context.repositories.open(repository)
+    restic = await context.repositories.open_or_create(repository)
+    context.adopt(repository)
     return restic
 
 
@@ -104,17 +104,17 @@ class _Backup:
     """Saves sites one at a time, so that only one temporary copy exists."""
 
     def __init__(
-        self, context: BackupContext, restic: Restic, time: datetime, failures: Failures
+        self, context: BackupContext, restic: Restic, time: datetime, failures: FailureCollector
     ) -> None:
         self._context = context
         self._restic = restic
-        self._space = context.repositories.disk_space(context.place)
+        self._space = context.repositories.disk_space(context.repository)
         self._time = time
         self._deleted = context.record.record.deleted
         self._failures = failures
-        self._gaps: dict[str, tuple[Gap, ...]] = {}
+        self._gaps: dict[str, tuple[DataGap, ...]] = {}
 
-    async def run(self, progress: Progress, *, interrupted: bool) -> None:
+    async def run(self, progress: StepReporter, *, interrupted: bool) -> None:
         """:param interrupted: whether the previous backup may have left data behind.
         :raises OodError: something isn't saved; all the rest is.
         """
@@ -127,11 +127,11 @@ class _Backup:
         if interrupted:
             await self._tidy()
         progress("saving the settings")
-        with self._failures.of(SETTINGS):
+        with self._failures.catch(SETTINGS):
             await self._with_room(partial(self._save_settings, names))
         for number, name in enumerate(_smallest_first(names, earlier.snapshots), 1):
             progress(f"saving {name}, {number} of {len(names)}")
-            with self._failures.of(name):
+            with self._failures.catch(name):
                 await self._save_undisturbed(name, earlier)
         progress("removing old backups")
         with self._cleaning():
@@ -151,74 +151,75 @@ class _Backup:
             if not self._failures.errors:  # else the first error is the relevant one
                 raise
 
-    async def _own_contents(self) -> Contents:
+    async def _own_contents(self) -> RepositoryContents:
         return (await self._restic.contents()).of(self._context.origin.id)
 
-    def _note_saved(self, snapshots: Sequence[Snapshot], sites: Iterable[str]) -> None:
+    def _note_saved(self, snapshots: Sequence[ResticSnapshot], apps: Iterable[str]) -> None:
         """Record the last good backups of some sites, as the repository has them."""
         record = self._context.record
         usable = [found for found in snapshots if found.has_all_pieces]
-        last = {site: last_whole(usable, site) for site in sites}
-        others = {
-            site: time for site, time in (record.record.saved or {}).items() if site not in last
-        }
-        record.change(saved=others | {site: found.time for site, found in last.items() if found})
+        last = {app: newest_complete_backup(usable, app) for app in apps}
+        others = {app: time for app, time in (record.record.saved or {}).items() if app not in last}
+        record.change(saved=others | {app: found.time for app, found in last.items() if found})
 
-    def _confirm(self, sites: Sequence[str], present: Sequence[Snapshot]) -> OodError | None:
+    def _confirm(self, apps: Sequence[str], present: Sequence[ResticSnapshot]) -> OodError | None:
         """Look for everything in the place, and record what the new snapshots lack.
 
         :return: an error if a site or the settings aren't there.
         """
         record, known = self._context.record, self._failures.errors
         listed = {
-            found.site for found in present if found.time == self._time and found.has_all_pieces
+            found.app for found in present if found.time == self._time and found.has_all_pieces
         }
-        gaps = {**record.record.gaps, **{site: self._gaps.get(site, ()) for site in listed}}
-        record.change(gaps={site: gaps[site] for site in ("", *sites) if gaps.get(site)})
+        gaps = {**record.record.gaps, **{app: self._gaps.get(app, ()) for app in listed}}
+        record.change(gaps={app: gaps[app] for app in ("", *apps) if gaps.get(app)})
         self._note_saved(present, (record.record.saved or {}).keys() - listed)
         lost = BackupError(
-            f"its backup is missing from {self._context.place}", "check the backup repository"
+            f"its backup is missing from {self._context.repository}", "check the backup repository"
         )
         errors = {
             name: known.setdefault(name, lost)
-            for site, name in ((site, site or SETTINGS) for site in ("", *sites))
-            if site not in listed or name in known
+            for app, name in ((app, app or SETTINGS) for app in ("", *apps))
+            if app not in listed or name in known
         }
         return _incomplete(errors, len(listed - {"", *errors})) if errors else None
 
-    async def _save_undisturbed(self, name: str, earlier: Contents) -> None:
+    async def _save_undisturbed(self, name: str, earlier: RepositoryContents) -> None:
         """Save a site; again after any command to which that has given way."""
         context = self._context
         for _ in range(ATTEMPTS_MAX):
-            with suppress(DisturbedError):
-                return await self._with_room(partial(self._save_site, name, earlier))
+            with suppress(BackupInterruptedError):
+                return await self._with_room(partial(self._save_app, name, earlier))
             deadline = context.clock.seconds() + DEPLOYMENT_SECONDS_MAX
             while context.is_locked(name) and context.clock.seconds() < deadline:
                 await deferLater(context.clock, DEPLOYMENT_CHECK_SECONDS)
             earlier = await self._own_contents()
-        raise DisturbedError
+        raise BackupInterruptedError
 
     async def _with_room(self, save: Callable[[], Awaitable[None]]) -> None:
         async def attempt() -> None:
             try:
                 await save()
-            except NoRoomError:
+            except BackupSpaceError:
                 await self._tidy()  # the next site needs the space that this one has taken
                 raise
 
         await self._context.with_room(attempt)
 
     async def _tidy(self) -> None:
-        with logged("can't remove the remains of an interrupted backup"):
+        with log_on_error("can't remove the remains of an interrupted backup"):
             await self._restic.tidy()
 
-    async def _save_site(self, name: str, earlier: Contents) -> None:
+    async def _save_app(self, name: str, earlier: RepositoryContents) -> None:
         context, record = self._context, self._context.record
         # Retention rules count the backups of each path.
-        path = f"sites/{identity(name, context.repositories.renames())}"
-        async with context.temporary(path) as saved, context.temporary("live") as live:
+        path = f"sites/{stable_app_id(name, context.repositories.renames())}"
+        async with (
+            context.temporary_directory(path) as saved,
+            context.temporary_directory("live") as live,
+        ):
             part_of = context.store.document.app(name).part_of
-            pieces = Pieces(
+            pieces = PieceUploader(
                 context,
                 self._restic,
                 name,
@@ -235,22 +236,24 @@ class _Backup:
             self._note_gaps(name, saved, gaps)
             context.note_databases_elsewhere(name, saved)
             size: int = await context.in_thread(_size_of, saved)
-            tags = (*site_tags(name, size + pieces.bytes, part_of), *pieces.tags)
+            tags = (*app_tags(name, size + pieces.bytes, part_of), *pieces.tags)
             await self._send(saved, (*tags, *([PARTIAL_TAG] if failure else [])), size)
         if failure is not None:
             raise failure
         if name in context.apps:
             record.change(saved={**(record.record.saved or {}), name: self._time})
 
-    async def _save_settings(self, sites: Sequence[str]) -> None:
+    async def _save_settings(self, app_names: Sequence[str]) -> None:
         """Save data that belongs to no site, and the names of all sites.
 
         Sites with routes are listed last, because their targets must be restored first.
         """
         document, users = self._context.store.document, self._context.home / USERS_FILE
         apps = document.apps
-        ordered = sorted(sites, key=lambda name: (name in apps and bool(apps[name].routes), name))
-        async with self._context.temporary("settings") as directory:
+        ordered = sorted(
+            app_names, key=lambda name: (name in apps and bool(apps[name].routes), name)
+        )
+        async with self._context.temporary_directory("settings") as directory:
             gaps = await self._context.data.save_service_files(directory)
             self._note_gaps("", directory, (*gaps, *self._context.stranded_databases()))
             rest = to_plain(msgspec.structs.replace(document, apps={}))
@@ -259,37 +262,39 @@ class _Backup:
                 shutil.copyfile(users, directory / USERS_FILE)
             await self._send(directory, settings_tags(ordered), 0)
 
-    def _note_gaps(self, site: str, directory: Path, gaps: Sequence[Gap]) -> None:
-        self._gaps[site] = tuple(gaps)
+    def _note_gaps(self, app: str, directory: Path, gaps: Sequence[DataGap]) -> None:
+        self._gaps[app] = tuple(gaps)
         write_gaps(directory, gaps)
 
     async def _send(self, directory: Path, tags: tuple[str, ...], size: int) -> None:
         tags += member_tags(self._context.member)
-        with metered("sending data", total_bytes=size) as meter:
-            on_line = partial(note_status, meter)
+        with track_progress("sending data", total_bytes=size) as meter:
+            on_line = partial(update_meter, meter)
             await self._space.watch(lambda: self._restic.save(directory, self._time, tags, on_line))
 
-    async def _expire(self, earlier: Sequence[Snapshot]) -> None:
+    async def _expire(self, earlier: Sequence[ResticSnapshot]) -> None:
         """Remove old backups, even after a failure, which may recur each night.
 
         A site that isn't saved loses none: restic counts only days that have a snapshot of it.
         """
         context = self._context
         own = (await self._own_contents()).snapshots if self._failures.errors else earlier
-        if expired := expired_snapshots(own, context.apps, self._time):
+        if expired := expired_backups(own, context.apps, self._time):
             await self._restic.forget(expired)
         remaining = [snapshot for snapshot in earlier if snapshot.id not in expired]
-        whole = (found.id for found in irreplaceable(own, context.apps) if not found.is_last)
-        if last := sorted({*last_snapshots(remaining, self._deleted), *whole}):
+        whole = (
+            found.id for found in irreplaceable_backups(own, context.apps) if not found.is_last
+        )
+        if last := sorted({*newest_of_deleted_apps(remaining, self._deleted), *whole}):
             await self._restic.keep_as_last(last)
         context.record.change(deleted=context.record.record.deleted - self._deleted)
         if any(abs(self._time - found.time) >= ALL_WITHIN for found in earlier):
             await self._restic.retain(*_policy(context.store.document.settings))
 
-    async def _prune(self, earlier: Contents, present: Contents) -> None:
+    async def _prune(self, earlier: RepositoryContents, present: RepositoryContents) -> None:
         """Remove unused pieces, and free the space if anything was removed."""
         errors = self._failures.errors
-        is_full = any(isinstance(error, NoRoomError) for error in errors.values())
+        is_full = any(isinstance(error, BackupSpaceError) for error in errors.values())
         if unused := present.unused_pieces(() if is_full else errors):
             await self._restic.forget(unused)
         elif {*earlier.snapshots} <= {*present.snapshots}:
@@ -299,7 +304,7 @@ class _Backup:
             return
         try:
             await self._space.watch(self._restic.prune)
-        except NoRoomError:
+        except BackupSpaceError:
             await self._restic.tidy()
 
 
@@ -313,13 +318,13 @@ def _incomplete(errors: Mapping[str, OodError], saved: int) -> OodError:
             else f"; {saved} other apps were backed up"
         )
     first = next(iter(errors.values()))
-    kind = NoRoomError if isinstance(first, NoRoomError) else IncompleteError
+    kind = BackupSpaceError if isinstance(first, BackupSpaceError) else IncompleteBackupError
     return kind(text).with_advice_of(first)
 
 
-def _smallest_first(names: Sequence[str], earlier: Sequence[Snapshot]) -> list[str]:
+def _smallest_first(names: Sequence[str], earlier: Sequence[ResticSnapshot]) -> list[str]:
     """Order sites so that a large or new one doesn't take the others' space and time."""
-    sizes = {found.site: found.bytes for found in sorted(earlier, key=lambda found: found.time)}
+    sizes = {found.app: found.bytes for found in sorted(earlier, key=lambda found: found.time)}
     return sorted(names, key=lambda name: (name not in sizes, sizes.get(name, 0), name))
 
 

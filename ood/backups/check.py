@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ood.backups.context import SETTINGS_FILE, BackupContext, Progress
-from ood.backups.core.snapshots import Snapshot
+from ood.backups.context import SETTINGS_FILE, BackupContext, StepReporter
+from ood.backups.core.snapshots import ResticSnapshot
 from ood.backups.errors import BackupError
-from ood.backups.failures import SETTINGS, Failures, disk_errors
-from ood.backups.fetching import Fetch
+from ood.backups.failures import SETTINGS, FailureCollector, translate_disk_errors
+from ood.backups.fetching import BackupFetcher
 from ood.backups.restic import Restic
-from ood.common.progress import metered
+from ood.common.progress import track_progress
 from ood.errors import OodError
 from ood.model.data.backups import OFF, RestoreOrder
 from ood.model.schema.checks import read_document
 
 NOT_LOADED = "a database can't be loaded from its dump"
-COPIES_MAX = 3
+SPACE_FACTOR = 3
 """Space that a test needs, relative to a dump: for the file, the tables and their indexes."""
 FILES_SHARE_MAX = 0.5
 """Share of the free space that a test may fill with files; apps keep writing meanwhile."""
@@ -28,16 +28,16 @@ class _UnrestorableError(BackupError):
     public = ""
 
 
-async def check(context: BackupContext, progress: Progress) -> None:
+async def check_backups(context: BackupContext, progress: StepReporter) -> None:
     """Restore the newest backup of each site into a temporary directory, and test it there.
 
     :raises OodError: a site can't be restored; the others were tested. The error may quote data.
         The record, which read-only users see, doesn't.
     """
-    if context.place == OFF:
+    if context.repository == OFF:
         raise BackupError("backups are off", "to turn them on: ood backup --to REPOSITORY")
     try:
-        with disk_errors():
+        with translate_disk_errors():
             await _check_all(context, progress)
     except _UnrestorableError as error:
         hint = error.hint if error.public == error.message else "to see why: ood backup check"
@@ -49,15 +49,15 @@ async def check(context: BackupContext, progress: Progress) -> None:
     context.record.change(checked=context.wall(), fault="", fault_hint="")
 
 
-async def check_unattended(context: BackupContext, progress: Progress) -> None:
-    """Like :func:`check`, with an error that is fit for the history and for notifications."""
+async def check_unattended(context: BackupContext, progress: StepReporter) -> None:
+    """Like :func:`check_backups`, with an error that is fit for the history and for notifications."""
     try:
-        await check(context, progress)
+        await check_backups(context, progress)
     except _UnrestorableError as error:
         raise BackupError(error.public, context.record.record.fault_hint) from None
 
 
-async def check_again(context: BackupContext, progress: Progress) -> None:
+async def recheck_after_failure(context: BackupContext, progress: StepReporter) -> None:
     """Test a new backup if the last test has failed: it reuses the data of the earlier ones."""
     if context.record.record.fault:
         try:
@@ -67,22 +67,22 @@ async def check_again(context: BackupContext, progress: Progress) -> None:
             raise BackupError(message).with_advice_of(error) from None
 
 
-async def _check_all(context: BackupContext, progress: Progress) -> None:
-    restic = await context.repositories.open(context.place)
+async def _check_all(context: BackupContext, progress: StepReporter) -> None:
+    restic = await context.repositories.open(context.repository)
     known, here = await restic.snapshots(), context.origin
     has_own = any(snapshot.origin.id == here.id for snapshot in known)
     own = [snapshot for snapshot in known if snapshot.origin.id in {"", here.id}]
     found = context.select(
         own if has_own else known, RestoreOrder(machine="" if has_own else here.name)
     )
-    failures, only_read = Failures(), []
-    for number, snapshot in enumerate(found.sites, 1):
-        progress(f"testing the backup of {snapshot.site}, {number} of {len(found.sites)}")
-        with failures.of(snapshot.site):
+    failures, only_read = FailureCollector(), []
+    for number, snapshot in enumerate(found.apps, 1):
+        progress(f"testing the backup of {snapshot.app}, {number} of {len(found.apps)}")
+        with failures.catch(snapshot.app):
             if not await _check(context, restic, snapshot):
-                only_read.append(snapshot.site)
+                only_read.append(snapshot.app)
     if found.settings is not None:
-        with failures.of(SETTINGS):
+        with failures.catch(SETTINGS):
             await _check(context, restic, found.settings)
     errors = failures.errors
     faults = {
@@ -91,11 +91,11 @@ async def _check_all(context: BackupContext, progress: Progress) -> None:
     }
     context.record.change(faults=faults, only_read=tuple(only_read))
     texts = []
-    if missing := [site for site in found.missing if site in context.apps]:
+    if missing := [app for app in found.missing if app in context.apps]:
         texts.append(f"there is no backup of {', '.join(missing)}")
     if errors or texts:
-        passed = sum(snapshot.site not in errors for snapshot in found.sites)
-        texts += [f"{passed} of {len(found.sites) + len(missing)} apps passed"] if passed else []
+        passed = sum(snapshot.app not in errors for snapshot in found.apps)
+        texts += [f"{passed} of {len(found.apps) + len(missing)} apps passed"] if passed else []
 
         def message(reason: Callable[[OodError], str]) -> str:
             lines = (
@@ -113,28 +113,28 @@ def _public(error: OodError) -> str:
     return NOT_LOADED if error.code == "database" else error.message
 
 
-async def _check(context: BackupContext, restic: Restic, snapshot: Snapshot) -> bool:
+async def _check(context: BackupContext, restic: Restic, snapshot: ResticSnapshot) -> bool:
     """Restore what the disk has room for, and read the rest; return whether all was restored."""
-    async with context.temporary("check") as directory:
-        fetch = Fetch(context, restic, snapshot, directory)
-        if snapshot.copied_bytes * COPIES_MAX > await fetch.space.room():
+    async with context.temporary_directory("check") as directory:
+        fetch = BackupFetcher(context, restic, snapshot, directory)
+        if snapshot.copied_bytes * SPACE_FACTOR > await fetch.space.room():
             await _read(restic, snapshot.id, *(piece.id for piece in snapshot.pieces))
             return False
-        await fetch.copied()
+        await fetch.fetch_copied_files()
         gaps = await context.gaps_in(snapshot, directory)
-        context.record.change(gaps={**context.record.record.gaps, snapshot.site: gaps})
-        if snapshot.site:
+        context.record.change(gaps={**context.record.record.gaps, snapshot.app: gaps})
+        if snapshot.app:
             await context.data.check(directory)
         else:
             read_document((directory / SETTINGS_FILE).read_bytes())
         if snapshot.files and snapshot.files.bytes > await fetch.space.room() * FILES_SHARE_MAX:
             await _read(restic, snapshot.files.id)
             return False
-        await fetch.stored()
+        await fetch.fetch_in_place_files()
         return True
 
 
 async def _read(restic: Restic, *snapshots: str) -> None:
-    with metered("verifying checksums"):
+    with track_progress("verifying checksums"):
         for snapshot in snapshots:
             await restic.read(snapshot)

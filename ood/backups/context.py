@@ -15,34 +15,34 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from ood.backups.core.plan import BackupRecord
-from ood.backups.core.selection import Selection, select_snapshots
-from ood.backups.core.snapshots import Origin, Snapshot
-from ood.backups.errors import NoRoomError
+from ood.backups.core.selection import RestoreSelection, select_snapshots
+from ood.backups.core.snapshots import BackupOrigin, ResticSnapshot
+from ood.backups.errors import BackupSpaceError
 from ood.backups.repositories import Repositories
-from ood.common.background import InThread, to_the_end
+from ood.common.background import InThread, run_shielded
 from ood.common.paths import default_backup_location
 from ood.common.recordfile import RecordFile
 from ood.common.userfiles import remove_tree
 from ood.interfaces import IStore
-from ood.interfaces.data import ISiteData
-from ood.model.copies import Gap
+from ood.interfaces.data import IAppArchives
+from ood.model.copies import DataGap
 from ood.model.data.backups import RestoreOrder
 from ood.model.data.engines import TITLES
 from ood.model.deployment.release import OnStep, Step
 from ood.model.document import App
-from ood.procmon.jobs.timetable import find_zone
+from ood.procmon.jobs.timetable import find_time_zone
 
 T = TypeVar("T")
 
 Configure = Callable[[str | None, Mapping[str, Any]], Awaitable[object]]
 """Applies changes to the settings or to an app's configuration."""
 
-SiteLock = Callable[[str], AbstractAsyncContextManager[object]]
+AppLock = Callable[[str], AbstractAsyncContextManager[object]]
 """Excludes deployments of a site; raises ConflictError if one is in progress."""
 
 SETTINGS_FILE = "config.json"
 """The document without its apps, in the snapshot of the settings."""
-SITE_FILE = "site.json"
+APP_FILE = "site.json"
 """The description of a site, in its snapshot."""
 GAPS_FILE = "backup-gaps.json"
 """What a snapshot lacks; earlier versions of ood didn't write it."""
@@ -66,11 +66,11 @@ class _Dumps(msgspec.Struct):
     databases: tuple[_Dump, ...] = ()
 
 
-def write_gaps(directory: Path, gaps: Sequence[Gap]) -> None:
+def write_gaps(directory: Path, gaps: Sequence[DataGap]) -> None:
     (directory / GAPS_FILE).write_bytes(msgspec.json.encode(gaps))
 
 
-class Progress:
+class StepReporter:
     """Reports progress.
 
     :ivar step: the current step.
@@ -100,13 +100,13 @@ class BackupContext:
     :ivar is_locked: returns whether an app is being deployed, restored or moved.
     :ivar stopping: set when ood stops.
     :ivar users_changed: called after the web page's users were restored.
-    :ivar unanswering: waits for sites to answer; returns the state of those that don't.
+    :ivar find_unresponsive: waits for sites to answer; returns the state of those that don't.
     """
 
     home: Path
     repositories: Repositories
     store: IStore
-    data: ISiteData
+    data: IAppArchives
     record: RecordFile[BackupRecord]
     configure: Configure
     in_thread: InThread
@@ -115,18 +115,18 @@ class BackupContext:
     runs_here: Callable[[App], bool]
     check_here: Callable[[str], None]
     elsewhere: Callable[[str], Mapping[str, str]]
-    files_elsewhere: Callable[[str], Awaitable[Sequence[Gap]]]
+    files_elsewhere: Callable[[str], Awaitable[Sequence[DataGap]]]
     hosted: Callable[[str], Sequence[str]]
     is_out: Callable[[], bool]
     wall: Callable[[], datetime]
     clock: IReactorTime
-    locked: SiteLock
+    locked: AppLock
     is_locked: Callable[[str], bool]
-    unanswering: Callable[[Sequence[str]], Awaitable[Mapping[str, str]]]
+    find_unresponsive: Callable[[Sequence[str]], Awaitable[Mapping[str, str]]]
     member: str = ""
 
     @property
-    def origin(self) -> Origin:
+    def origin(self) -> BackupOrigin:
         return self.repositories.machine.origin
 
     @property
@@ -139,39 +139,40 @@ class BackupContext:
         return [name for name, app in self.apps.items() if app.backups and self.runs_here(app)]
 
     @property
-    def place(self) -> str:
+    def repository(self) -> str:
         """The location of this machine's backups."""
         return self.store.document.settings.backup_to or str(default_backup_location(self.home))
 
-    def adopt(self, place: str) -> None:
+    def adopt(self, repository: str) -> None:
         """Record an initialized place as this machine's; its backups are yet to be tested."""
-        if place != self.record.record.place:
+        if repository != self.record.record.place:
             if self.record.record.good:  # that one is at the previous place
                 self.record.change(good=None, since=self.wall())
-            self.record.change(place=place, checked=None, fault="", fault_hint="")
+            self.record.change(place=repository, checked=None, fault="", fault_hint="")
             self.record.change(saved={}, faults={}, only_read=())
 
-    def select(self, snapshots: Sequence[Snapshot], order: RestoreOrder) -> Selection:
-        now = self.wall().astimezone(find_zone(None))
+    def select(self, snapshots: Sequence[ResticSnapshot], order: RestoreOrder) -> RestoreSelection:
+        now = self.wall().astimezone(find_time_zone(None))
         return select_snapshots(snapshots, order, self.origin, now, self.apps)
 
-    async def gaps_in(self, snapshot: Snapshot, directory: Path) -> tuple[Gap, ...]:
+    async def gaps_in(self, snapshot: ResticSnapshot, directory: Path) -> tuple[DataGap, ...]:
         """Return what a fetched snapshot lacks; if it doesn't say, what can be told now."""
         with suppress(FileNotFoundError):
             recorded = (directory / GAPS_FILE).read_bytes()
-            return msgspec.json.decode(recorded, type=tuple[Gap, ...])  # noqa: TID251 - ood's own record
-        if snapshot.site not in self.apps:
+            return msgspec.json.decode(recorded, type=tuple[DataGap, ...])  # noqa: TID251 - ood's own record
+        if snapshot.app not in self.apps:
             return ()
-        site = msgspec.json.decode((directory / SITE_FILE).read_bytes(), type=_Links)  # noqa: TID251 - ood's own record
+        description = msgspec.json.decode((directory / APP_FILE).read_bytes(), type=_Links)  # noqa: TID251 - ood's own record
         links = (
-            Gap(app=snapshot.site, text=f"the target of a symlink, {path}") for path in site.outside
+            DataGap(app=snapshot.app, text=f"the target of a symlink, {path}")
+            for path in description.outside
         )
-        return (*await self.data.gaps(snapshot.site), *links)
+        return (*await self.data.gaps(snapshot.app), *links)
 
-    def stranded_databases(self) -> list[Gap]:
+    def stranded_databases(self) -> list[DataGap]:
         """Return this machine's databases whose sites don't run here, which no backup has."""
         return [
-            Gap(
+            DataGap(
                 app=name,
                 text=f"its {TITLES.get(engine, engine)} database, which is on {self.member}, "
                 "where the app doesn't run",
@@ -183,25 +184,25 @@ class BackupContext:
             for engine in self.hosted(name)
         ]
 
-    def note_databases_elsewhere(self, site: str, directory: Path) -> None:
-        if machines := self.elsewhere(site):
+    def note_databases_elsewhere(self, app: str, directory: Path) -> None:
+        if machines := self.elsewhere(app):
             (directory / ELSEWHERE_FILE).write_bytes(msgspec.json.encode(machines))
 
-    def missing_databases(self, site: str, directory: Path) -> tuple[Gap, ...]:
+    def missing_databases(self, app: str, directory: Path) -> tuple[DataGap, ...]:
         """Return the databases that a fetched snapshot lacks because other machines had them."""
-        machines = {**self.elsewhere(site)}  # earlier versions of ood recorded none
+        machines = {**self.elsewhere(app)}  # earlier versions of ood recorded none
         with suppress(FileNotFoundError):
             recorded = (directory / ELSEWHERE_FILE).read_bytes()
             machines |= msgspec.json.decode(recorded, type=dict[str, str])  # noqa: TID251 - ood's own record
         if not machines:
             return ()
-        dumps = msgspec.json.decode((directory / SITE_FILE).read_bytes(), type=_Dumps)  # noqa: TID251 - ood's own record
+        dumps = msgspec.json.decode((directory / APP_FILE).read_bytes(), type=_Dumps)  # noqa: TID251 - ood's own record
         return tuple(
-            Gap(
-                app=site,
+            DataGap(
+                app=app,
                 text=f"its {TITLES.get(engine, engine)} database, which is only in the backups of "
                 f"{machine}",
-                hint=f"ood restore {quote(site)} --machine {quote(machine)}, with --from "
+                hint=f"ood restore {quote(app)} --machine {quote(machine)}, with --from "
                 "REPOSITORY if they are kept elsewhere",
             )
             for engine, machine in sorted(machines.items())
@@ -209,7 +210,7 @@ class BackupContext:
         )
 
     @asynccontextmanager
-    async def temporary(self, name: str) -> AsyncIterator[Path]:
+    async def temporary_directory(self, name: str) -> AsyncIterator[Path]:
         """Create a private directory, which is removed at the end of the block."""
         directory = self.repositories.scratch / name
         await self.remove(directory)
@@ -217,7 +218,7 @@ class BackupContext:
         try:
             yield directory
         finally:
-            await to_the_end(self.remove(directory))
+            await run_shielded(self.remove(directory))
 
     async def remove(self, directory: Path) -> None:
         """Remove a temporary directory if it exists; give up when ood stops."""
@@ -233,7 +234,7 @@ class BackupContext:
         while True:
             try:
                 return await work()
-            except NoRoomError as error:
+            except BackupSpaceError as error:
                 could_help = error.directory is not None and self.is_on_home_disk(error.directory)
                 if not could_help or not await self.data.make_room():
                     raise

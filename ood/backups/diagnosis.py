@@ -13,13 +13,13 @@ import msgspec
 
 from ood.backups.errors import (
     BackupError,
-    LockedError,
+    BackupSpaceError,
     NoRepositoryError,
-    NoRoomError,
-    SilentError,
+    RepositoryLockedError,
+    RepositoryTimeoutError,
     WrongKeyError,
 )
-from ood.model.data.backups import is_elsewhere
+from ood.model.data.backups import is_remote_repository
 from ood.system.command_result import CommandResult
 
 INSTALL = "install it: sudo apt install restic"
@@ -59,46 +59,50 @@ HELPERS = ("subprocess ssh: ", "rclone: ")
 SILENT_HINT = "check that the backup server is running and reachable"
 
 
-def error_of(result: CommandResult, place: str) -> BackupError:
+def diagnose_restic_failure(result: CommandResult, repository: str) -> BackupError:
     """Return the error of a restic that has failed, from its last lines without :data:`NOISE`."""
     text = "\n".join(result.lines)
     if "wrong password or no key found" in text:
         hint = (
             "to show the right key, run this on the server that created the backups: ood backup key"
         )
-        return WrongKeyError(f"this recovery key doesn't open the backups in {place}", hint)
+        return WrongKeyError(f"this recovery key doesn't open the backups in {repository}", hint)
     if "Is there a repository at the following location" in text and _MISSING.search(text):
         return NoRepositoryError(
-            f"there are no backups in {place}", "check the repository's path or URL"
+            f"there are no backups in {repository}", "check the repository's path or URL"
         )
     if "repository is already locked" in text:
-        return LockedError(f"{place} is in use")
+        return RepositoryLockedError(f"{repository} is in use")
     unreadable = [item for item in map(_unreadable, result.lines) if item]
     if unreadable:
         return BackupError(f"can't read {', '.join(unreadable)}", "check the disk")
     if _FULL.search(text):
-        local = None if is_elsewhere(place) else Path(place)
-        return NoRoomError(f"there is no space left in {place}", "free some space there", local)
+        local = None if is_remote_repository(repository) else Path(repository)
+        return BackupSpaceError(
+            f"there is no space left in {repository}", "free some space there", local
+        )
     if _SILENT.search(text):
-        return SilentError(f"{place} doesn't respond: {_reason(result)}", SILENT_HINT)
-    return _other_error(result, place, text)
+        return RepositoryTimeoutError(
+            f"{repository} doesn't respond: {_reason(result)}", SILENT_HINT
+        )
+    return _other_error(result, repository, text)
 
 
-def _other_error(result: CommandResult, place: str, text: str) -> BackupError:
+def _other_error(result: CommandResult, repository: str, text: str) -> BackupError:
     """Return an error that no caller treats specially."""
     if "read-only file system" in text:
-        return BackupError(f"{place} is on a read-only disk", "check how the disk is mounted")
+        return BackupError(f"{repository} is on a read-only disk", "check how the disk is mounted")
     if _DAMAGED.search(text):
         return BackupError(
-            f"data in {place} is damaged, and new backups there would reuse it",
+            f"data in {repository} is damaged, and new backups there would reuse it",
             "keep this repository for its undamaged backups, and switch to a new one: ood backup "
             "--to REPOSITORY",
         )
     for pattern, hint in HINTS.items():
         if pattern in text:
-            return BackupError(f"can't use {place}: {_reason(result)}", hint)
-    hint = BY_HAND if place.startswith("sftp:") else ""
-    return BackupError(f"restic failed on {place}: {_reason(result)}", hint)
+            return BackupError(f"can't use {repository}: {_reason(result)}", hint)
+    hint = BY_HAND if repository.startswith("sftp:") else ""
+    return BackupError(f"restic failed on {repository}: {_reason(result)}", hint)
 
 
 def _reason(result: CommandResult) -> str:

@@ -12,15 +12,15 @@ from typing import Any, TypeVar
 from twisted.internet import defer
 from twisted.internet.interfaces import IReactorTime
 
-from ood.backups.errors import NoRoomError, SilentError
+from ood.backups.errors import BackupSpaceError, RepositoryTimeoutError
 from ood.common import activity
-from ood.common.atomic import room_bytes
+from ood.common.atomic import unreserved_bytes
 from ood.common.background import Background, InThread
-from ood.common.clock import watched
+from ood.common.clock import run_with_checks
 
 CHECK_SECONDS = 0.25
 """Interval between free-space checks: a fast disk writes a few GB/s; the reserve is several GB."""
-SITES_SHARE, SITES_BYTES_MAX = 0.2, 5 << 30
+APPS_SHARE, APPS_BYTES_MAX = 0.2, 5 << 30
 """Free space that backups leave on a disk with sites, which may grow."""
 RECORDS_BYTES = 4 << 20
 """Part of the reserve that a snapshot may take: one of unchanged data still lists the files."""
@@ -28,7 +28,7 @@ RECORDS_BYTES = 4 << 20
 T = TypeVar("T")
 
 
-class Mounts:
+class TimedDiskAccess:
     """Accesses directories in a thread, because a network mount may hang for good."""
 
     def __init__(self, clock: IReactorTime, in_thread: InThread) -> None:
@@ -37,7 +37,7 @@ class Mounts:
         self._hanging: set[Path] = set()
 
     async def access(self, directory: Path, function: Callable[[], T]) -> T:
-        """:raises SilentError: the call doesn't return, or an earlier one still hasn't."""
+        """:raises RepositoryTimeoutError: the call doesn't return, or an earlier one still hasn't."""
 
         def call() -> T:
             try:
@@ -52,30 +52,30 @@ class Mounts:
                 )
                 return result
             self._hanging.add(directory)
-        raise SilentError(f"the disk of {directory} doesn't respond", "check its mount")
+        raise RepositoryTimeoutError(f"the disk of {directory} doesn't respond", "check its mount")
 
 
-class DiskSpace:
+class DiskReserve:
     """Reserves disk space for the sites during a backup.
 
     :param scratch: directory for temporary copies of sites.
-    :param place: directory of the backups; None if they are remote, or aren't written.
+    :param repository: directory of the backups; None if they are remote, or aren't written.
     """
 
     def __init__(
-        self, clock: IReactorTime, mounts: Mounts, scratch: Path, place: Path | None
+        self, clock: IReactorTime, mounts: TimedDiskAccess, scratch: Path, repository: Path | None
     ) -> None:
         self._clock = clock
         self._mounts = mounts
         self._scratch = scratch
-        self._place = place
+        self._repository = repository
 
     async def _available(self) -> dict[Path, float]:
         """Return the number of bytes that may still be written to each directory."""
-        found = {self._scratch: room_bytes(os.statvfs(self._scratch))}
-        if self._place is not None:
-            measure = partial(_room_for_backups, self._place, self._scratch)
-            found[self._place] = await self._mounts.access(self._place, measure)
+        found = {self._scratch: unreserved_bytes(os.statvfs(self._scratch))}
+        if self._repository is not None:
+            measure = partial(_room_for_backups, self._repository, self._scratch)
+            found[self._repository] = await self._mounts.access(self._repository, measure)
         return found
 
     async def room(self) -> float:
@@ -83,7 +83,7 @@ class DiskSpace:
 
     async def check(self, size: int) -> None:
         """:param size: number of bytes to write.
-        :raises NoRoomError: there isn't enough space for it.
+        :raises BackupSpaceError: there isn't enough space for it.
         """
         for directory, free in (await self._available()).items():
             if free < size:
@@ -92,13 +92,13 @@ class DiskSpace:
     async def watch(self, begin: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Run some work, but cancel it if it uses up the reserve.
 
-        :raises NoRoomError: it was cancelled.
+        :raises BackupSpaceError: it was cancelled.
         """
         before = await self._available()
         latest, measuring = dict(before), Background()
 
         async def measure() -> None:
-            with suppress(OSError, SilentError):  # the work fails by itself
+            with suppress(OSError, RepositoryTimeoutError):  # the work fails by itself
                 latest.update(await self._available())
 
         def check() -> None:
@@ -109,21 +109,21 @@ class DiskSpace:
                     raise _no_room(directory, before[directory])
 
         try:
-            return await watched(self._clock, CHECK_SECONDS, check, begin())
+            return await run_with_checks(self._clock, CHECK_SECONDS, check, begin())
         finally:
             await measuring.stop()
 
 
-def _room_for_backups(place: Path, scratch: Path) -> float:
-    disk, kept = os.statvfs(place), 0.0
-    if os.stat(place).st_dev == os.stat(scratch).st_dev:
-        kept = min(disk.f_blocks * disk.f_frsize * SITES_SHARE, SITES_BYTES_MAX)
-    return min(room_bytes(disk), disk.f_bavail * disk.f_frsize - kept)
+def _room_for_backups(repository: Path, scratch: Path) -> float:
+    disk, kept = os.statvfs(repository), 0.0
+    if os.stat(repository).st_dev == os.stat(scratch).st_dev:
+        kept = min(disk.f_blocks * disk.f_frsize * APPS_SHARE, APPS_BYTES_MAX)
+    return min(unreserved_bytes(disk), disk.f_bavail * disk.f_frsize - kept)
 
 
-def _no_room(directory: Path, free: float) -> NoRoomError:
+def _no_room(directory: Path, free: float) -> BackupSpaceError:
     size = f"{free / 1e9:.1f} GB" if free >= 1e9 else f"{max(free, 0) / 1e6:.0f} MB"
-    return NoRoomError(
+    return BackupSpaceError(
         f"the disk of {directory} has too little space: {size} free, not counting the reserve for "
         "apps",
         "free some space there, or keep backups elsewhere: ood backup --to REPOSITORY",

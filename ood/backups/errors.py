@@ -13,11 +13,11 @@ class BackupError(OodError):
     code = "backup"
 
 
-class IncompleteError(BackupError):
+class IncompleteBackupError(BackupError):
     """The place can be reached, but some sites couldn't be saved."""
 
 
-class SilentError(BackupError):
+class RepositoryTimeoutError(BackupError):
     """The place has stopped responding, so there is no point in trying the next site."""
 
 
@@ -42,11 +42,11 @@ class WrongKeyError(BackupError):
     http_status = 400
 
 
-class LockedError(BackupError):
+class RepositoryLockedError(BackupError):
     """Another restic process has locked the repository."""
 
 
-class NoRoomError(IncompleteError):
+class BackupSpaceError(IncompleteBackupError):
     """There isn't enough space for a backup; sites aren't affected.
 
     :ivar directory: where space is lacking, if that is on this machine.

@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
-from ood.backups.errors import BackupError, SilentError
-from ood.common.atomic import remedy
+from ood.backups.errors import BackupError, RepositoryTimeoutError
+from ood.common.atomic import write_error_remedy
 from ood.errors import OodError
 
 SETTINGS = "the settings"
@@ -17,16 +17,16 @@ SETTINGS = "the settings"
 
 
 @contextmanager
-def disk_errors() -> Iterator[None]:
+def translate_disk_errors() -> Iterator[None]:
     """Translate the errors of a disk, such as a stale mount."""
     try:
         yield
     except OSError as error:
         reason = f"can't use {error.filename or 'the disk'}: {error.strerror}"
-        raise BackupError(reason, remedy(error, "check the disk")) from None
+        raise BackupError(reason, write_error_remedy(error, "check the disk")) from None
 
 
-class Failures:
+class FailureCollector:
     """:ivar errors: by the name of the site."""
 
     log = Logger()
@@ -35,13 +35,13 @@ class Failures:
         self.errors: dict[str, OodError] = {}
 
     @contextmanager
-    def of(self, name: str) -> Iterator[None]:
+    def catch(self, name: str) -> Iterator[None]:
         """Record the error of a block, unless it concerns all sites."""
         self.errors.pop(name, None)
         try:
-            with disk_errors():
+            with translate_disk_errors():
                 yield
-        except (CancelledError, SilentError):
+        except (CancelledError, RepositoryTimeoutError):
             raise
         except OodError as error:
             self.errors[name] = error

@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ood.backups.context import SETTINGS_FILE, BackupContext
-from ood.backups.core.snapshots import Snapshot
-from ood.backups.disks import DiskSpace
+from ood.backups.core.snapshots import ResticSnapshot
+from ood.backups.disks import DiskReserve
 from ood.backups.errors import BackupError
-from ood.backups.restic import Restic, literal
-from ood.common.progress import metered
-from ood.model.deployment.renames import with_references
+from ood.backups.restic import Restic, escape_pattern
+from ood.common.progress import track_progress
+from ood.model.deployment.renames import with_renamed_references
 from ood.model.document import Document
 from ood.model.schema.checks import parse_document
 from ood.store.file import encode
@@ -25,35 +25,35 @@ FETCHED = ".fetched"
 
 
 @dataclass(frozen=True)
-class Fetch:
+class BackupFetcher:
     """:ivar directory: empty, and private.
     :raises BackupError: a piece is missing.
     """
 
     context: BackupContext
     restic: Restic
-    snapshot: Snapshot
+    snapshot: ResticSnapshot
     directory: Path
 
     def __post_init__(self) -> None:
         if not self.snapshot.has_all_pieces:
             raise BackupError(
-                f"a restic snapshot with data of {self.snapshot.site} was removed from this backup",
+                f"a restic snapshot with data of {self.snapshot.app} was removed from this backup",
                 "choose another one with --at; to list them: ood backup list",
             )
 
     @property
-    def space(self) -> DiskSpace:
+    def space(self) -> DiskReserve:
         return self.context.repositories.disk_space(target=self.directory)
 
-    async def everything(self) -> None:
+    async def fetch_all(self) -> None:
         """Fetch all of it; old snapshots of apps give way if space is short."""
         if self.context.is_on_home_disk(self.directory):
             await self.context.data.make_room(max(self.snapshot.bytes, 1))
         await self.space.check(self.snapshot.bytes)
-        await self.copied()
-        await self.stored()
-        if self.snapshot.site and self.snapshot.later_renames:
+        await self.fetch_copied_files()
+        await self.fetch_in_place_files()
+        if self.snapshot.app and self.snapshot.later_renames:
             self._apply_renames()
 
     def _apply_renames(self) -> None:
@@ -62,10 +62,10 @@ class Fetch:
         ((saved_as, app),) = parse_document(parse_json(file.read_bytes())).apps.items()
         name = saved_as
         for rename in self.snapshot.later_renames:
-            name, app = rename.of_saved(name), with_references(name, app, rename)
+            name, app = rename.apply_to_backup(name), with_renamed_references(name, app, rename)
         file.write_bytes(encode(Document(apps={saved_as: app})))
 
-    async def copied(self) -> None:
+    async def fetch_copied_files(self) -> None:
         """Fetch all but the files that were read in place."""
         dumps = [piece for piece in self.snapshot.pieces if piece.path]
         with self._metered(self.snapshot.copied_bytes):
@@ -73,23 +73,23 @@ class Fetch:
             for dump in dumps:
                 await self._restore(dump.id, (self.directory / dump.path).parent)
 
-    async def stored(self, only: Sequence[str] = ()) -> None:
+    async def fetch_in_place_files(self, only: Sequence[str] = ()) -> None:
         """Add the files that were read in place."""
         if (piece := self.snapshot.files) is not None:
             fetched = self.directory / FETCHED
             fetched.mkdir(mode=0o700)
             # Below each tree's name is the name that its directory had.
-            patterns = ["/" + literal(path).replace("/", "/*/", 1) for path in only]
+            patterns = ["/" + escape_pattern(path).replace("/", "/*/", 1) for path in only]
             with self._metered(0 if only else piece.bytes):
                 await self._restore(piece.id, fetched, patterns)
             await self.context.data.add_stored(self.directory, fetched, only)
 
-    async def paths(self, paths: Sequence[str]) -> None:
+    async def fetch_paths(self, paths: Sequence[str]) -> None:
         """Fetch only the app's records, and some paths in its trees."""
-        patterns = ["/*.json", "/*.stored", *(f"/{literal(path)}" for path in paths)]
+        patterns = ["/*.json", "/*.stored", *(f"/{escape_pattern(path)}" for path in paths)]
         with self._metered(0):
             await self._restore(self.snapshot.id, self.directory, patterns)
-        await self.stored(paths)
+        await self.fetch_in_place_files(paths)
 
     async def _restore(self, snapshot: str, target: Path, patterns: Sequence[str] = ()) -> None:
         await self.space.watch(lambda: self.restic.restore(snapshot, target, patterns))
@@ -102,4 +102,6 @@ class Fetch:
             return disk.f_bfree * disk.f_frsize
 
         before = free()
-        return metered("fetching files", total_bytes=size, poll=lambda: max(before - free(), 0))
+        return track_progress(
+            "fetching files", total_bytes=size, poll=lambda: max(before - free(), 0)
+        )

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from ood.backups.core.snapshots import Origin
+from ood.backups.core.snapshots import BackupOrigin
 from ood.common.recordfile import RecordFile
 
 SYSTEM_IDS = (Path("/etc/machine-id"), Path("/sys/class/dmi/id/product_uuid"))
@@ -31,15 +31,15 @@ class MachineRecord(msgspec.Struct, frozen=True, kw_only=True):
     processes: tuple[int, ...] = ()
 
 
-class ThisMachine:
+class MachineIdentity:
     """:param path: the file with its record."""
 
     def __init__(self, path: Path) -> None:
         self._file = RecordFile(path, MachineRecord)
 
     @property
-    def origin(self) -> Origin:
-        return Origin(os.uname().nodename, self._id)
+    def origin(self) -> BackupOrigin:
+        return BackupOrigin(os.uname().nodename, self._id)
 
     @cached_property
     def _id(self) -> str:

@@ -12,12 +12,12 @@ from pathlib import Path
 from zope.interface import implementer
 
 from ood.backups.context import BackupContext
-from ood.backups.core.snapshots import Contents, Piece, piece_tags, reference_tags
+from ood.backups.core.snapshots import BackupPiece, RepositoryContents, piece_tags, reference_tags
 from ood.backups.restic import Restic
-from ood.common.clock import watched
-from ood.common.progress import Meter, metered
-from ood.interfaces.backups import IPieces
-from ood.model.data.backups import DisturbedError
+from ood.common.clock import run_with_checks
+from ood.common.progress import ProgressMeter, track_progress
+from ood.interfaces.backups import IPieceUploader
+from ood.model.data.backups import BackupInterruptedError
 
 DEPLOYMENT_CHECK_SECONDS = 0.25
 """Interval between checks for a deployment, whose migration would wait for a dump's locks."""
@@ -27,14 +27,14 @@ TAIL_BYTES = 1 << 20
 _STATUS = re.compile(r'"files_done":([0-9]+).*?"bytes_done":([0-9]+)|"bytes_done":([0-9]+)')
 
 
-def note_status(meter: Meter, line: str) -> None:
+def update_meter(meter: ProgressMeter, line: str) -> None:
     """Update a meter from a line of restic's output."""
     if found := _STATUS.search(line):
         meter.files, meter.bytes = int(found[1] or 0), int(found[2] or found[3])
 
 
-@implementer(IPieces)
-class Pieces:
+@implementer(IPieceUploader)
+class PieceUploader:
     """The pieces of one backup of an app.
 
     :param earlier: what this machine has in the repository.
@@ -45,23 +45,23 @@ class Pieces:
         self,
         context: BackupContext,
         restic: Restic,
-        site: str,
+        app: str,
         time: datetime,
         *,
-        earlier: Contents,
+        earlier: RepositoryContents,
         saved: Path,
         directory: Path,
     ) -> None:
         self.directory = directory
         self._context, self._restic = context, restic
-        self._site, self._time = site, time
+        self._app, self._time = app, time
         self._earlier, self._saved = earlier, saved
-        self._space = context.repositories.disk_space(context.place)
-        self._pieces: dict[str, Piece] = {}
+        self._space = context.repositories.disk_space(context.repository)
+        self._pieces: dict[str, BackupPiece] = {}
         self._digest = ""
 
     @property
-    def _used(self) -> list[Piece]:
+    def _used(self) -> list[BackupPiece]:
         """All but dumps that another attempt has written to a file."""
         return [
             piece
@@ -86,7 +86,7 @@ class Pieces:
         if self._context.record.record.fault:  # restic saves again what a repair has removed
             return False
         for found in self._earlier.snapshots:
-            if (found.site, found.digest) == (self._site, digest) and found.files is not None:
+            if (found.app, found.digest) == (self._app, digest) and found.files is not None:
                 self._pieces[""], self._digest = found.files, digest
                 return True
         return False
@@ -97,10 +97,10 @@ class Pieces:
     async def store_files(
         self, targets: Sequence[str], skipped: Sequence[str], report: Path, files: int, size: int
     ) -> None:
-        piece, parent = self._new("", size), self._earlier.newest_files(self._site)
+        piece, parent = self._new("", size), self._earlier.newest_files(self._app)
         with (
             report.open("wb") as output,
-            metered("saving files", total_files=files, total_bytes=size) as meter,
+            track_progress("saving files", total_files=files, total_bytes=size) as meter,
         ):
             meter.poll = partial(_poll, meter, report)
             save = partial(
@@ -118,24 +118,24 @@ class Pieces:
 
     async def store_dump(self, path: Path, pipe: int) -> None:
         def give_way() -> None:
-            if self._context.is_locked(self._site):
-                raise DisturbedError
+            if self._context.is_locked(self._app):
+                raise BackupInterruptedError
 
         piece = self._new(str(path.relative_to(self._saved)), 0)
         save = partial(self._restic.save_stream, pipe, path.name, self._time, piece_tags(piece))
         work = self._space.watch(save)
-        size = await watched(self._context.clock, DEPLOYMENT_CHECK_SECONDS, give_way, work)
+        size = await run_with_checks(self._context.clock, DEPLOYMENT_CHECK_SECONDS, give_way, work)
         self._pieces[piece.path] = piece._replace(bytes=size)
 
-    def _new(self, path: str, size: int) -> Piece:
+    def _new(self, path: str, size: int) -> BackupPiece:
         machine = self._context.origin.id
-        return Piece(secrets.token_hex(8), self._time, machine, self._site, path, size)
+        return BackupPiece(secrets.token_hex(8), self._time, machine, self._app, path, size)
 
 
-def _poll(meter: Meter, report: Path) -> int:
+def _poll(meter: ProgressMeter, report: Path) -> int:
     with report.open("rb") as file:
         file.seek(max(report.stat().st_size - TAIL_BYTES, 0))
         lines = file.read(TAIL_BYTES).rpartition(b"\n")[0]
     status = lines.rpartition(b'"percent_done"')[2].partition(b"\n")[0]
-    note_status(meter, status.decode(errors="replace"))
+    update_meter(meter, status.decode(errors="replace"))
     return meter.bytes

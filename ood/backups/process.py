@@ -12,11 +12,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from ood.backups.diagnosis import INSTALL, NOISE, SILENT_HINT, error_of
-from ood.backups.errors import BackupError, SilentError
+from ood.backups.diagnosis import INSTALL, NOISE, SILENT_HINT, diagnose_restic_failure
+from ood.backups.errors import BackupError, RepositoryTimeoutError
 from ood.common import activity
-from ood.common.clock import watched
-from ood.model.data.backups import is_elsewhere
+from ood.common.clock import run_with_checks
+from ood.model.data.backups import is_remote_repository
 from ood.system import accounts
 from ood.system.command import ResolvedCommand
 from ood.system.environment import INHERITED
@@ -39,14 +39,14 @@ _SOME_UNREADABLE = 3
 """restic's exit status for a backup that lacks some files."""
 
 
-class ResticProcesses:
-    """:param key: the file with the recovery key of ``place``.
+class ResticRunner:
+    """:param key: the file with the recovery key of ``repository``.
     :param cache: directory for restic's cache of remote places.
     """
 
-    def __init__(self, runner: Runner, place: str, key: Path, cache: Path) -> None:
+    def __init__(self, runner: Runner, repository: str, key: Path, cache: Path) -> None:
         self._runner, self._clock = runner, runner.clock
-        self._place, self._key, self._cache = place, key, cache
+        self._repository, self._key, self._cache = repository, key, cache
 
     async def run(
         self,
@@ -65,28 +65,28 @@ class ResticProcesses:
         restic = shutil.which("restic")
         if restic is None:
             raise BackupError("backups need restic, which is not installed", INSTALL)
-        account = accounts.find(None, None)
-        remote = is_elsewhere(self._place)
+        account = accounts.find_account(None, None)
+        remote = is_remote_repository(self._repository)
         argv = (
-            *_confined(capabilities if remote else f"{capabilities},+{WRITE}"),
+            *_capability_prefix(capabilities if remote else f"{capabilities},+{WRITE}"),
             restic,
             *arguments,
         )
-        if self._place.startswith("sftp:"):
-            argv += ("-o", f"sftp.command={_ssh(self._place)}")
+        if self._repository.startswith("sftp:"):
+            argv += ("-o", f"sftp.command={_ssh(self._repository)}")
         environment = {
             **{name: value for name, value in os.environ.items() if INHERITED.fullmatch(name)},
             "HOME": account.home,
             "USER": account.name,
             "TZ": "UTC",
-            "RESTIC_REPOSITORY": self._place,
+            "RESTIC_REPOSITORY": self._repository,
             "RESTIC_PASSWORD_FILE": str(self._key),
             "RESTIC_CACHE_DIR": str(self._cache),
             "RESTIC_PROGRESS_FPS": "1",
         }
         if not remote:
             argv += ("--no-cache",)
-        running: dict[int, activity.Activity] = {}
+        running: dict[int, activity.StallDetector] = {}
         said: deque[str] = deque(maxlen=LINES_KEPT)
 
         def note(line: str) -> None:
@@ -95,17 +95,17 @@ class ResticProcesses:
             on_line(line)
 
         def started(pid: int) -> None:
-            running[pid] = activity.Activity(pid, self._clock.seconds())
+            running[pid] = activity.StallDetector(pid, self._clock.seconds())
             on_start(pid)
 
         def check_activity() -> None:
             now = self._clock.seconds()
             if stdin is not None and _is_empty(stdin):  # it waits for its input, not for the place
-                running.update({pid: activity.Activity(pid, now) for pid in running})
+                running.update({pid: activity.StallDetector(pid, now) for pid in running})
             if any(process.has_stalled(now) for process in running.values()):
                 minutes = activity.STALLED_SECONDS / 60
-                text = f"{self._place} hasn't responded for {minutes:g} minutes"
-                raise SilentError(text, SILENT_HINT)
+                text = f"{self._repository} hasn't responded for {minutes:g} minutes"
+                raise RepositoryTimeoutError(text, SILENT_HINT)
 
         work = self._runner.run(
             ResolvedCommand(argv, cwd, account),
@@ -116,14 +116,14 @@ class ResticProcesses:
             stdin=stdin,
             stdout=stdout,
         )
-        result = await watched(self._clock, ACTIVITY_SECONDS, check_activity, work)
+        result = await run_with_checks(self._clock, ACTIVITY_SECONDS, check_activity, work)
         if result.fault and not (may_skip and result.status == _SOME_UNREADABLE):
-            raise error_of(replace(result, lines=tuple(said)), self._place)
+            raise diagnose_restic_failure(replace(result, lines=tuple(said)), self._repository)
 
 
-def _ssh(place: str) -> str:
+def _ssh(repository: str) -> str:
     """Return the command for SFTP, which exits when the server no longer responds."""
-    found = _SFTP.fullmatch(place)
+    found = _SFTP.fullmatch(repository)
     assert found is not None, "checked by PLACE"
     user, host, port = found.groups()
     login = (*(("-l", user) if user else ()), *(("-p", port) if port else ()))
@@ -133,7 +133,7 @@ def _ssh(place: str) -> str:
     return shlex.join(("ssh", *options, *login, host.strip("[]"), "-s", "sftp"))
 
 
-def _confined(capabilities: str) -> tuple[str, ...]:
+def _capability_prefix(capabilities: str) -> tuple[str, ...]:
     """Return a command prefix that limits capabilities and ends the command when ood exits."""
     setpriv = shutil.which("setpriv")
     if setpriv is None:

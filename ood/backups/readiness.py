@@ -20,14 +20,14 @@ SERVING = frozenset({"online", "asleep"})
 GIVEN_UP = "errored"
 
 
-async def unanswering(
-    clock: IReactorTime, status_of: Callable[[str], AppStatus], sites: Sequence[str]
+async def find_unresponsive_apps(
+    clock: IReactorTime, status_of: Callable[[str], AppStatus], apps: Sequence[str]
 ) -> dict[str, str]:
     """Wait until the sites that should run do; return the state of those that don't."""
     deadline = clock.seconds() + START_SECONDS
     before: dict[str, set[int | None]] = {}
     while True:
-        started = _started(status_of, sites)
+        started = _started(status_of, apps)
         workers = {status.name: {worker.pid for worker in status.workers} for status in started}
         down = [
             status
@@ -40,9 +40,9 @@ async def unanswering(
         await deferLater(clock, STEADY_SECONDS)
 
 
-def _started(status_of: Callable[[str], AppStatus], sites: Sequence[str]) -> list[AppStatus]:
+def _started(status_of: Callable[[str], AppStatus], apps: Sequence[str]) -> list[AppStatus]:
     found = []
-    for name in sites:
+    for name in apps:
         with suppress(NotFoundError):
             found.append(status_of(name))
     return [status for status in found if status.running and status.type not in {JOB, PROXY}]

@@ -18,20 +18,20 @@ from ood.backups.core.renames import with_present_names
 from ood.backups.core.snapshots import (
     LAST_TAG,
     TAG,
-    Contents,
-    Snapshot,
+    RepositoryContents,
+    ResticSnapshot,
     parse_contents,
     rename_tags,
 )
-from ood.backups.errors import BackupError, LockedError, NoRoomError
-from ood.backups.machine import ThisMachine
-from ood.backups.process import CHOWN, READ, ResticProcesses
+from ood.backups.errors import BackupError, BackupSpaceError, RepositoryLockedError
+from ood.backups.machine import MachineIdentity
+from ood.backups.process import CHOWN, READ, ResticRunner
 from ood.common.clock import wall_time
-from ood.common.reporting import added_to
+from ood.common.reporting import append_error_to
 from ood.common.system import SYSTEM_PATH
 from ood.errors import UnavailableError
 from ood.model.apps.former_names import Rename
-from ood.model.data.backups import is_elsewhere
+from ood.model.data.backups import is_remote_repository
 from ood.model.data.persistent_files import STAGING
 from ood.system import accounts, processes
 from ood.system.command import ResolvedCommand
@@ -60,7 +60,7 @@ def is_installed() -> bool:
     return shutil.which("restic") is not None
 
 
-def literal(path: str) -> str:
+def escape_pattern(path: str) -> str:
     """Return the pattern that matches only this path, and what is below it."""
     return re.sub(r"([][\\*?])", r"\\\1", path)
 
@@ -76,18 +76,18 @@ class Restic:
         self,
         reactor: IReactorProcess,
         clock: IReactorTime,
-        place: str,
+        repository: str,
         *,
         key: Path,
         cache: Path,
-        machine: ThisMachine,
+        machine: MachineIdentity,
         renames: Sequence[Rename] = (),
     ) -> None:
         self._renames = renames
         self._runner = Runner(reactor, clock)
         self._clock = clock
-        self._place = place
-        self._run = ResticProcesses(self._runner, place, key, cache).run
+        self._repository = repository
+        self._run = ResticRunner(self._runner, repository, key, cache).run
         self._machine = machine
 
     async def create(self) -> None:
@@ -103,13 +103,13 @@ class Restic:
             file.seek(0)
             return msgspec.json.decode(file.read() or b"null")  # noqa: TID251 - restic's answer
 
-    async def contents(self) -> Contents:
+    async def contents(self) -> RepositoryContents:
         warnings: list[str] = []
         contents = parse_contents(await self.query("snapshots", on_line=warnings.append) or ())
         contents = with_present_names(contents, self._machine.origin, self._renames)
         return contents._replace(is_complete=not any(map(_SKIPPED.search, warnings)))
 
-    async def snapshots(self) -> list[Snapshot]:
+    async def snapshots(self) -> list[ResticSnapshot]:
         """Return ood's snapshots of apps and settings."""
         return (await self.contents()).snapshots
 
@@ -141,7 +141,7 @@ class Restic:
             await self._run_locked(command, cwd=str(directory), on_line=parse_line)
         except BackupError as error:
             # Restic keeps an incomplete backup, and lists it like a complete one.
-            with added_to(error, "can't remove the incomplete backup"):
+            with append_error_to(error, "can't remove the incomplete backup"):
                 if stored:
                     await self.forget(stored)
             raise
@@ -163,7 +163,7 @@ class Restic:
         :param report: a descriptor that gets a line for each file that is saved.
         """
         top = str(directory.resolve())
-        patterns = (STAGING, *(literal(f"{top}/{path}") for path in skipped))
+        patterns = (STAGING, *(escape_pattern(f"{top}/{path}") for path in skipped))
         command = [*self._backup(time, tags), "-vv", f"--parent={parent}" if parent else "--force"]
         command += (*(f"--exclude={pattern}" for pattern in patterns), *targets)
         await self._run_locked(command, cwd=top, stdout=report, may_skip=True)
@@ -186,9 +186,9 @@ class Restic:
         command += (f"--include={pattern}" for pattern in patterns)
         try:
             await self._run(command, CHOWN, seconds=WORK_SECONDS)
-        except NoRoomError as error:
+        except BackupSpaceError as error:
             text = f"there is no space left in {directory}"
-            raise NoRoomError(text, error.hint, directory) from None
+            raise BackupSpaceError(text, error.hint, directory) from None
 
     async def read(self, snapshot: str) -> None:
         """Read all files of a snapshot, and verify their checksums, without writing them."""
@@ -231,13 +231,13 @@ class Restic:
             try:
                 started = self._machine.note_process
                 await self._run(arguments, READ, seconds=WORK_SECONDS, on_start=started, **options)
-            except LockedError:
+            except RepositoryLockedError:
                 if not await self._remove_stale_locks():
                     await deferLater(self._clock, LOCKED_SECONDS)
             else:
                 return
         raise UnavailableError(
-            f"another server has been using {self._place} for a long time",
+            f"another server has been using {self._repository} for a long time",
             "the next backup will try again",
         )
 
@@ -254,27 +254,29 @@ class Restic:
             on_line=lines.append,
         )
         names = [line for line in lines if re.fullmatch(r"[0-9a-f]{64}", line)]
-        locks = [msgspec.convert(await self.query("cat", "lock", name), Lock) for name in names]
+        locks = [
+            msgspec.convert(await self.query("cat", "lock", name), ResticLock) for name in names
+        ]
         for lock in locks:
             runs = _is_restic(lock.pid) if await self._is_local(lock) else None
-            if not is_abandoned(lock, wall_time(), runs=runs):
+            if not is_stale_lock(lock, wall_time(), runs=runs):
                 return False
         await self._run(["unlock", "--remove-all"], READ, seconds=QUERY_SECONDS)
-        if not is_elsewhere(self._place):
-            find = ("find", self._place, "-type", "f", "-name", UNFINISHED, "-delete")
-            command = ResolvedCommand(find, "/", accounts.find(None, None))
+        if not is_remote_repository(self._repository):
+            find = ("find", self._repository, "-type", "f", "-name", UNFINISHED, "-delete")
+            command = ResolvedCommand(find, "/", accounts.find_account(None, None))
             environment = {"PATH": SYSTEM_PATH}
             await self._runner.run(command, environment, seconds=QUERY_SECONDS)
         return True
 
-    async def _is_local(self, lock: Lock) -> bool:
+    async def _is_local(self, lock: ResticLock) -> bool:
         """Whether a lock is from this machine, rather than from another one with its host name."""
         here = self._machine.origin
         if lock.hostname != here.name:
             return False
         if self._machine.has_started(lock.pid):
             return True
-        return not is_elsewhere(self._place) and all(
+        return not is_remote_repository(self._repository) and all(
             snapshot.origin.id in {"", here.id} or snapshot.origin.name != here.name
             for snapshot in await self.snapshots()
         )
@@ -286,7 +288,7 @@ def _is_restic(pid: int) -> bool:
     return process is not None and process.name == "restic" and not process.zombie
 
 
-class Lock(msgspec.Struct, frozen=True):
+class ResticLock(msgspec.Struct, frozen=True):
     """:ivar time: when the lock was last refreshed."""
 
     time: datetime
@@ -294,7 +296,7 @@ class Lock(msgspec.Struct, frozen=True):
     pid: int = 0
 
 
-def is_abandoned(lock: Lock, now: datetime, *, runs: bool | None) -> bool:
+def is_stale_lock(lock: ResticLock, now: datetime, *, runs: bool | None) -> bool:
     """Whether the process that holds the lock is gone.
 
     :param runs: whether a restic has the lock's process id; None if it may be another machine's.

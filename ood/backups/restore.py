@@ -9,41 +9,43 @@ from shlex import quote
 
 import msgspec
 
-from ood.backups.context import SETTINGS_FILE, SITE_FILE, BackupContext, Progress
-from ood.backups.core.periods import name_of
+from ood.backups.context import APP_FILE, SETTINGS_FILE, BackupContext, StepReporter
+from ood.backups.core.periods import backup_name
 from ood.backups.core.plan import UnfinishedRestore
-from ood.backups.core.selection import Selection
-from ood.backups.core.snapshots import Snapshot, last_whole
-from ood.backups.errors import BackupError, SilentError
-from ood.backups.failures import SETTINGS, Failures, disk_errors
-from ood.backups.fetching import Fetch
+from ood.backups.core.selection import RestoreSelection
+from ood.backups.core.snapshots import ResticSnapshot, newest_complete_backup
+from ood.backups.errors import BackupError, RepositoryTimeoutError
+from ood.backups.failures import SETTINGS, FailureCollector, translate_disk_errors
+from ood.backups.fetching import BackupFetcher
 from ood.backups.restic import Restic
 from ood.common import userfiles
 from ood.common.atomic import replace_file
-from ood.common.clock import stamp
+from ood.common.clock import to_rfc3339
 from ood.common.paths import USERS_FILE
-from ood.errors import Fault, InvalidError, OodError, UnsafeError
-from ood.model.copies import Gap, Occasion, Replaced
-from ood.model.data.backups import PlannedSite, Restored, RestoreOrder, RestorePlan
+from ood.errors import DataLossRiskError, Fault, InvalidError, OodError
+from ood.model.copies import DataGap, ReplacementResult, SnapshotOccasion
+from ood.model.data.backups import AppToRestore, RestoreOrder, RestorePlan, RestoreResult
 from ood.model.document import to_plain
 from ood.model.schema import MACHINE_SETTINGS
 from ood.model.schema.checks import parse_document, read_document
 from ood.text.jsontext import parse_json
 
 
-async def plan(order: RestoreOrder, context: BackupContext) -> RestorePlan:
+async def plan_restore(order: RestoreOrder, context: BackupContext) -> RestorePlan:
     """Return what :func:`restore` would do."""
-    with disk_errors():
+    with translate_disk_errors():
         return await (await _prepare(order, context)).plan()
 
 
-async def restore(order: RestoreOrder, context: BackupContext, progress: Progress) -> Restored:
+async def restore(
+    order: RestoreOrder, context: BackupContext, progress: StepReporter
+) -> RestoreResult:
     """Restore the requested sites and settings, and wait until the sites answer.
 
     :raises OodError: there is no such backup, or the only requested site failed.
     """
     progress("reading the backups")
-    with disk_errors():
+    with translate_disk_errors():
         work = await _prepare(order, context)
         if order.path:
             return await work.put_path(progress)
@@ -59,14 +61,14 @@ async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
         raise InvalidError(
             [Fault("path", "can't be restored", "one app's path, without directory")]
         )
-    for site in () if order.directory else order.sites:
-        context.check_here(site)
+    for app in () if order.directory else order.sites:
+        context.check_here(app)
     if order.path:  # before anybody is asked to confirm it
         await context.data.saved_paths(order.sites[0], order.path)
-    place = order.place or context.place
-    restic = await context.repositories.open(place, order.key)
+    repository = order.place or context.repository
+    restic = await context.repositories.open(repository, order.key)
     earlier = None if order.path else context.record.record.restore
-    if earlier is None or not earlier.is_continued_by(place, order.sites, context.wall()):
+    if earlier is None or not earlier.is_continued_by(repository, order.sites, context.wall()):
         earlier = None
     elif order.place and not order.machine and not order.at:
         # Meanwhile, this machine may have saved the sites that did come back.
@@ -83,7 +85,7 @@ class _Restore:
         context: BackupContext,
         restic: Restic,
         order: RestoreOrder,
-        found: Selection,
+        found: RestoreSelection,
         earlier: UnfinishedRestore | None,
     ) -> None:
         done = earlier.done if earlier else ()
@@ -92,83 +94,85 @@ class _Restore:
         self._restic = restic
         self._order = order
         self._found = found
-        self._place = order.place or context.place
+        self._repository = order.place or context.repository
         self._existing = set(context.apps)
         self._back = [
-            saved for saved in found.sites if saved.id in done and saved.site in self._existing
+            saved for saved in found.apps if saved.id in done and saved.app in self._existing
         ]
-        self._sites = [saved for saved in found.sites if saved not in self._back]
+        self._apps = [saved for saved in found.apps if saved not in self._back]
         settings = found.settings
         self._settings = None if settings is None or settings.id in done else settings
         self._done = list(done)
-        self._failures = Failures()
-        self._results: dict[str, Replaced] = {}
+        self._failures = FailureCollector()
+        self._results: dict[str, ReplacementResult] = {}
         self._notes = list(found.notes)
-        self._gaps: list[Gap] = []
-        self._unrestored: list[Gap] = []
+        self._gaps: list[DataGap] = []
+        self._unrestored: list[DataGap] = []
 
     async def plan(self) -> RestorePlan:
         found = self._found
         return RestorePlan(
             label=found.machine.label,
             machine=found.machine.origin.host,
-            until=name_of(found.machine.snapshots[0].time),
+            until=backup_name(found.machine.snapshots[0].time),
             sites=tuple(
-                PlannedSite(
-                    name=saved.site,
-                    time=stamp(saved.time),
+                AppToRestore(
+                    name=saved.app,
+                    time=to_rfc3339(saved.time),
                     bytes=saved.bytes,
-                    exists=saved.site in self._existing,
+                    exists=saved.app in self._existing,
                     part_of=saved.part_of,
                 )
-                for saved in self._sites
+                for saved in self._apps
             ),
-            settings=stamp(self._settings.time) if self._settings else None,
+            settings=to_rfc3339(self._settings.time) if self._settings else None,
             missing=found.missing,
-            done=tuple(saved.site for saved in self._back),
-            other_parts=self._other_parts([saved.site for saved in self._sites]),
+            done=tuple(saved.app for saved in self._back),
+            other_parts=self._other_components([saved.app for saved in self._apps]),
             packages=() if self._order.directory else await self._missing_servers(),
         )
 
     async def _missing_servers(self) -> tuple[tuple[str, ...], ...]:
         """Return the packages that new sites need; other errors are left to the restore."""
-        failures = Failures()
-        for saved in self._sites:
-            if saved.site not in self._existing:
-                with failures.of(saved.site):
-                    async with self._context.temporary("plan") as directory:
-                        await self._restic.restore_file(saved.id, directory / SITE_FILE)
-                        await self._context.data.require_servers(saved.site, directory)
+        failures = FailureCollector()
+        for saved in self._apps:
+            if saved.app not in self._existing:
+                with failures.catch(saved.app):
+                    async with self._context.temporary_directory("plan") as directory:
+                        await self._restic.restore_file(saved.id, directory / APP_FILE)
+                        await self._context.data.require_servers(saved.app, directory)
         return _packages(failures.errors)
 
-    def _other_parts(self, sites: Sequence[str]) -> dict[str, tuple[str, ...]]:
-        selected = {saved.site for saved in self._found.sites}
+    def _other_components(self, apps: Sequence[str]) -> dict[str, tuple[str, ...]]:
+        selected = {saved.app for saved in self._found.apps}
         document = self._context.store.document
         others = {
-            site: tuple(part for part in document.parts(site) if part not in selected)
-            for site in sites
+            app: tuple(
+                component for component in document.components(app) if component not in selected
+            )
+            for app in apps
         }
-        return {site: parts for site, parts in others.items() if parts}
+        return {app: components for app, components in others.items() if components}
 
-    async def unpack(self, progress: Progress) -> Restored:
+    async def unpack(self, progress: StepReporter) -> RestoreResult:
         """Write a site's files and dumps into a directory."""
-        (saved,), directory = self._found.sites, Path(self._order.directory)
+        (saved,), directory = self._found.apps, Path(self._order.directory)
         _make_directory(directory)
-        progress(f"restoring the files of {saved.site}")
-        await Fetch(self._context, self._restic, saved, directory).everything()
-        time, gaps = stamp(saved.time), await self._context.gaps_in(saved, directory)
-        gaps += self._context.missing_databases(saved.site, directory)
-        return Restored(time=time, sites=(saved.site,), times={saved.site: time}, gaps=gaps)
+        progress(f"restoring the files of {saved.app}")
+        await BackupFetcher(self._context, self._restic, saved, directory).fetch_all()
+        time, gaps = to_rfc3339(saved.time), await self._context.gaps_in(saved, directory)
+        gaps += self._context.missing_databases(saved.app, directory)
+        return RestoreResult(time=time, sites=(saved.app,), times={saved.app: time}, gaps=gaps)
 
-    async def put_path(self, progress: Progress) -> Restored:
+    async def put_path(self, progress: StepReporter) -> RestoreResult:
         """Restore one file or directory of a site."""
-        context, (saved,), path = self._context, self._found.sites, self._order.path
-        name, time = saved.site, stamp(saved.time)
+        context, (saved,), path = self._context, self._found.apps, self._order.path
+        name, time = saved.app, to_rfc3339(saved.time)
 
-        async def attempt() -> Replaced:
-            async with context.temporary("restore") as directory:
+        async def attempt() -> ReplacementResult:
+            async with context.temporary_directory("restore") as directory:
                 paths = await context.data.saved_paths(name, path)
-                await Fetch(context, self._restic, saved, directory).paths(paths)
+                await BackupFetcher(context, self._restic, saved, directory).fetch_paths(paths)
                 return await context.data.load_path(name, path, directory)
 
         progress(f"restoring files of {name}")
@@ -176,61 +180,63 @@ class _Restore:
             gaps = tuple(await context.files_elsewhere(name))
             result = await context.with_room(attempt)
         progress("waiting for the app to respond")
-        return Restored(
+        return RestoreResult(
             time=time,
             sites=(name,),
             times={name: time},
             results={name: result},
             notes=tuple(self._notes),
             unrestored=gaps,
-            down=dict(await context.unanswering([name])),
+            down=dict(await context.find_unresponsive([name])),
         )
 
-    async def run(self, progress: Progress) -> Restored:
+    async def run(self, progress: StepReporter) -> RestoreResult:
         context, errors = self._context, self._failures.errors
         try:
             if self._settings is not None:
                 progress("restoring the settings")
-                with self._failures.of(SETTINGS):
+                with self._failures.catch(SETTINGS):
                     await self._restore_settings(self._settings)
-            await self._restore_sites(progress)
-        except SilentError as error:  # what has been replaced so far must still be reported
-            left = {saved.site for saved in self._sites} - self._results.keys() - errors.keys()
+            await self._restore_apps(progress)
+        except (
+            RepositoryTimeoutError
+        ) as error:  # what has been replaced so far must still be reported
+            left = {saved.app for saved in self._apps} - self._results.keys() - errors.keys()
             if not self._results:
                 raise
             errors.update(dict.fromkeys(sorted(left), error))
-        if self._order.sites and len(self._found.sites) == 1 and errors:
+        if self._order.sites and len(self._found.apps) == 1 and errors:
             raise next(iter(errors.values()))
         if self._done and not errors and not self._found.missing:
             context.record.change(restore=None)
         if self._order.place and self._found.settings is not None:
-            with self._failures.of("the backup location"):
-                await context.configure(None, {"backupTo": self._place})
-                context.adopt(self._place)
+            with self._failures.catch("the backup location"):
+                await context.configure(None, {"backupTo": self._repository})
+                context.adopt(self._repository)
                 context.record.change(wanted=True, since=context.wall())
         progress("waiting for the apps to respond")
-        back = [saved.site for saved in self._back]
-        return self._result(await context.unanswering([*self._results, *back]))
+        back = [saved.app for saved in self._back]
+        return self._result(await context.find_unresponsive([*self._results, *back]))
 
-    async def _restore_sites(self, progress: Progress) -> None:
-        names = tuple(saved.site for saved in self._found.sites)
+    async def _restore_apps(self, progress: StepReporter) -> None:
+        names = tuple(saved.app for saved in self._found.apps)
         occasion = msgspec.structs.replace(
             self._context.data.occasion("the restore", apps=names),
             attempts=self._attempts,
-            done=tuple(saved.site for saved in self._back),
+            done=tuple(saved.app for saved in self._back),
         )
         self._attempts += (occasion.name,)
         errors, waiting = self._failures.errors, await self._ordered()
         while waiting:
             for saved in waiting:
-                progress(f"restoring {saved.site}, {len(self._results) + 1} of {len(self._sites)}")
-                with self._failures.of(saved.site):
-                    await self._restore_site(saved, occasion)
+                progress(f"restoring {saved.app}, {len(self._results) + 1} of {len(self._apps)}")
+                with self._failures.catch(saved.app):
+                    await self._restore_app(saved, occasion)
             # These may route to a site that came later.
-            early = [saved for saved in waiting if isinstance(errors.get(saved.site), InvalidError)]
+            early = [saved for saved in waiting if isinstance(errors.get(saved.app), InvalidError)]
             waiting = early if len(early) < len(waiting) else []
 
-    async def _ordered(self) -> list[Snapshot]:
+    async def _ordered(self) -> list[ResticSnapshot]:
         """Order the sites for the case that their directories overlap.
 
         New ones come first, from the inside, so that outer ones leave their directories alone. The
@@ -238,30 +244,30 @@ class _Restore:
         with the same directory get its newest files.
         """
         ranks = {name: len(app.cwd) for name, app in self._context.apps.items()}
-        for saved in self._sites if len(self._sites) > 1 else ():
-            if saved.site not in ranks:
-                with Failures().of(saved.site):  # its restore reports that
-                    ranks[saved.site] = -len(await self._directory_of(saved))
-        newest_first = sorted(self._sites, key=lambda saved: saved.time, reverse=True)
-        return sorted(newest_first, key=lambda saved: ranks.get(saved.site, 0))
+        for saved in self._apps if len(self._apps) > 1 else ():
+            if saved.app not in ranks:
+                with FailureCollector().catch(saved.app):  # its restore reports that
+                    ranks[saved.app] = -len(await self._directory_of(saved))
+        newest_first = sorted(self._apps, key=lambda saved: saved.time, reverse=True)
+        return sorted(newest_first, key=lambda saved: ranks.get(saved.app, 0))
 
-    async def _directory_of(self, saved: Snapshot) -> str:
-        async with self._context.temporary("plan") as directory:
+    async def _directory_of(self, saved: ResticSnapshot) -> str:
+        async with self._context.temporary_directory("plan") as directory:
             await self._restic.restore_file(saved.id, directory / SETTINGS_FILE)
             plain = parse_json((directory / SETTINGS_FILE).read_bytes())
         (app,) = parse_document(plain).apps.values()
         return app.cwd
 
-    async def _restore_site(self, saved: Snapshot, occasion: Occasion) -> None:
-        context, name = self._context, saved.site
+    async def _restore_app(self, saved: ResticSnapshot, occasion: SnapshotOccasion) -> None:
+        context, name = self._context, saved.app
         overwrite = name in self._order.overwrite
         if not overwrite:
             self._refuse_partial(saved)
-        async with context.locked(name), context.temporary("restore") as directory:
-            await Fetch(context, self._restic, saved, directory).everything()
+        async with context.locked(name), context.temporary_directory("restore") as directory:
+            await BackupFetcher(context, self._restic, saved, directory).fetch_all()
             missing = context.missing_databases(name, directory)
             if missing and not overwrite:
-                error = UnsafeError(f"this backup of {name} lacks {missing[0].text}")
+                error = DataLossRiskError(f"this backup of {name} lacks {missing[0].text}")
                 error.set_remedies(missing[0].hint, "to restore only the files, add --overwrite")
                 raise error
             missing += tuple(await context.files_elsewhere(name))
@@ -270,28 +276,28 @@ class _Restore:
             )
             self._note_done(saved, (*await context.gaps_in(saved, directory), *missing))
 
-    def _refuse_partial(self, saved: Snapshot) -> None:
-        """:raises UnsafeError: a snapshot lacks its site's directory, which an earlier one has."""
+    def _refuse_partial(self, saved: ResticSnapshot) -> None:
+        """:raises DataLossRiskError: a snapshot lacks its site's directory, which an earlier one has."""
         earlier = [found for found in self._found.machine.snapshots if found.time < saved.time]
-        if saved.is_partial and (whole := last_whole(earlier, saved.site)):
-            raise UnsafeError(
-                f"this backup of {saved.site} lacks the app's directory; to get both the "
-                f"directory and the newer data, restore with --at {quote(name_of(whole.time))} "
+        if saved.is_partial and (whole := newest_complete_backup(earlier, saved.app)):
+            raise DataLossRiskError(
+                f"this backup of {saved.app} lacks the app's directory; to get both the "
+                f"directory and the newer data, restore with --at {quote(backup_name(whole.time))} "
                 "first, then restore this backup"
             )
 
-    async def _restore_settings(self, saved: Snapshot) -> None:
+    async def _restore_settings(self, saved: ResticSnapshot) -> None:
         """Restore settings, services of the balancer, and users of the web page.
 
         Services and users are only restored if there are none, as on a new machine. Settings that
         are specific to a machine, such as its ports, aren't restored.
         """
         context = self._context
-        async with context.temporary("restore") as directory:
-            await Fetch(context, self._restic, saved, directory).everything()
+        async with context.temporary_directory("restore") as directory:
+            await BackupFetcher(context, self._restic, saved, directory).fetch_all()
             document = read_document((directory / SETTINGS_FILE).read_bytes())
             unplaced = await context.data.restore_service_files(directory)
-            self._unrestored += (Gap(app="", text=text) for text in unplaced)
+            self._unrestored += (DataGap(app="", text=text) for text in unplaced)
             settings = to_plain(document.settings)
             await context.configure(
                 None, {key: settings[key] for key in settings if key not in MACHINE_SETTINGS}
@@ -314,15 +320,15 @@ class _Restore:
                 )
             self._note_done(saved, await context.gaps_in(saved, directory))
 
-    def _note_done(self, saved: Snapshot, gaps: Sequence[Gap]) -> None:
+    def _note_done(self, saved: ResticSnapshot, gaps: Sequence[DataGap]) -> None:
         """Record a snapshot as restored, so that another attempt doesn't replace it again."""
         self._gaps += gaps
-        if len(self._found.sites) == 1 and self._order.sites:
+        if len(self._found.apps) == 1 and self._order.sites:
             return
         self._done.append(saved.id)
         unfinished = UnfinishedRestore(
             time=self._context.wall(),
-            place=self._place,
+            place=self._repository,
             sites=self._order.sites,
             machine=self._found.machine.origin.host,
             done=tuple(self._done),
@@ -330,21 +336,23 @@ class _Restore:
         )
         self._context.record.change(restore=unfinished)
 
-    def _result(self, down: Mapping[str, str]) -> Restored:
+    def _result(self, down: Mapping[str, str]) -> RestoreResult:
         errors, results, apps = self._failures.errors, dict(self._results), self._context.apps
         for name, result in self._results.items():
-            site = results.get(apps[name].part_of or "") if name in apps else None
-            if site is not None and site.undo:
+            parent_result = results.get(apps[name].part_of or "") if name in apps else None
+            if parent_result is not None and parent_result.undo:
                 results[name] = msgspec.structs.replace(result, undo="")
-        return Restored(
-            time=stamp(self._found.time),
+        return RestoreResult(
+            time=to_rfc3339(self._found.time),
             sites=tuple(results),
             failed={
                 **dict.fromkeys(self._found.missing, "no backup was found"),
                 **{name: str(error) for name, error in errors.items()},
             },
             replaced=tuple(name for name in results if name in self._existing),
-            times={saved.site: stamp(saved.time) for saved in self._sites if saved.site in results},
+            times={
+                saved.app: to_rfc3339(saved.time) for saved in self._apps if saved.app in results
+            },
             results=results,
             notes=tuple(self._notes),
             gaps=tuple(self._gaps),
@@ -354,11 +362,11 @@ class _Restore:
                     gap for done in results.values() for gap in done.gaps if gap not in self._gaps
                 ),
             ),
-            done=tuple(saved.site for saved in self._back),
-            other_parts=self._other_parts(list(results)),
+            done=tuple(saved.app for saved in self._back),
+            other_parts=self._other_components(list(results)),
             down=dict(down),
             causes={name: error.message for name, error in errors.items()},
-            unsafe=tuple(name for name in errors if isinstance(errors[name], UnsafeError)),
+            unsafe=tuple(name for name in errors if isinstance(errors[name], DataLossRiskError)),
             packages=_packages(errors),
         )
 

@@ -11,9 +11,9 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from ood.backups.core import plan
-from ood.backups.errors import IncompleteError
+from ood.backups.errors import IncompleteBackupError
 from ood.common.background import Background
-from ood.common.clock import stamp
+from ood.common.clock import to_rfc3339
 from ood.common.recordfile import RecordFile
 from ood.errors import OodError
 from ood.events import EventBus
@@ -21,7 +21,7 @@ from ood.model.document import App
 from ood.procmon.jobs.timetable import JobRecord, Timetable
 
 
-class Schedule:
+class BackupSchedule:
     """:param path: file with the state of the schedule.
     :param record: state of the backups.
     :param seed: determines the time of the nightly backup.
@@ -50,7 +50,7 @@ class Schedule:
         self._clock = clock
         self._file = record
         self._events = events
-        self._schedule = plan.nightly(seed)
+        self._schedule = plan.nightly_cron_expression(seed)
         self._possible = possible
         self._ready = ready
         self._is_waiting = False
@@ -107,7 +107,7 @@ class Schedule:
             self.log.warn("the backup failed: {error}", error=str(error))
             self._retry_later()
             # The other sites are saved, and are tested once a night.
-            if not isinstance(error, IncompleteError) or self._file.record.failures > 1:
+            if not isinstance(error, IncompleteBackupError) or self._file.record.failures > 1:
                 return
         if plan.needs_check(self._file.record, self._wall()):
             try:
@@ -134,7 +134,7 @@ class Schedule:
         self._file.change(notified=True)
         record = self._file.record
         times = {"good": record.good, "tried": record.tried, "checked": record.checked}
-        known = {kind: stamp(time) for kind, time in times.items() if time is not None}
+        known = {kind: to_rfc3339(time) for kind, time in times.items() if time is not None}
         last = (
             f"The last good backup is from {known['good'][:10]}"
             if record.good

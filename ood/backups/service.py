@@ -15,35 +15,35 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
-from ood.actionlog import ActionLog, incomplete
+from ood.actionlog import ActionLog, describe_gaps
 from ood.backups import backup, check, readiness, restore
-from ood.backups.context import BackupContext, Configure, Progress, SiteLock
+from ood.backups.context import AppLock, BackupContext, Configure, StepReporter
 from ood.backups.core import plan
-from ood.backups.core.snapshots import sets_of
+from ood.backups.core.snapshots import group_into_backups
 from ood.backups.diagnosis import INSTALL
 from ood.backups.repositories import Repositories
 from ood.backups.restic import is_installed
-from ood.backups.schedule import Schedule
+from ood.backups.schedule import BackupSchedule
 from ood.common.background import Background, InThread, TaskService, deferred
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.errors import NotFoundError
 from ood.events import EventBus
 from ood.interfaces import IStore
 from ood.interfaces.backups import IBackups
-from ood.interfaces.data import ISiteData
+from ood.interfaces.data import IAppArchives
 from ood.metering import reporting_tasks
 from ood.model.apps.former_names import Rename
-from ood.model.copies import Gap
+from ood.model.copies import DataGap
 from ood.model.data.backups import (
     OFF,
     AppBackup,
     BackupSet,
     BackupStatus,
-    Restored,
     RestoreOrder,
     RestorePlan,
-    is_elsewhere,
+    RestoreResult,
+    is_remote_repository,
 )
 from ood.model.deployment.release import OnStep
 from ood.model.document import App, Document
@@ -79,7 +79,7 @@ class Backups(TaskService):
         clock: IReactorTime,
         home: Path,
         store: IStore,
-        data: ISiteData,
+        data: IAppArchives,
         *,
         configure: Configure,
         status_of: Callable[[str], AppStatus],
@@ -91,12 +91,12 @@ class Backups(TaskService):
         ready: Callable[[], Awaitable[None]],
         check_here: Callable[[str], None],
         elsewhere: Callable[[str], Mapping[str, str]],
-        files_elsewhere: Callable[[str], Awaitable[Sequence[Gap]]],
+        files_elsewhere: Callable[[str], Awaitable[Sequence[DataGap]]],
         hosted: Callable[[str], Sequence[str]],
         is_out: Callable[[], bool],
         member: str,
         wall: Callable[[], datetime] = wall_time,
-        locked: SiteLock,
+        locked: AppLock,
         is_locked: Callable[[str], bool],
         actions: ActionLog | None = None,
         renames: Callable[[], Sequence[Rename]],
@@ -126,13 +126,13 @@ class Backups(TaskService):
             clock=clock,
             locked=locked,
             is_locked=is_locked,
-            unanswering=partial(readiness.unanswering, clock, status_of),
+            find_unresponsive=partial(readiness.find_unresponsive_apps, clock, status_of),
         )
         self._clock = clock
         self._actions = actions
-        self._sites = {*store.document.apps}
+        self._apps = {*store.document.apps}
         self._renames_seen = len(renames())
-        self._schedule = Schedule(
+        self._schedule = BackupSchedule(
             clock,
             repositories.directory / "schedule.json",
             self._context.record,
@@ -140,7 +140,7 @@ class Backups(TaskService):
             seed=seed,
             ready=ready,
             possible=is_installed,
-            make=lambda: self._scheduled("make_backup", "Create a backup", backup.make),
+            make=lambda: self._scheduled("make_backup", "Create a backup", backup.create_backup),
             check=lambda: self._scheduled(
                 "check_backup", "Test the last backup", check.check_unattended
             ),
@@ -149,7 +149,7 @@ class Backups(TaskService):
         self.lock = DeferredLock()
         self._background = Background()
         self._listing = DeferredLock()  # read-only users can request lists, too
-        self._progress: Progress | None = None
+        self._progress: StepReporter | None = None
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -175,9 +175,9 @@ class Backups(TaskService):
         record = self._context.record
         for rename in self._context.repositories.renames()[self._renames_seen :]:
             self._renames_seen += 1
-            self._sites.discard(rename.old)
-            record.change(**record.record.after(rename))
-        deleted, self._sites = self._sites - {*document.apps}, {*document.apps}
+            self._apps.discard(rename.old)
+            record.change(**record.record.changes_for_rename(rename))
+        deleted, self._apps = self._apps - {*document.apps}, {*document.apps}
         if deleted and record.record.place:
             saved = record.record.saved
             remaining = saved and {name: saved[name] for name in saved.keys() - deleted}
@@ -192,21 +192,28 @@ class Backups(TaskService):
         return self._progress is not None
 
     def status(self) -> BackupStatus:
-        record, place, installed = self._context.record.record, self._context.place, is_installed()
+        record, repository, installed = (
+            self._context.record.record,
+            self._context.repository,
+            is_installed(),
+        )
         error, hint = (
             (record.error, record.hint) if record.error else (record.fault, record.fault_hint)
         )
         if not installed:
             error, hint = "backups need restic, which is not installed", INSTALL
         following = self._schedule.next if installed else None
-        is_new = record.place and place not in {OFF, record.place}  # nothing is saved there yet
+        is_new = record.place and repository not in {
+            OFF,
+            record.place,
+        }  # nothing is saved there yet
         if is_new and not error:
             record = replace(record, good=None, checked=None, since=record.good or record.since)
             record = replace(record, saved={})
         return BackupStatus(
-            state=plan.state_of(record, place, self._context.wall(), installed=installed),
-            place=place,
-            same_machine=place != OFF and not is_elsewhere(place),
+            state=plan.backup_state(record, repository, self._context.wall(), installed=installed),
+            place=repository,
+            same_machine=repository != OFF and not is_remote_repository(repository),
             wanted=record.wanted,
             running=self._progress.step if self._progress else "",
             good=_stamp(record.good),
@@ -222,98 +229,102 @@ class Backups(TaskService):
 
     def _app_states(self, record: plan.BackupRecord, *, installed: bool) -> dict[str, AppBackup]:
         context, states = self._context, {}
-        place, now = context.place, context.wall()
+        repository, now = context.repository, context.wall()
         is_unknown = record.saved is None and record.place
         for name in () if is_unknown else context.local_apps:
-            own = record.of(name)
-            state = plan.state_of(own, place, now, installed=installed)
+            own = record.for_app(name)
+            state = plan.backup_state(own, repository, now, installed=installed)
             states[name] = AppBackup(
                 state=state, good=_stamp(own.good), error=own.error, hint=own.hint
             )
         return states
 
-    def _recorded_gaps(self) -> tuple[Gap, ...]:
+    def _recorded_gaps(self) -> tuple[DataGap, ...]:
         context = self._context
-        sites = () if context.place == OFF else ("", *context.apps)
-        return tuple(gap for site in sites for gap in context.record.record.gaps.get(site, ()))
+        apps = () if context.repository == OFF else ("", *context.apps)
+        return tuple(gap for app in apps for gap in context.record.record.gaps.get(app, ()))
 
-    def gaps(self) -> Deferred[list[Gap]]:
+    def gaps(self) -> Deferred[list[DataGap]]:
         return self.tracked(self._gaps)
 
-    async def _gaps(self) -> list[Gap]:
+    async def _gaps(self) -> list[DataGap]:
         context, found = self._context, list(self._recorded_gaps())
         for name in context.local_apps:
-            if context.place != OFF:
+            if context.repository != OFF:
                 with suppress(NotFoundError):  # it was deleted meanwhile
                     found += await context.data.gaps(name)
         return list(dict.fromkeys(found))
 
-    def use(self, place: str, key: str) -> Deferred[BackupStatus]:
-        return self.tracked(lambda: self._use(place or self._context.place, key))
+    def use(self, repository: str, key: str) -> Deferred[BackupStatus]:
+        return self.tracked(lambda: self._use(repository or self._context.repository, key))
 
-    async def _use(self, place: str, key: str) -> BackupStatus:
-        if place != OFF:
-            await self._context.repositories.open_or_create(place, key, before=self._context.place)
-            self._context.adopt(place)
-        if place != self._context.place:
-            await self._context.configure(None, {"backupTo": place})
-        self._context.record.change(wanted=place != OFF, since=self._context.wall())
-        if place == OFF:  # otherwise a failure lasts until a backup succeeds
+    async def _use(self, repository: str, key: str) -> BackupStatus:
+        if repository != OFF:
+            await self._context.repositories.open_or_create(
+                repository, key, before=self._context.repository
+            )
+            self._context.adopt(repository)
+        if repository != self._context.repository:
+            await self._context.configure(None, {"backupTo": repository})
+        self._context.record.change(wanted=repository != OFF, since=self._context.wall())
+        if repository == OFF:  # otherwise a failure lasts until a backup succeeds
             self._context.record.change(error="", hint="", errors={})
         return self.status()
 
     def make(self, report: OnStep) -> Deferred[BackupStatus]:
-        async def work(context: BackupContext, progress: Progress) -> None:
-            await backup.make(context, progress)
-            await check.check_again(context, progress)
+        async def work(context: BackupContext, progress: StepReporter) -> None:
+            await backup.create_backup(context, progress)
+            await check.recheck_after_failure(context, progress)
 
         self._context.record.change(wanted=True)
         return self.tracked(lambda: self._done(work, report))
 
     def check(self, report: OnStep) -> Deferred[BackupStatus]:
-        return self.tracked(lambda: self._done(check.check, report))
+        return self.tracked(lambda: self._done(check.check_backups, report))
 
     async def _done(
-        self, work: Callable[[BackupContext, Progress], Awaitable[None]], report: OnStep
+        self, work: Callable[[BackupContext, StepReporter], Awaitable[None]], report: OnStep
     ) -> BackupStatus:
         await self._exclusively(work, report)
         return self.status()
 
-    def saved(self, place: str, key: str) -> Deferred[list[BackupSet]]:
-        return self.tracked(lambda: self._list(place, key))
+    def saved(self, repository: str, key: str) -> Deferred[list[BackupSet]]:
+        return self.tracked(lambda: self._list(repository, key))
 
-    async def _list(self, place: str, key: str) -> list[BackupSet]:
+    async def _list(self, repository: str, key: str) -> list[BackupSet]:
         async with self._listing:
-            restic = await self._context.repositories.open(place or self._context.place, key)
-            return sets_of(await restic.snapshots())
+            restic = await self._context.repositories.open(
+                repository or self._context.repository, key
+            )
+            return group_into_backups(await restic.snapshots())
 
     def plan(self, order: RestoreOrder) -> Deferred[RestorePlan]:
         return self.tracked(lambda: self._plan(order))
 
     async def _plan(self, order: RestoreOrder) -> RestorePlan:
         async with self._listing:
-            return await restore.plan(order, self._context)
+            return await restore.plan_restore(order, self._context)
 
-    def restore(self, order: RestoreOrder, report: OnStep) -> Deferred[Restored]:
+    def restore(self, order: RestoreOrder, report: OnStep) -> Deferred[RestoreResult]:
         return self.tracked(lambda: self._exclusively(partial(restore.restore, order), report))
 
     async def _scheduled(
-        self, kind: str, text: str, work: Callable[[BackupContext, Progress], Awaitable[None]]
+        self, kind: str, text: str, work: Callable[[BackupContext, StepReporter], Awaitable[None]]
     ) -> None:
         async def run() -> str:
             await self._exclusively(work, lambda _: None)
-            return incomplete(self._recorded_gaps()) if work is backup.make else ""
+            return describe_gaps(self._recorded_gaps()) if work is backup.create_backup else ""
 
         await (run() if self._actions is None else self._actions.record(kind, text, run))
 
     async def _exclusively(
-        self, work: Callable[[BackupContext, Progress], Awaitable[T]], report: OnStep
+        self, work: Callable[[BackupContext, StepReporter], Awaitable[T]], report: OnStep
     ) -> T:
         """Run an operation once no other is in progress."""
         await self.lock.acquire()
         try:
             with reporting_tasks(self._clock, report) as on_step:
-                self._progress = Progress(self._clock, on_step)
+                self._progress = StepReporter(self._clock, on_step)
                 return await work(self._context, self._progress)
         finally:
             self._progress = None
@@ -322,4 +333,4 @@ class Backups(TaskService):
 
 
 def _stamp(moment: datetime | None) -> str | None:
-    return None if moment is None else stamp(moment)
+    return None if moment is None else to_rfc3339(moment)

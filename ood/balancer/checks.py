@@ -18,8 +18,8 @@ from ood.common.background import Background
 from ood.common.handshake import Handshake
 from ood.health import NoAnswerError, Probe, probe_status
 from ood.interfaces import RunCommand
-from ood.model.monitoring.health import Health
-from ood.model.services import Check, Server, Service, wire_bytes
+from ood.model.monitoring.health import HealthState
+from ood.model.services import HealthCheck, Server, Service, wire_bytes
 from ood.net.connect import connecting_socket
 
 Prober = Callable[[Service, Server], Awaitable[str | None]]
@@ -34,7 +34,7 @@ ANSWER_BYTES_MAX = 65_536
 """Read limit for a probe: the expected text comes early, and a server may send forever."""
 SILENCE_SECONDS = 1.0
 """Time to wait for a "port unreachable" error from a closed UDP port."""
-UNTIL_CHECKED = Health(checked=True)
+UNTIL_CHECKED = HealthState(checked=True)
 """A new server gets all its retries, so that a restart of ood interrupts nothing."""
 
 Handshakes = Callable[[str], Handshake]
@@ -47,8 +47,8 @@ verified.
 class _CheckedServer:
     service: Service
     server: Server
-    check: Check
-    health: Health = UNTIL_CHECKED
+    check: HealthCheck
+    health: HealthState = UNTIL_CHECKED
     stopped: bool = False
 
 
@@ -128,7 +128,7 @@ class HealthChecker:
     def down(self) -> frozenset[ServerId]:
         return frozenset(name for name, watch in self._watches.items() if not watch.health.up)
 
-    def health(self, service_id: str, server_id: str) -> Health | None:
+    def health(self, service_id: str, server_id: str) -> HealthState | None:
         watch = self._watches.get((service_id, server_id))
         return None if watch is None else watch.health
 
@@ -140,7 +140,7 @@ class HealthChecker:
         return self._background.stop()
 
 
-async def probe(
+async def probe_server(
     reactor: Any,
     clock: IReactorTime,
     service: Service,
@@ -184,7 +184,7 @@ def _reason(error: OSError) -> str:
 
 
 def _send_probe(
-    reactor: Any, check: Check, server: Server, handshakes: Handshakes
+    reactor: Any, check: HealthCheck, server: Server, handshakes: Handshakes
 ) -> Deferred[str]:
     """Send the check's request; fire with the reason for a failure, or an empty string."""
     port = check.port or server.port
@@ -211,7 +211,7 @@ def _check_status(status: int, lowest: int, highest: int) -> str:
     return "" if lowest <= status <= highest else f"status {status}, expected {lowest} to {highest}"
 
 
-def _expect_parser(check: Check) -> Callable[[bytes], str | None]:
+def _expect_parser(check: HealthCheck) -> Callable[[bytes], str | None]:
     """Return a function that looks for the expected text; over TCP it may arrive in pieces."""
     expected = wire_bytes(check.expect)
     datagrams = check.type == "udp"

@@ -74,7 +74,7 @@ _buffer = memoryview(bytearray(BUFFER_BYTES))
 _SPLICE = os.SPLICE_F_NONBLOCK | os.SPLICE_F_MOVE
 
 
-class Direction:
+class RelayDirection:
     """:ivar finished: the source has ended and the sink was shut down."""
 
     __slots__ = (

@@ -19,7 +19,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.balancer.checks import OnHealth, Prober
 from ood.balancer.interfaces import IEngine, IEngineMaker, StepFailure
 from ood.balancer.report import DrainingServer, service_statistics
-from ood.balancer.service import BalancerService, Ownership
+from ood.balancer.service import BalancerService, OwnedServicesFile
 from ood.common.background import deferred
 from ood.common.registry import plugins
 from ood.errors import Fault, InvalidError, UnavailableError
@@ -40,39 +40,39 @@ class SplitBalancer(MultiService):
 
     def __init__(self, first: BalancerService, relay: BalancerService | None = None) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
-        self._parts = [first] if relay is None else [first, relay]
+        self._balancers = [first] if relay is None else [first, relay]
         self.serves: Serves = lambda _: True
         self._services: tuple[Service, ...] = ()
         self._served: tuple[Service, ...] = ()
-        for part in self._parts:
-            part.setServiceParent(self)  # type: ignore[no-untyped-call]
+        for balancer in self._balancers:
+            balancer.setServiceParent(self)  # type: ignore[no-untyped-call]
 
     def _partition(
         self, services: Sequence[Service]
     ) -> list[tuple[BalancerService, tuple[Service, ...]]]:
-        if len(self._parts) == 1:
-            return [(self._parts[0], tuple(services))]
+        if len(self._balancers) == 1:
+            return [(self._balancers[0], tuple(services))]
         shares: tuple[list[Service], list[Service]] = ([], [])
         for service in services:
-            shares[bool(self._parts[0].engine.refusals([service]))].append(service)
-        return list(zip(self._parts, map(tuple, shares), strict=True))
+            shares[bool(self._balancers[0].engine.refusals([service]))].append(service)
+        return list(zip(self._balancers, map(tuple, shares), strict=True))
 
     @property
     def engines(self) -> tuple[str, ...]:
-        return tuple(part.engine.name for part in self._parts)
+        return tuple(balancer.engine.name for balancer in self._balancers)
 
     @property
     def failures(self) -> tuple[StepFailure, ...]:
-        return tuple(failure for part in self._parts for failure in part.failures)
+        return tuple(failure for balancer in self._balancers for failure in balancer.failures)
 
     def down(self) -> list[tuple[str, str, str]]:
-        return [server for part in self._parts for server in part.down()]
+        return [server for balancer in self._balancers for server in balancer.down()]
 
     def check(self, services: Sequence[Service]) -> None:
         """Raise :class:`InvalidError` listing every feature that no engine supports."""
         faults: list[Fault] = []
-        for part, share in self._partition(services):
-            faults += part.engine.refusals(share)
+        for balancer, share in self._partition(services):
+            faults += balancer.engine.refusals(share)
         if faults:
             names = " and, for services that need a relay, the ".join(self.engines)
             raise InvalidError(faults, f"the balancer runs with the {names} engine")
@@ -80,7 +80,7 @@ class SplitBalancer(MultiService):
     def configure(self, services: tuple[Service, ...]) -> Deferred[tuple[StepFailure, ...]]:
         self._services = services
         self._served = tuple(filter(self.serves, services))
-        applied = [part.configure(share) for part, share in self._partition(self._served)]
+        applied = [balancer.configure(share) for balancer, share in self._partition(self._served)]
         return gatherResults(applied, consumeErrors=True).addCallback(
             lambda found: tuple(chain(*found))
         )
@@ -93,14 +93,14 @@ class SplitBalancer(MultiService):
 
     @deferred
     async def draining(self) -> list[DrainingServer]:
-        return [server for part in self._parts for server in await part.draining()]
+        return [server for balancer in self._balancers for server in await balancer.draining()]
 
     @deferred
     async def statistics(self) -> dict[str, dict[str, object]]:
         elsewhere = tuple(one for one in self._services if one not in self._served)
         found = service_statistics(elsewhere, {}, lambda _service, _server: None)
-        for part in self._parts:
-            found |= await part.statistics()
+        for balancer in self._balancers:
+            found |= await balancer.statistics()
         return found
 
 
@@ -144,7 +144,7 @@ def make_balancer(
 
     def make(setting: str) -> BalancerService:
         engine, maker = choose_engine(setting, reactor, clock)
-        ownership = Ownership(record) if maker.lasting else None
+        ownership = OwnedServicesFile(record) if maker.lasting else None
         return BalancerService(
             engine, clock, prober, ownership=ownership, port_of=port_of, on_health=on_health
         )

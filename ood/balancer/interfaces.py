@@ -94,7 +94,7 @@ class ILayer4(Interface):
 class ILayer4Admin(ILayer4):
     """Adds methods for administrators' clients."""
 
-    def completed(service: Service) -> Service:
+    def with_default_forwarders(service: Service) -> Service:
         """Return ``service`` with a forwarding method for each server that has none."""
 
     def draining() -> Deferred[list[DrainingServer]]:

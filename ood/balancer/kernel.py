@@ -26,7 +26,12 @@ from ood.balancer.core.plan import (
 )
 from ood.balancer.core.state import Actual, ActualService, VirtualKey
 from ood.balancer.interfaces import IEngine, StepFailure
-from ood.balancer.netlink import IpvsUnavailableError, NetlinkChannel, Transport, open_transport
+from ood.balancer.netlink import (
+    IpvsUnavailableError,
+    NetlinkChannel,
+    NetlinkTransport,
+    open_transport,
+)
 from ood.common.background import deferred
 from ood.common.netlink import DUMP
 from ood.errors import Fault
@@ -91,7 +96,7 @@ class KernelEngine:
     def __init__(
         self,
         clock: IReactorTime,
-        transport: Callable[[], Transport] = open_transport,
+        transport: Callable[[], NetlinkTransport] = open_transport,
         quiescent_templates: Path = QUIESCENT_TEMPLATES,
     ) -> None:
         self._clock = clock
@@ -112,7 +117,7 @@ class KernelEngine:
         answers = self._channel.ask(ipvs.GET_SERVICE, DUMP)
         actual: Actual = {}
         for count, answer in enumerate(answers, 1):
-            record = ipvs.read_service(answer.payload)
+            record = ipvs.decode_service(answer.payload)
             actual[record.key] = self._with_servers(record)
             if count % SERVICES_PER_TURN == 0:
                 await deferLater(self._clock, 0)
@@ -121,12 +126,12 @@ class KernelEngine:
 
     def _with_servers(self, record: ipvs.ServiceRecord) -> ActualService:
         try:
-            answers = self._channel.ask(ipvs.GET_DEST, DUMP, ipvs.service_id(record.key))
+            answers = self._channel.ask(ipvs.GET_DEST, DUMP, ipvs.encode_service_id(record.key))
         except OSError as error:
             if error.errno != errno.ESRCH:
                 raise
             answers = []  # the service was removed since it was listed
-        records = (ipvs.read_server(answer.payload, record.key.family) for answer in answers)
+        records = (ipvs.decode_server(answer.payload, record.key.family) for answer in answers)
         return ActualService(record.settings, dict(records), record.traffic)
 
     @deferred
@@ -143,11 +148,11 @@ class KernelEngine:
         for begin in range(0, len(steps), STEPS_PER_TURN):
             if begin:
                 await deferLater(self._clock, 0)
-            part = steps[begin : begin + STEPS_PER_TURN]
-            outcomes = self._channel.change(_commands(part))
+            batch = steps[begin : begin + STEPS_PER_TURN]
+            outcomes = self._channel.change(_commands(batch))
             failures += [
-                StepFailure(step, reason(outcome))
-                for step, outcome in zip(part, outcomes, strict=True)
+                StepFailure(step, describe_errno(outcome))
+                for step, outcome in zip(batch, outcomes, strict=True)
                 if outcome and not _already_removed(step, outcome)
             ]
         return tuple(failures)
@@ -176,7 +181,7 @@ class KernelEngine:
         return succeed(None)
 
 
-def reason(error: int) -> str:
+def describe_errno(error: int) -> str:
     """Translate an errno of IPVS."""
     return _REASONS.get(error, os.strerror(error))
 
@@ -214,21 +219,21 @@ def _commands(steps: Sequence[Step]) -> list[tuple[int, bytes]]:
     ids: dict[VirtualKey, bytes] = {}
     for step in steps:
         if step.service not in ids:
-            ids[step.service] = ipvs.service_id(step.service)
+            ids[step.service] = ipvs.encode_service_id(step.service)
     return [_command(step, ids[step.service]) for step in steps]
 
 
 def _command(step: Step, service: bytes) -> tuple[int, bytes]:
     match step:
         case AddService(key, settings):
-            return ipvs.NEW_SERVICE, ipvs.service_fields(key, settings)
+            return ipvs.NEW_SERVICE, ipvs.encode_service(key, settings)
         case EditService(key, settings):
-            return ipvs.SET_SERVICE, ipvs.service_fields(key, settings)
+            return ipvs.SET_SERVICE, ipvs.encode_service(key, settings)
         case RemoveService():
             return ipvs.DEL_SERVICE, service
         case AddServer(_, server, server_settings):
-            return ipvs.NEW_DEST, service + ipvs.server_fields(server, server_settings)
+            return ipvs.NEW_DEST, service + ipvs.encode_server(server, server_settings)
         case EditServer(_, server, server_settings):
-            return ipvs.SET_DEST, service + ipvs.server_fields(server, server_settings)
+            return ipvs.SET_DEST, service + ipvs.encode_server(server, server_settings)
         case RemoveServer(_, server):
-            return ipvs.DEL_DEST, service + ipvs.server_id(server)
+            return ipvs.DEL_DEST, service + ipvs.encode_server_id(server)

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
 from ood.balancer.interfaces import IBalancer, ILayer4Admin, StepFailure
-from ood.balancer.report import DrainingServer, describe
+from ood.balancer.report import DrainingServer, describe_step
 from ood.common.background import deferred
 from ood.errors import ConflictError, InvalidError
 from ood.model.services import ANY_FORWARDER, FORWARDERS, Service
@@ -19,7 +19,7 @@ SHOWN_FAILURES = 5
 
 
 @implementer(ILayer4Admin)
-class Layer4:
+class Layer4Admin:
     """Stores and applies changes, or does neither.
 
     :param balancer: applies the changes.
@@ -40,7 +40,7 @@ class Layer4:
     def services(self) -> tuple[Service, ...]:
         return self._stored()
 
-    def completed(self, service: Service) -> Service:
+    def with_default_forwarders(self, service: Service) -> Service:
         """Return ``service`` with a forwarding method for each server that has none.
 
         The other servers' method is preferred, then a relay, which needs no setup on the server.
@@ -81,7 +81,7 @@ class Layer4:
 
 
 def _reasons(failures: list[StepFailure]) -> str:
-    shown = [f"{describe(step)}: {reason}" for step, reason in failures[:SHOWN_FAILURES]]
+    shown = [f"{describe_step(step)}: {reason}" for step, reason in failures[:SHOWN_FAILURES]]
     if len(failures) > SHOWN_FAILURES:
         shown.append(f"and {len(failures) - SHOWN_FAILURES} more")
     return "; ".join(shown)

@@ -19,11 +19,11 @@ from ood.common.netlink import (
     DONE,
     DUMP_INTERRUPTED,
     ERROR,
-    Message,
-    family_answer,
-    family_request,
-    messages,
-    request,
+    NetlinkMessage,
+    decode_family_id,
+    decode_messages,
+    encode_family_request,
+    encode_request,
 )
 from ood.errors import UnavailableError
 
@@ -54,7 +54,7 @@ class IpvsUnavailableError(UnavailableError):
     http_status = 503
 
 
-class Transport(Protocol):
+class NetlinkTransport(Protocol):
     """Carries datagrams to the kernel, or to a fake."""
 
     def send(self, data: bytes) -> object: ...
@@ -64,7 +64,7 @@ class Transport(Protocol):
     def close(self) -> None: ...
 
 
-def open_transport() -> Transport:
+def open_transport() -> NetlinkTransport:
     try:
         sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_GENERIC)
     except OSError as error:
@@ -81,21 +81,21 @@ class NetlinkChannel:
     :ivar family: the family's number in this kernel.
     """
 
-    def __init__(self, transport: Transport, family: str) -> None:
+    def __init__(self, transport: NetlinkTransport, family: str) -> None:
         self._transport = transport
         self._sequence = 0
         self.family = self._find(family)
 
     def _find(self, family: str) -> int:
         self._sequence += 1
-        self._transport.send(family_request(family, self._sequence))
+        self._transport.send(encode_family_request(family, self._sequence))
         for message in self._answers(self._sequence):
             if message.error is not None:
                 raise IpvsUnavailableError(
                     f"this kernel has no {family}: {os.strerror(message.error)}",
                     "load the module ip_vs, or set balancerEngine to userspace",
                 )
-            return family_answer(message)
+            return decode_family_id(message)
         raise AssertionError("unreachable: _answers yields or raises")  # pragma: no cover
 
     def change(self, commands: Sequence[tuple[int, bytes]]) -> list[int]:
@@ -110,7 +110,7 @@ class NetlinkChannel:
         self._sequence += len(commands)
         self._transport.send(
             b"".join(
-                request(self.family, command, ACK, first + index, payload)
+                encode_request(self.family, command, ACK, first + index, payload)
                 for index, (command, payload) in enumerate(commands)
             )
         )
@@ -121,22 +121,24 @@ class NetlinkChannel:
                     outcomes[message.sequence] = message.error or 0
         return [outcomes[first + index] for index in range(len(commands))]
 
-    def ask(self, command: int, flags: int = 0, payload: bytes = b"") -> list[Message]:
+    def ask(self, command: int, flags: int = 0, payload: bytes = b"") -> list[NetlinkMessage]:
         """Return the answers to a request.
 
         A dump is repeated if the table changed while it was read.
         """
-        answers: list[Message] = []
+        answers: list[NetlinkMessage] = []
         for _ in range(DUMP_ATTEMPTS):
             self._sequence += 1
-            self._transport.send(request(self.family, command, flags, self._sequence, payload))
+            self._transport.send(
+                encode_request(self.family, command, flags, self._sequence, payload)
+            )
             answers = self._collect(self._sequence, many=bool(flags))
             if not any(answer.flags & DUMP_INTERRUPTED for answer in answers):
                 break
         return answers
 
-    def _collect(self, sequence: int, *, many: bool) -> list[Message]:
-        answers: list[Message] = []
+    def _collect(self, sequence: int, *, many: bool) -> list[NetlinkMessage]:
+        answers: list[NetlinkMessage] = []
         while True:
             for message in self._answers(sequence):
                 if message.type == DONE:
@@ -147,16 +149,16 @@ class NetlinkChannel:
                 if not many:
                     return answers
 
-    def _answers(self, sequence: int) -> list[Message]:
+    def _answers(self, sequence: int) -> list[NetlinkMessage]:
         """Return the messages of the next datagram that answers ``sequence``."""
         while True:
             found = [message for message in self._receive() if message.sequence == sequence]
             if found:
                 return found
 
-    def _receive(self) -> list[Message]:
+    def _receive(self) -> list[NetlinkMessage]:
         try:
-            return list(messages(self._transport.recv(RECEIVE_BYTES)))
+            return list(decode_messages(self._transport.recv(RECEIVE_BYTES)))
         except OSError as error:
             if error.errno in {errno.EAGAIN, errno.ENOBUFS}:
                 raise IpvsUnavailableError(

@@ -56,7 +56,7 @@ class LazyResource(LeafResource):
         return self._made.render(request)
 
 
-class BalancerPart(MultiService):
+class BalancerSubsystem(MultiService):
     """Applies the store's services to the balancer, and changes through the API to the store.
 
     :param setting: the setting ``balancerEngine``.
@@ -139,15 +139,15 @@ class BalancerPart(MultiService):
 
     def _port_of(self, name: str) -> int | None:
         app = self._store.document.apps.get(name)
-        return app.port if app is not None and app.is_site and app.running else None
+        return app.port if app is not None and app.serves_http and app.running else None
 
     def _load(self) -> SplitBalancer:
         if self._balancer is None:
-            from ood.balancer.checks import probe  # noqa: PLC0415
+            from ood.balancer.checks import probe_server  # noqa: PLC0415
             from ood.balancer.engines import make_balancer  # noqa: PLC0415 - see the module's docstring
 
             prober = partial(
-                probe, self._reactor, self._clock, handshakes=self._handshakes, run=self._run
+                probe_server, self._reactor, self._clock, handshakes=self._handshakes, run=self._run
             )
             balancer = make_balancer(
                 self._setting,
@@ -171,10 +171,10 @@ class BalancerPart(MultiService):
         """Return the L4 routes."""
 
         def make() -> IResource:
-            from ood.balancer.layer4 import Layer4  # noqa: PLC0415 - see the module's docstring
+            from ood.balancer.layer4 import Layer4Admin  # noqa: PLC0415 - see the module's docstring
             from ood.balancer.routes import Layer4Routes  # noqa: PLC0415
 
-            layer4 = Layer4(self._load(), lambda: self._store.document.services, self._commit)
+            layer4 = Layer4Admin(self._load(), lambda: self._store.document.services, self._commit)
             return Layer4Routes(layer4, token, listeners, may_see_all)
 
         return LazyResource(make)

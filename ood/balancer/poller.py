@@ -21,7 +21,7 @@ Handler = Callable[[int], None]
 EVENTS_PER_TURN = 512
 """Events to handle before yielding to the reactor: a few milliseconds of work."""
 
-EDGES = select.EPOLLIN | select.EPOLLOUT | select.EPOLLRDHUP | select.EPOLLET
+EDGE_TRIGGERED = select.EPOLLIN | select.EPOLLOUT | select.EPOLLRDHUP | select.EPOLLET
 ENDED = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
 FAILED = select.EPOLLERR
 WRITABLE = select.EPOLLOUT
@@ -31,7 +31,7 @@ REREAD = select.EPOLLIN | select.EPOLLRDHUP
 
 
 @implementer(IReadDescriptor)
-class EdgePoller:
+class EdgeTriggeredPoller:
     """Dispatches events of registered sockets to their handlers."""
 
     log = Logger()
@@ -66,7 +66,7 @@ class EdgePoller:
     def watch(self, sock: socket.socket, handler: Handler) -> None:
         """Call ``handler`` whenever ``sock`` becomes readable or writable."""
         self._handlers[sock.fileno()] = handler
-        self._epoll.register(sock.fileno(), EDGES)
+        self._epoll.register(sock.fileno(), EDGE_TRIGGERED)
 
     def release(self, sock: socket.socket) -> None:
         """Unregister ``sock`` and close it.
@@ -94,10 +94,10 @@ class EdgePoller:
         works, self._unfinished = self._unfinished, []
         self._dispatching = True
         for work in works:
-            self._guard(work)
+            self._call_safely(work)
         self._end_round()
 
-    def _guard(self, work: Callable[..., None], *arguments: int) -> None:
+    def _call_safely(self, work: Callable[..., None], *arguments: int) -> None:
         """Call a handler and log any exception, so that the other handlers still run."""
         try:
             work(*arguments)
@@ -111,7 +111,7 @@ class EdgePoller:
         for number, events in self._epoll.poll(0, EVENTS_PER_TURN):
             handler = handlers.get(number)
             if handler is not None:  # else it was released earlier in this round
-                self._guard(handler, events)
+                self._call_safely(handler, events)
         self._end_round()
 
     def _end_round(self) -> None:

@@ -12,7 +12,7 @@ from struct import Struct
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.balancer.core.pool import Pool
+from ood.balancer.core.pool import ServerPool
 from ood.balancer.core.schedulers import Flow, Target
 from ood.balancer.core.state import (
     ActualServer,
@@ -23,7 +23,7 @@ from ood.balancer.core.state import (
     VirtualKey,
     VirtualSettings,
 )
-from ood.balancer.poller import EdgePoller
+from ood.balancer.poller import EdgeTriggeredPoller
 from ood.errors import OodError
 
 FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
@@ -56,7 +56,7 @@ class RelayContext:
     :ivar outgoing_udp: source of each flow to a server.
     """
 
-    poller: EdgePoller
+    poller: EdgeTriggeredPoller
     clock: IReactorTime
     timeouts: RelayTimeouts
     outgoing_tcp: set[tuple[Endpoint, Endpoint]] = field(default_factory=set)
@@ -76,7 +76,7 @@ def bound_socket(key: VirtualKey, kind: socket.SocketKind) -> socket.socket:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.bind((host_of(key.address), key.port))
+        sock.bind((format_address(key.address), key.port))
     except OSError as error:
         sock.close()
         raise _listen_error(key, error) from error
@@ -84,7 +84,7 @@ def bound_socket(key: VirtualKey, kind: socket.SocketKind) -> socket.socket:
 
 
 def _listen_error(key: VirtualKey, error: OSError) -> ListenError:
-    address = f"{host_of(key.address)} port {key.port}"
+    address = f"{format_address(key.address)} port {key.port}"
     number = error.errno or 0
     if number == errno.EADDRNOTAVAIL:
         hint = "add the address to a local network interface"
@@ -97,7 +97,7 @@ def _listen_error(key: VirtualKey, error: OSError) -> ListenError:
     return ListenError(f"can't listen on {address}: {os.strerror(number)}", hint)
 
 
-def host_of(address: bytes) -> str:
+def format_address(address: bytes) -> str:
     return socket.inet_ntop(socket.AF_INET if len(address) == 4 else socket.AF_INET6, address)
 
 
@@ -107,16 +107,16 @@ class Relay:
     def __init__(self, key: VirtualKey, settings: VirtualSettings, context: RelayContext) -> None:
         self.key = key
         self.context = context
-        self.pool = Pool(settings)
-        self.meter = Meter()
-        self._meters: dict[ServerKey, Meter] = {}
+        self.pool = ServerPool(settings)
+        self.meter = TrafficMeter()
+        self._meters: dict[ServerKey, TrafficMeter] = {}
         self._settings: dict[ServerKey, ServerSettings] = {}
         self.family = FAMILIES[key.family]
 
     def add_server(self, key: ServerKey, settings: ServerSettings) -> None:
         self.pool.add(key, settings)
         self._settings[key] = settings
-        self._meters[key] = Meter()
+        self._meters[key] = TrafficMeter()
 
     def edit_server(self, key: ServerKey, settings: ServerSettings) -> None:
         self.pool.edit_server(key, settings)
@@ -128,7 +128,7 @@ class Relay:
         del self._settings[key], self._meters[key]
         self.close_connections(lambda target: (target.address, target.port) == key)
 
-    def meter_of(self, target: Target) -> Meter:
+    def meter_of(self, target: Target) -> TrafficMeter:
         return self._meters[ServerKey(target.address, target.port)]
 
     def flow(self, host: str, port: int, now: float) -> Flow:
@@ -172,7 +172,7 @@ Endpoint = tuple[str, int]
 """Address and port."""
 
 
-def proxy_header(version: int, client: Endpoint, service: Endpoint) -> bytes:
+def proxy_protocol_header(version: int, client: Endpoint, service: Endpoint) -> bytes:
     """Return the header for a connection of ``client`` to ``service``.
 
     :param version: 1 (text) or 2 (binary).
@@ -193,7 +193,7 @@ SMOOTHING = 4
 
 
 @dataclass(slots=True, eq=False)
-class Meter:
+class TrafficMeter:
     """Totals, and rates that :meth:`sample` estimates.
 
     A relay doesn't see packets: ``packets`` counts datagrams of UDP, and reads of TCP.

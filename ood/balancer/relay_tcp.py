@@ -11,20 +11,20 @@ from struct import Struct
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
-from ood.balancer.core.pool import Connection
+from ood.balancer.core.pool import ScheduledConnection
 from ood.balancer.core.schedulers import Target
 from ood.balancer.core.state import VirtualKey, VirtualSettings
-from ood.balancer.direction import Direction, PipePool
+from ood.balancer.direction import PipePool, RelayDirection
 from ood.balancer.poller import ENDED, FAILED, READABLE, REREAD, WRITABLE
 from ood.balancer.relay import (
     Endpoint,
-    Meter,
     Relay,
     RelayContext,
+    TrafficMeter,
     bound_socket,
-    host_of,
+    format_address,
     local_address,
-    proxy_header,
+    proxy_protocol_header,
 )
 from ood.balancer.report import describe_service
 from ood.common.clock import Throttle
@@ -44,7 +44,7 @@ REPORT_SECONDS = 10.0
 SERVERS_TRIED_MAX = 8
 """Maximum number of servers to try for a connection; if they all refuse, others would, too."""
 
-Dialed = tuple[socket.socket, tuple[Endpoint, Endpoint], Connection]
+ServerConnection = tuple[socket.socket, tuple[Endpoint, Endpoint], ScheduledConnection]
 """A socket that is connecting to a server, its source and destination, and its slot there."""
 
 _LINGER = Struct("ii").pack(1, 0)
@@ -72,7 +72,7 @@ class RelayedConnection:
     )
 
     def __init__(
-        self, relay: TcpRelay, client: socket.socket, address: Endpoint, chosen: Dialed
+        self, relay: TcpRelay, client: socket.socket, address: Endpoint, chosen: ServerConnection
     ) -> None:
         self._relay = relay
         self._client = client
@@ -83,14 +83,14 @@ class RelayedConnection:
         self._early_events = 0
         self._use(chosen)
 
-    def _use(self, chosen: Dialed) -> None:
+    def _use(self, chosen: ServerConnection) -> None:
         """Switch to a server to which a connection was started."""
         self._server, self._endpoints, self._slot = chosen
-        self._meter: Meter = self._relay.meter_of(self._slot.target)
+        self._meter: TrafficMeter = self._relay.meter_of(self._slot.target)
         self._meter.connections += 1
         pipes = self._relay.pipes
-        self._upstream = Direction(self._client, self._server, pipes)
-        self._downstream = Direction(self._server, self._client, pipes)
+        self._upstream = RelayDirection(self._client, self._server, pipes)
+        self._downstream = RelayDirection(self._server, self._client, pipes)
         self.last_active = self._relay.now
 
     @property
@@ -130,7 +130,7 @@ class RelayedConnection:
     def _send_proxy_header(self, version: int) -> bool:
         """Send the PROXY header; return whether that worked."""
         try:
-            header = proxy_header(version, self._address, local_address(self._client))
+            header = proxy_protocol_header(version, self._address, local_address(self._client))
             # nothing was sent yet, so the kernel accepts all of it
             self._server.send(header)
         except OSError:
@@ -158,7 +158,7 @@ class RelayedConnection:
         self._relay.context.poller.release(self._server)
         self._slot.release()
 
-    def _event(self, events: int, inward: Direction, outward: Direction) -> None:
+    def _event(self, events: int, inward: RelayDirection, outward: RelayDirection) -> None:
         """Pass data on after an event of the socket that ``inward`` reads from."""
         if self._closed:
             return
@@ -277,7 +277,9 @@ class TcpRelay(Relay):
         if self._waiting is not None:
             self._accept(READABLE)
 
-    def _connect(self, client: socket.socket, address: Endpoint, chosen: Dialed | None) -> None:
+    def _connect(
+        self, client: socket.socket, address: Endpoint, chosen: ServerConnection | None
+    ) -> None:
         if chosen is None:
             _reset(client)
             return
@@ -289,7 +291,7 @@ class TcpRelay(Relay):
         self.meter.connections += 1
         connection.begin()
 
-    def choose(self, address: Endpoint, refused: list[Target]) -> Dialed | None:
+    def choose(self, address: Endpoint, refused: list[Target]) -> ServerConnection | None:
         """Start a connection to a server for the client at ``address``; None if none is left.
 
         :param refused: servers that refused it; more are added here.
@@ -318,7 +320,7 @@ class TcpRelay(Relay):
         server = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         address = self._addresses.get(target)
         if address is None:
-            address = self._addresses[target] = (host_of(target.address), target.port)
+            address = self._addresses[target] = (format_address(target.address), target.port)
         error = server.connect_ex(address)
         if error not in {0, errno.EINPROGRESS}:
             server.close()

@@ -11,11 +11,18 @@ from collections.abc import Callable
 
 from twisted.logger import Logger
 
-from ood.balancer.core.pool import Connection
+from ood.balancer.core.pool import ScheduledConnection
 from ood.balancer.core.schedulers import Target
 from ood.balancer.core.state import VirtualKey, VirtualSettings
 from ood.balancer.poller import READABLE
-from ood.balancer.relay import Meter, Relay, RelayContext, bound_socket, host_of, local_address
+from ood.balancer.relay import (
+    Relay,
+    RelayContext,
+    TrafficMeter,
+    bound_socket,
+    format_address,
+    local_address,
+)
 
 DATAGRAM_BYTES = 65535
 """Maximum size of a UDP datagram."""
@@ -40,18 +47,18 @@ class UdpFlow:
         key: FlowKey,
         client: tuple[object, ...],
         target: Target,
-        slot: Connection | None,
+        slot: ScheduledConnection | None,
     ) -> None:
         self._relay = relay
         self.key = key
         self.client = client
         self.target = target
         self.slot = slot
-        self.meter: Meter = relay.meter_of(target)
+        self.meter: TrafficMeter = relay.meter_of(target)
         self.last_active = relay.context.clock.seconds()
         self.sock = socket.socket(relay.family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
-            self.sock.connect((host_of(target.address), target.port))
+            self.sock.connect((format_address(target.address), target.port))
         except OSError:
             self.sock.close()
             raise
@@ -141,7 +148,11 @@ class UdpRelay(Relay):
         return self._flows.get(key) or self._open(key, client, slot.target, None)
 
     def _open(
-        self, key: FlowKey, client: tuple[object, ...], target: Target, slot: Connection | None
+        self,
+        key: FlowKey,
+        client: tuple[object, ...],
+        target: Target,
+        slot: ScheduledConnection | None,
     ) -> UdpFlow | None:
         try:
             if len(self._flows) >= FLOWS_MAX:

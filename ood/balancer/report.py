@@ -28,7 +28,7 @@ from ood.balancer.core.state import (
     virtual_key,
 )
 from ood.interfaces import Metric
-from ood.model.monitoring.health import Health
+from ood.model.monitoring.health import HealthState
 from ood.model.services import Server, Service
 
 _PROTOCOL_NAMES = {number: name for name, number in PROTOCOLS.items()}
@@ -46,7 +46,7 @@ def describe_service(key: VirtualKey) -> str:
     return f"{protocol} {_host_and_port(key.address, key.port)}"
 
 
-def describe(step: Step) -> str:
+def describe_step(step: Step) -> str:
     service = describe_service(step.service)
     match step:
         case AddService(_, settings):
@@ -68,7 +68,7 @@ def describe(step: Step) -> str:
 def service_statistics(
     services: tuple[Service, ...],
     actual: Actual,
-    health: Callable[[str, str], Health | None],
+    health: Callable[[str, str], HealthState | None],
 ) -> dict[str, dict[str, object]]:
     """Return statistics by service id; each has its ``servers`` by id."""
     answer: dict[str, dict[str, object]] = {}
@@ -165,7 +165,7 @@ def service_metrics(statistics: Mapping[str, Mapping[str, Any]]) -> list[Metric]
 
 
 def _server_statistics(
-    server: Server, existing: ActualServer | None, health: Health | None
+    server: Server, existing: ActualServer | None, health: HealthState | None
 ) -> dict[str, object]:
     numbers = existing or ActualServer(server_settings(server, quiesced=True))
     answer: dict[str, object] = {

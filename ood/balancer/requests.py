@@ -36,7 +36,7 @@ class BadJsonError(InvalidError):
         self.detail = detail
 
 
-def json_answer(request: Request, status: int, answer: object) -> bytes:
+def json_response(request: Request, status: int, answer: object) -> bytes:
     """Set the status and headers of a JSON response; return its body."""
     content = json.dumps(answer, separators=(",", ":")).encode() + b"\n"
     request.setResponseCode(status)
@@ -45,25 +45,25 @@ def json_answer(request: Request, status: int, answer: object) -> bytes:
     return content
 
 
-def query(request: Request, name: str) -> str:
+def query_value(request: Request, name: str) -> str:
     """Return the first value of a query key, or an empty string."""
     values = request.args.get(name.encode(), [b""]) if request.args else [b""]
     return values[0].decode("utf-8", "replace")
 
 
-def authorized(request: Request, token: bytes) -> bool:
+def is_authorized(request: Request, token: bytes) -> bool:
     """Whether the request has the token, in a header or in the query.
 
     Clients of ood's other routes may use their header here, too.
     """
     scheme, _, bearer = (request.getHeader("authorization") or "").partition(" ")
     shown = [bearer.strip()] if scheme.lower() == "bearer" else []
-    shown += [request.getHeader(name) or query(request, name) for name in TOKEN_NAMES]
+    shown += [request.getHeader(name) or query_value(request, name) for name in TOKEN_NAMES]
     matches = [hmac.compare_digest(text.encode("utf-8", "replace"), token) for text in shown]
     return bool(token) and any(matches)
 
 
-def body(request: Request) -> object:
+def read_json_body(request: Request) -> object:
     """Return the request's body, decoded from JSON."""
     raw = request.content.read(BODY_BYTES + 1) if request.content else b""
     if len(raw) > BODY_BYTES:
@@ -87,7 +87,7 @@ def error_text(error: OodError) -> str:
     return str(error)
 
 
-def refuse_changes(
+def check_same_as_existing(
     existing: Service | Server, wanted: Service | Server, sent: object, instead: str
 ) -> None:
     """Check that ``wanted`` doesn't differ from the existing entry.

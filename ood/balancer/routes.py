@@ -19,18 +19,18 @@ from ood.balancer.interfaces import ILayer4Admin
 from ood.balancer.requests import (
     NO_SERVICE,
     BadJsonError,
-    authorized,
-    body,
+    check_same_as_existing,
     error_text,
-    json_answer,
-    query,
-    refuse_changes,
+    is_authorized,
+    json_response,
+    query_value,
+    read_json_body,
 )
 from ood.common.leafresource import LeafResource
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError
 from ood.model.schema.services import (
     SOCKET_IN_USE,
-    Leniency,
+    ParseOptions,
     read_server,
     read_servers,
     read_service,
@@ -45,8 +45,8 @@ DRAINING = "draining"
 """A reserved path segment that can't be mistaken for an id."""
 SUCCESS = {"msg": "Success"}
 
-Answer = tuple[int, object]
-Handler = Callable[..., Coroutine[Deferred[Any], Any, Answer]]
+StatusAndBody = tuple[int, object]
+Handler = Callable[..., Coroutine[Deferred[Any], Any, StatusAndBody]]
 
 
 class Layer4Routes(LeafResource):
@@ -70,7 +70,7 @@ class Layer4Routes(LeafResource):
         self._layer4 = layer4
         self._token = token.encode()
         self._listeners = listeners
-        self._leeway = Leniency(
+        self._leeway = ParseOptions(
             address_of=interface_address, forwarder=ANY_FORWARDER, later_wins=True
         )
         self._lock = DeferredLock()
@@ -120,7 +120,7 @@ class Layer4Routes(LeafResource):
     async def _serve(self, request: Request) -> bytes:
         found = self._find(request)
         if found is None:
-            return json_answer(request, 404, {"error": NO_ROUTE})
+            return json_response(request, 404, {"error": NO_ROUTE})
         handlers, ids = found
         method = request.method.decode("ascii", "replace").replace("HEAD", "GET")
         if method == "OPTIONS" or method not in handlers:
@@ -128,15 +128,17 @@ class Layer4Routes(LeafResource):
         if method == "OPTIONS":
             request.setResponseCode(204)
             return b""
-        if not authorized(request, self._token):
+        if not is_authorized(request, self._token):
             request.setResponseCode(401)
             return b""
         if method not in handlers:
-            return json_answer(request, 405, {"error": f"{method} is not possible here"})
+            return json_response(request, 405, {"error": f"{method} is not possible here"})
         status, answer = await self._answer(handlers[method], request, ids)
-        return json_answer(request, status, answer)
+        return json_response(request, status, answer)
 
-    async def _answer(self, handler: Handler, request: Request, ids: Sequence[str]) -> Answer:
+    async def _answer(
+        self, handler: Handler, request: Request, ids: Sequence[str]
+    ) -> StatusAndBody:
         try:
             if request.method == b"GET":
                 return await handler(request, *ids)
@@ -150,26 +152,28 @@ class Layer4Routes(LeafResource):
             self.log.failure("An L4 request failed")
             return 500, {"error": "internal error; see ood's log"}
 
-    async def _list(self, request: Request) -> Answer:
+    async def _list(self, request: Request) -> StatusAndBody:
         services = self._layer4.services()
         return 200, await self._documents(request, services)
 
-    async def _add(self, request: Request) -> Answer:
-        sent = body(request)
+    async def _add(self, request: Request) -> StatusAndBody:
+        sent = read_json_body(request)
         service = read_service(sent, self._leeway)
         self._check_port_conflicts([service])
         services = self._layer4.services()
         existing = _find(services, service.id)
         if existing is not None:
-            refuse_changes(existing, service, sent, "PUT /services/:id or ood lb set-service")
+            check_same_as_existing(
+                existing, service, sent, "PUT /services/:id or ood lb set-service"
+            )
             return 200, existing.document()
-        service = self._layer4.completed(service)
+        service = self._layer4.with_default_forwarders(service)
         await self._layer4.replace((*services, service))
         return 200, service.document()
 
-    async def _reset(self, request: Request) -> Answer:
-        read = read_services(body(request), leniency=self._leeway)
-        services = tuple(self._layer4.completed(service) for service in read)
+    async def _reset(self, request: Request) -> StatusAndBody:
+        read = read_services(read_json_body(request), leniency=self._leeway)
+        services = tuple(self._layer4.with_default_forwarders(service) for service in read)
         self._check_port_conflicts(services)
         await self._replace(services)
         return 200, [service.document() for service in services]
@@ -178,16 +182,18 @@ class Layer4Routes(LeafResource):
         if services != self._layer4.services():
             await self._layer4.replace(services)
 
-    async def _show(self, request: Request, service_id: str) -> Answer:
+    async def _show(self, request: Request, service_id: str) -> StatusAndBody:
         if service_id == DRAINING:
             return 200, [server._asdict() for server in await self._layer4.draining()]
         service = self._service(service_id)
         return 200, (await self._documents(request, (service,)))[0]
 
-    async def _put(self, request: Request, service_id: str) -> Answer:
+    async def _put(self, request: Request, service_id: str) -> StatusAndBody:
         if not is_service_id(service_id):
             raise InvalidError([Fault("id", NO_SERVICE)])
-        service = self._layer4.completed(read_service(body(request), self._leeway))
+        service = self._layer4.with_default_forwarders(
+            read_service(read_json_body(request), self._leeway)
+        )
         self._check_port_conflicts([service])
         self._service(service_id)
         others = [existing for existing in self._layer4.services() if existing.id != service_id]
@@ -202,52 +208,56 @@ class Layer4Routes(LeafResource):
         existing = self._layer4.services()
         await self._replace(tuple(service if s.id == service_id else s for s in existing))
 
-    async def _remove(self, _request: Request, service_id: str) -> Answer:
+    async def _remove(self, _request: Request, service_id: str) -> StatusAndBody:
         existing = self._layer4.services()
         await self._replace(tuple(service for service in existing if service.id != service_id))
         return 200, SUCCESS
 
-    async def _list_servers(self, request: Request, service_id: str) -> Answer:
+    async def _list_servers(self, request: Request, service_id: str) -> StatusAndBody:
         service = self._service(service_id)
         (document,) = await self._documents(request, (service,))
         return 200, document["servers"]
 
-    async def _add_server(self, request: Request, service_id: str) -> Answer:
+    async def _add_server(self, request: Request, service_id: str) -> StatusAndBody:
         service = self._service(service_id)
-        sent = body(request)
+        sent = read_json_body(request)
         server = read_server(sent, service, self._leeway)
         existing = service.server(server.id)
         if existing is not None:
-            refuse_changes(
+            check_same_as_existing(
                 existing, server, sent, "PUT /services/:id/servers/:id or ood lb set-server"
             )
             return 200, existing.document()
-        more = self._layer4.completed(service.with_servers((*service.servers, server)))
+        more = self._layer4.with_default_forwarders(
+            service.with_servers((*service.servers, server))
+        )
         await self._replace_service(service_id, more)
         return 200, more.servers[-1].document()
 
-    async def _put_server(self, request: Request, service_id: str, server_id: str) -> Answer:
+    async def _put_server(self, request: Request, service_id: str, server_id: str) -> StatusAndBody:
         service = self._service(service_id)
         if service.server(server_id) is None:
             raise NotFoundError(NO_SERVER)
-        server = read_server(body(request), service, self._leeway)
+        server = read_server(read_json_body(request), service, self._leeway)
         if server.id != server_id and service.server(server.id) is not None:
             raise ConflictError(
                 f"{server.id} exists", f"remove it, or PUT it instead of {server_id}"
             )
         servers = [server if one.id == server_id else one for one in service.servers]
-        changed = self._layer4.completed(service.with_servers(tuple(servers)))
+        changed = self._layer4.with_default_forwarders(service.with_servers(tuple(servers)))
         await self._replace_service(service_id, changed)
         return 200, changed.servers[servers.index(server)].document()
 
-    async def _reset_servers(self, request: Request, service_id: str) -> Answer:
+    async def _reset_servers(self, request: Request, service_id: str) -> StatusAndBody:
         service = self._service(service_id)
-        servers = read_servers(body(request), service, self._leeway)
-        changed = self._layer4.completed(service.with_servers(servers))
+        servers = read_servers(read_json_body(request), service, self._leeway)
+        changed = self._layer4.with_default_forwarders(service.with_servers(servers))
         await self._replace_service(service_id, changed)
         return 200, [server.document() for server in changed.servers]
 
-    async def _show_server(self, request: Request, service_id: str, server_id: str) -> Answer:
+    async def _show_server(
+        self, request: Request, service_id: str, server_id: str
+    ) -> StatusAndBody:
         service = self._service(service_id)
         if service.server(server_id) is None:
             raise NotFoundError(NO_SERVER)
@@ -255,7 +265,9 @@ class Layer4Routes(LeafResource):
         servers: Any = document["servers"]
         return 200, next(server for server in servers if server["id"] == server_id)
 
-    async def _remove_server(self, _request: Request, service_id: str, server_id: str) -> Answer:
+    async def _remove_server(
+        self, _request: Request, service_id: str, server_id: str
+    ) -> StatusAndBody:
         service = _find(self._layer4.services(), service_id)
         if service is not None:
             rest: list[Server] = [server for server in service.servers if server.id != server_id]
@@ -287,7 +299,7 @@ class Layer4Routes(LeafResource):
         if not self._may_see_all(request):
             services = [_without_secrets(service) for service in services]
         documents = [service.document() for service in services]
-        if query(request, "statistics").lower() not in {"1", "true", "yes"}:
+        if query_value(request, "statistics").lower() not in {"1", "true", "yes"}:
             return documents
         statistics = await self._layer4.statistics()
         for document in documents:

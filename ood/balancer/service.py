@@ -19,7 +19,7 @@ from ood.balancer.checks import HealthChecker, OnHealth, Prober
 from ood.balancer.core.plan import Plan, RemoveService, ServerRef, Step, make_plan
 from ood.balancer.core.state import Actual, Desired, VirtualKey, desired_state
 from ood.balancer.interfaces import IEngine, StepFailure
-from ood.balancer.report import DrainingServer, describe, draining_servers, service_statistics
+from ood.balancer.report import DrainingServer, describe_step, draining_servers, service_statistics
 from ood.common.atomic import replace_file
 from ood.common.background import Background, deferred
 from ood.model.services import Service
@@ -43,7 +43,7 @@ class _Record(msgspec.Struct, frozen=True):
     services: list[tuple[int, int, str, int, int, int]]
 
 
-class Ownership:
+class OwnedServicesFile:
     """Records which of the kernel's services are ood's, and for how long their servers may drain.
 
     It is written before a service is created: a crash in between can leave a record without a
@@ -94,7 +94,7 @@ class BalancerService(TwistedService):
         clock: IReactorTime,
         prober: Prober,
         *,
-        ownership: Ownership | None = None,
+        ownership: OwnedServicesFile | None = None,
         port_of: Callable[[str], int | None] = lambda _: None,
         on_health: OnHealth = lambda *_: None,
     ) -> None:
@@ -200,7 +200,7 @@ class BalancerService(TwistedService):
         self._draining = dict(plan.draining)
         self._settled = None if self.failures or self._draining else desired
         for step, reason in self.failures:
-            self.log.error("{step} failed: {reason}", step=describe(step), reason=reason)
+            self.log.error("{step} failed: {reason}", step=describe_step(step), reason=reason)
         self._forget_removed(desired, plan.steps)
 
     def _claim(self, desired: Desired, actual: Actual) -> None:
@@ -236,7 +236,7 @@ class BalancerService(TwistedService):
                 "{engine} was changed by another program; corrected in {count} steps: {steps}",
                 engine=self.engine.name,
                 count=len(plan.steps),
-                steps="; ".join(describe(step) for step in plan.steps[:10]),
+                steps="; ".join(describe_step(step) for step in plan.steps[:10]),
             )
 
     async def statistics(self) -> dict[str, dict[str, object]]:

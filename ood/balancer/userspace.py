@@ -25,11 +25,11 @@ from ood.balancer.core.plan import (
 )
 from ood.balancer.core.state import MASQUERADE, PROTOCOLS, Actual, VirtualKey
 from ood.balancer.interfaces import IEngine, StepFailure
-from ood.balancer.poller import EdgePoller
+from ood.balancer.poller import EdgeTriggeredPoller
 from ood.balancer.relay import SAMPLE_SECONDS, Relay, RelayContext, RelayTimeouts
 from ood.balancer.relay_tcp import TcpRelay
 from ood.balancer.relay_udp import UdpRelay
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.errors import ConflictError, Fault, NotFoundError, OodError
 from ood.model.services import FORWARDERS, Server, Service
 
@@ -54,14 +54,14 @@ class UserspaceEngine:
         self._context: RelayContext | None = None
         self._relays: dict[VirtualKey, Relay] = {}
         self._upkeep = (
-            Periodic(clock, SWEEP_SECONDS, self._sweep),
-            Periodic(clock, SAMPLE_SECONDS, self._sample),
+            PeriodicCall(clock, SWEEP_SECONDS, self._sweep),
+            PeriodicCall(clock, SAMPLE_SECONDS, self._sample),
         )
 
     def _running(self) -> RelayContext:
         """Return the relays' shared context, creating it on first use."""
         if self._context is None:
-            poller = EdgePoller(self._reactor, self._clock)
+            poller = EdgeTriggeredPoller(self._reactor, self._clock)
             self._context = RelayContext(poller, self._clock, self._timeouts)
             for work in self._upkeep:
                 work.start()
@@ -77,7 +77,7 @@ class UserspaceEngine:
 
     def refusals(self, services: Sequence[Service]) -> list[Fault]:
         """Return errors for everything that only the kernel supports."""
-        return [fault for service in services for fault in refused(service)]
+        return [fault for service in services for fault in unsupported_features(service)]
 
     def read(self) -> Deferred[Actual]:
         return succeed({key: relay.actual() for key, relay in self._relays.items()})
@@ -146,7 +146,7 @@ _FORWARDER_REASON = "only the kernel can forward without masquerading"
 _MARK_REASON = "only the kernel sees firewall marks"
 
 
-def refused(service: Service) -> list[Fault]:
+def unsupported_features(service: Service) -> list[Fault]:
     """Return why a service, or a server of it, can't be relayed."""
     if service.type == "fwmark":
         return [Fault(f"{service.id}.type", _MARK_REASON, "tcp, udp, or balancerEngine ipvs")]

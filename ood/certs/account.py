@@ -16,8 +16,8 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.error import TimeoutError
 from twisted.internet.interfaces import IReactorTime
 
-from ood.certs.errors import AcmeError, CertificateError, problem_of
-from ood.certs.http import CaHttp, Http
+from ood.certs.errors import AcmeError, CertificateError, error_from_problem
+from ood.certs.http import CaHttpClient, CaTransport
 from ood.certs.jose import AccountKey, unb64
 from ood.model.document import Settings
 from ood.net.httpsclient import Response
@@ -75,7 +75,7 @@ SaveRecord = Callable[[AccountRecord | None], None]
 """Called with the record to store; None if the account no longer exists."""
 
 
-def decoded(kind: type[T], body: bytes) -> T:
+def decode_response(kind: type[T], body: bytes) -> T:
     """Decode the JSON body of a response.
 
     :raises AcmeError: it is invalid.
@@ -101,7 +101,7 @@ class AcmeSession:
 
     def __init__(
         self,
-        http: Http,
+        http: CaTransport,
         clock: IReactorTime,
         now: Callable[[], datetime],
         url: str,
@@ -130,7 +130,7 @@ class AcmeSession:
     async def directory(self) -> AcmeDirectory:
         if self._directory is None or self._clock.seconds() > self._directory_until:
             reply = await self.send("GET", self.url)
-            self._directory = decoded(AcmeDirectory, reply.body)
+            self._directory = decode_response(AcmeDirectory, reply.body)
             self._directory_until = self._clock.seconds() + DIRECTORY_SECONDS
         return self._directory
 
@@ -149,7 +149,9 @@ class AcmeSession:
         if nonce:
             self._nonces = [*self._nonces, nonce][-NONCES_KEPT:]
         if reply.status >= 300:
-            raise problem_of(_problem_document(reply.body), reply.status, self.retry_after(reply))
+            raise error_from_problem(
+                _problem_document(reply.body), reply.status, self.retry_after(reply)
+            )
         return reply
 
     def retry_after(self, reply: Response) -> float | None:
@@ -229,7 +231,11 @@ class AcmeSession:
         account = reply.header("location")
         if not account:
             raise AcmeError("answer", "the CA did not return the account's URL")
-        if reply.status == 200 and contact and decoded(AcmeAccount, reply.body).contact != contact:
+        if (
+            reply.status == 200
+            and contact
+            and decode_response(AcmeAccount, reply.body).contact != contact
+        ):
             await self._post(account, {"contact": contact}, JSON_TYPE, kid=account)
         self._remember(AccountRecord(account, contact))
         return account
@@ -255,7 +261,7 @@ class AcmeSession:
         if self._binding is not None:
             payload["externalAccountBinding"] = self._bound(self._binding, directory.new_account)
         elif directory.meta.external_account_required:
-            raise problem_of({"type": "externalAccountRequired"})
+            raise error_from_problem({"type": "externalAccountRequired"})
         return await self._post(directory.new_account, payload, JSON_TYPE, jwk=self.key.jwk)
 
     def _bound(self, binding: ExternalAccountBinding, url: str) -> dict[str, str]:
@@ -283,14 +289,14 @@ async def find_terms(reactor: Any, clock: IReactorTime, settings: Settings) -> s
     """Return the URL of the configured CA's terms; empty if it has none."""
     http = None
     try:
-        http = CaHttp(
+        http = CaHttpClient(
             reactor, clock, Path(settings.acme_ca_file) if settings.acme_ca_file else None
         )
         request: Deferred[Any] = http.request(
             "GET", settings.acme_directory, None, {"Accept": JSON_TYPE}
         )
         reply = await request.addTimeout(TERMS_SECONDS, clock)
-        return decoded(AcmeDirectory, reply.body).meta.terms_of_service or ""
+        return decode_response(AcmeDirectory, reply.body).meta.terms_of_service or ""
     except (AcmeError, TimeoutError):
         return ""
     finally:

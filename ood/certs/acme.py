@@ -17,12 +17,12 @@ from ood.certs.account import AccountRecord, AcmeSession, account_binding
 from ood.certs.client import AcmeClient
 from ood.certs.context import CertificateContext
 from ood.certs.files import read_record, write_private, write_record
-from ood.certs.http import CaHttp
+from ood.certs.http import CaHttpClient
 from ood.certs.interfaces import IResponder
 from ood.certs.issuing import AcmeIssuingService
 from ood.certs.jose import AccountKey
-from ood.certs.journal import Journal
-from ood.certs.responders import DnsHookResponder, HttpResponder, Replicated, TlsResponder
+from ood.certs.journal import IssuanceJournal
+from ood.certs.responders import AwaitReplication, DnsHookResponder, HttpResponder, TlsResponder
 from ood.certs.store import IssuedCertificates
 from ood.common.registry import plugin
 from ood.model.document import Settings
@@ -38,7 +38,7 @@ Resolve = Callable[[str], Deferred[list[str]]]
 """Fires with a name's addresses; an empty list if there are none."""
 
 
-def lookup(name: str) -> list[str]:
+def resolve_addresses(name: str) -> list[str]:
     """Return a name's addresses. Blocks, so call it in a thread."""
     try:
         found: Any = socket.getaddrinfo(name, 443, type=socket.SOCK_STREAM)
@@ -47,7 +47,7 @@ def lookup(name: str) -> list[str]:
     return list(dict.fromkeys(str(one[4][0]) for one in found))
 
 
-def is_ours(address: str) -> bool:
+def is_own_address(address: str) -> bool:
     """Whether this machine has the address, so that a socket can be bound to it."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as sock:
@@ -58,7 +58,9 @@ def is_ours(address: str) -> bool:
     return True
 
 
-async def diagnose(name: str, resolve: Resolve, ours: Callable[[str], bool] = is_ours) -> str:
+async def diagnose_dns(
+    name: str, resolve: Resolve, ours: Callable[[str], bool] = is_own_address
+) -> str:
     """Return a likely reason why ``name`` failed; empty if none is found."""
     if name.startswith("*."):
         return ""
@@ -111,7 +113,7 @@ class AccountFiles:
             log.error("can't write {path}: {error}", path=self._record, error=error.strerror)
 
 
-class Acme:
+class AcmeIssuer:
     """The configured CA, and the service that gets certificates from it.
 
     :param responders: the responders that answer challenges through the proxy.
@@ -127,11 +129,11 @@ class Acme:
         settings: Settings,
         *,
         issued: IssuedCertificates,
-        journal: Journal,
+        journal: IssuanceJournal,
         responders: tuple[IResponder, ...],
         ended: Callable[[str, bool], None],
-        replicated: Replicated = lambda: succeed(None),
-        ours: Callable[[str], bool] = is_ours,
+        replicated: AwaitReplication = lambda: succeed(None),
+        ours: Callable[[str], bool] = is_own_address,
     ) -> None:
         directory, reactor, clock = context.directory, context.reactor, context.clock
         self._clock = clock
@@ -146,7 +148,7 @@ class Acme:
             del available[HttpResponder.challenge_type]  # the CA couldn't reach it
         files = AccountFiles(directory / "accounts", settings.acme_directory)
         session_key, binding = files.key(), account_binding(settings)
-        self._http = CaHttp(reactor, clock, ca_file)
+        self._http = CaHttpClient(reactor, clock, ca_file)
         session = AcmeSession(
             self._http,
             clock,
@@ -168,13 +170,13 @@ class Acme:
             email=settings.acme_email or "",
             profile=settings.acme_profile or "",
             preferred_chain=settings.acme_preferred_chain or "",
-            diagnose=lambda name: Deferred.fromCoroutine(diagnose(name, self._resolve, ours)),
+            diagnose=lambda name: Deferred.fromCoroutine(diagnose_dns(name, self._resolve, ours)),
             ended=ended,
             replicated=replicated,
         )
 
     def _resolve(self, name: str) -> Deferred[list[str]]:
-        found: Deferred[list[str]] = deferToThread(lookup, name)
+        found: Deferred[list[str]] = deferToThread(resolve_addresses, name)
         return found.addTimeout(RESOLVE_SECONDS, self._clock).addErrback(lambda _: [])
 
     async def start(self) -> None:

@@ -9,15 +9,15 @@ from typing import Any
 
 from twisted.logger import Logger
 
-from ood.certs.acme import Acme
-from ood.certs.core.plan import covers
-from ood.certs.core.schedule import Leaf, RenewalState, renewal_state
+from ood.certs.acme import AcmeIssuer
+from ood.certs.core.plan import covers_name
+from ood.certs.core.schedule import LeafInfo, RenewalState, renewal_state
 from ood.certs.errors import AcmeError, CertificateError
 from ood.certs.files import write_private
-from ood.certs.fromfiles import FileCertificate, absolute
+from ood.certs.fromfiles import FileCertificate, require_absolute_paths
 from ood.certs.manager import CertificateManager
-from ood.certs.pem import load_objects, split_pem
-from ood.certs.report import TERMS, rfc3339
+from ood.certs.pem import load_pem_objects, split_pem
+from ood.certs.report import TERMS_NOT_ACCEPTED, rfc3339
 from ood.certs.store import SUFFIX, IssuedCertificate
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces import Certificate
@@ -39,7 +39,7 @@ class CertificateAdmin:
         issued = self._manager.issued.by_name
         names = sorted({*issued, *self._manager.plan.public})
         covered = self._manager.names_from_files()
-        acme = [name for name in names if name in issued or not covers(covered, name)]
+        acme = [name for name in names if name in issued or not covers_name(covered, name)]
         local = self._manager.local.made.items()
         return [
             *(self._file_status(name, one) for name, one in self._manager.from_files().items()),
@@ -51,7 +51,7 @@ class CertificateAdmin:
         ]
 
     def _status(
-        self, name: str, certificate: Certificate, leaf: Leaf, **more: Any
+        self, name: str, certificate: Certificate, leaf: LeafInfo, **more: Any
     ) -> CertificateStatus:
         now = self._manager.now().timestamp()
         state = "valid" if renewal_state(leaf.validity, now) is RenewalState.VALID else "due"
@@ -82,7 +82,9 @@ class CertificateAdmin:
         wanted = name in self._manager.plan.public
         agreed = self._manager.settings is not None and self._manager.settings.acme_agree_tos
         next_try = datetime.fromtimestamp(entry.next_try, self._manager.now().tzinfo)
-        problem = (self._manager.order_problem(name) if agreed else TERMS) if wanted else ""
+        problem = (
+            (self._manager.order_problem(name) if agreed else TERMS_NOT_ACCEPTED) if wanted else ""
+        )
         more: dict[str, Any] = {
             "apps": self._manager.plan.apps_of([name]),
             "trouble": problem or (entry.problem if wanted else ""),
@@ -103,17 +105,17 @@ class CertificateAdmin:
             if one.name == name:
                 return one
         for one in every:
-            if covers(one.names, name):
+            if covers_name(one.names, name):
                 return one
         raise NotFoundError(f"there is no certificate {name}", "see: ood cert list")
 
     async def add(
         self, cert: str, key: str, chain: str = "", password_file: str = ""
     ) -> CertificateStatus:
-        paths = absolute(cert, key, chain, password_file)
+        paths = require_absolute_paths(cert, key, chain, password_file)
         await self._manager.replicated()
         name = self._manager.file_certificates.add(paths)
-        self._manager.want()
+        self._manager.update_wanted_names()
         self._manager.update_table()
         await self._manager.replicated()
         self._manager.report(name, f"the certificate for {name} is read from {paths.cert}", "added")
@@ -136,7 +138,7 @@ class CertificateAdmin:
             raise ConflictError(reason, "it is renewed automatically")
         return self.status(status.name)
 
-    def _ca(self) -> Acme:
+    def _ca(self) -> AcmeIssuer:
         """Return the CA in use.
 
         :raises ConflictError: there is none.
@@ -177,7 +179,7 @@ class CertificateAdmin:
         await self._manager.replicated()
         if status.source == "file":
             self._manager.remove_from_files(status.name)
-            self._manager.want()
+            self._manager.update_wanted_names()
         elif status.source == "acme" and status.name not in self._manager.plan.public:
             self._manager.forget(status.name)
         else:
@@ -192,31 +194,31 @@ class CertificateAdmin:
 
     # -- certificates in copies of sites
 
-    def copies(self, names: Iterable[str]) -> Mapping[str, bytes]:
+    def export(self, names: Iterable[str]) -> Mapping[str, bytes]:
         """Return key and chain of the certificates for ``names``, by the first name each serves."""
         found: dict[str, bytes] = {}
         seen = set()
         for name in names:
-            one = self._manager.serving(name)
+            one = self._manager.certificate_for(name)
             if one is not None and one.fingerprint not in seen:
                 seen.add(one.fingerprint)
                 found[f"{one.source}-{name}"] = one.key_pem + one.chain_pem
         return found
 
-    async def restore(self, copied: Mapping[str, bytes]) -> None:
+    async def restore(self, exported: Mapping[str, bytes]) -> None:
         """Use copied certificates that are valid, for names that have no valid one."""
         manager = self._manager
-        for source_and_name, pem in copied.items():
+        for source_and_name, pem in exported.items():
             source, _, name = source_and_name.partition("-")
             try:
                 objects = split_pem(pem)
-                new = IssuedCertificate(*load_objects(objects, source))
-                present, now = manager.serving(name), manager.now()
+                new = IssuedCertificate(*load_pem_objects(objects, source))
+                present, now = manager.certificate_for(name), manager.now()
                 if new.certificate.not_after <= now or (present and present.not_after > now):
                     continue
                 if source == "acme":
                     await manager.issued.keep(name, new, objects)
-                    manager.want()
+                    manager.update_wanted_names()
                     manager.update_table()
                 else:
                     file = manager.directory / UPLOADED / f"{name.replace('*', '_')}{SUFFIX}"

@@ -14,11 +14,11 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
-from ood.certs.account import AcmeSession, decoded
-from ood.certs.errors import AcmeError, problem_of
+from ood.certs.account import AcmeSession, decode_response
+from ood.certs.errors import AcmeError, error_from_problem
 from ood.certs.interfaces import IResponder
 from ood.certs.jose import b64
-from ood.certs.pem import make_request, split_pem, to_der, top_issuer
+from ood.certs.pem import make_csr, split_pem, to_der, top_issuer
 from ood.net.httpsclient import Response
 
 POLL_SECONDS = 300.0
@@ -61,14 +61,14 @@ class OfferedChallenge(msgspec.Struct):
     error: dict[str, Any] | None = None
 
 
-class Identifier(msgspec.Struct):
+class AcmeIdentifier(msgspec.Struct):
     value: str
     type: str = "dns"
 
 
-class Authorization(msgspec.Struct):
+class AcmeAuthorization(msgspec.Struct):
     status: str
-    identifier: Identifier
+    identifier: AcmeIdentifier
     challenges: list[OfferedChallenge] = []
 
 
@@ -142,12 +142,12 @@ class AcmeClient:
             await self._authorize_all(current, names, responders)
             current = await self._poll(current.url, AcmeOrder, {"pending"})
         if current.status == "ready":
-            request = {"csr": b64(make_request(tuple(names), key))}
+            request = {"csr": b64(make_csr(tuple(names), key))}
             await self.session.post(current.finalize, request)
         if current.status in {"ready", "processing"}:
             current = await self._poll(current.url, AcmeOrder, {"ready", "processing"})
         if current.status != "valid" or not current.certificate:
-            raise problem_of(current.error or {"detail": f"the order is {current.status}"})
+            raise error_from_problem(current.error or {"detail": f"the order is {current.status}"})
         reply = await self.session.post(current.certificate, accept=CHAIN_TYPE)
         chain = split_pem(reply.body)
         if preferred_chain and top_issuer(chain) != preferred_chain:
@@ -175,7 +175,9 @@ class AcmeClient:
             known = directory.meta.profiles or {}
             if profile not in known:
                 offered = f"it has {', '.join(known)}" if known else "it has none"
-                raise problem_of({"type": "invalidProfile", "detail": f"{profile}; {offered}"})
+                raise error_from_problem(
+                    {"type": "invalidProfile", "detail": f"{profile}; {offered}"}
+                )
             payload["profile"] = profile
         if replaces and directory.renewal_info:
             try:
@@ -189,7 +191,7 @@ class AcmeClient:
 
     async def _post_order(self, url: str, payload: Any) -> AcmeOrder:
         reply = await self.session.post(url, payload)
-        order = decoded(AcmeOrder, reply.body)
+        order = decode_response(AcmeOrder, reply.body)
         order.url = reply.header("location")
         if not order.url:
             raise AcmeError("answer", "the CA did not return the order's URL")
@@ -223,7 +225,7 @@ class AcmeClient:
     async def _authorize(
         self, url: str, requested: Set[str], responders: Sequence[IResponder]
     ) -> None:
-        wanted, _ = await self._fetch(url, Authorization)
+        wanted, _ = await self._fetch(url, AcmeAuthorization)
         if wanted.status == "valid":
             return
         name = wanted.identifier.value
@@ -236,7 +238,7 @@ class AcmeClient:
             await maybeDeferred(responder.start_responding, name, challenge, challenge)
             if wanted.status == "pending" and one.status == "pending":
                 await self.session.post(one.url, {})
-            wanted = await self._poll(url, Authorization, {"pending", "processing"})
+            wanted = await self._poll(url, AcmeAuthorization, {"pending", "processing"})
         finally:
             await maybeDeferred(responder.stop_responding, name, challenge, challenge)
         if wanted.status != "valid":
@@ -244,7 +246,7 @@ class AcmeClient:
 
     async def _fetch(self, url: str, kind: type[T]) -> tuple[T, float | None]:
         reply = await self.session.post(url)
-        value: T = decoded(kind, reply.body)
+        value: T = decode_response(kind, reply.body)
         return value, self.session.retry_after(reply)
 
     async def _poll(self, url: str, kind: type[T], in_progress: set[str]) -> T:
@@ -278,7 +280,7 @@ class AcmeClient:
         if not directory.renewal_info or not ari_id:
             return None
         reply = await self.session.send("GET", f"{directory.renewal_info.rstrip('/')}/{ari_id}")
-        window = decoded(RenewalInfo, reply.body).suggested_window
+        window = decode_response(RenewalInfo, reply.body).suggested_window
         least, greatest = ARI_INTERVAL_SECONDS
         pause = self.session.retry_after(reply) or ARI_DEFAULT_SECONDS
         interval = min(max(pause, least), greatest)
@@ -302,7 +304,7 @@ def _alternates(reply: Response) -> list[str]:
 
 
 def _choose(
-    wanted: Authorization, responders: Sequence[IResponder]
+    wanted: AcmeAuthorization, responders: Sequence[IResponder]
 ) -> tuple[IResponder, OfferedChallenge]:
     for responder in responders:
         for one in wanted.challenges:
@@ -316,6 +318,6 @@ def _choose(
     )
 
 
-def _authorization_error(wanted: Authorization) -> AcmeError:
+def _authorization_error(wanted: AcmeAuthorization) -> AcmeError:
     errors = [one.error for one in wanted.challenges if one.error]
-    return problem_of(errors[0] if errors else {"detail": f"it is {wanted.status}"})
+    return error_from_problem(errors[0] if errors else {"detail": f"it is {wanted.status}"})

@@ -31,7 +31,7 @@ DETAIL_CHARACTERS = 300
 """Maximum number of characters of the CA's message to show."""
 
 
-def explain(kind: str, detail: str) -> str:
+def explain_acme_error(kind: str, detail: str) -> str:
     """Return an explanation of a CA's error, followed by the CA's own message."""
     text = " ".join("".join(one if one.isprintable() else " " for one in detail).split())
     text = text if len(text) <= DETAIL_CHARACTERS else text[: DETAIL_CHARACTERS - 3] + "..."
@@ -79,15 +79,21 @@ class AcmeError(OodError):
         self.retry_after = retry_after
 
 
-def problem_of(plain: Any, status: int = 0, retry_after: float | None = None) -> AcmeError:
+def error_from_problem(plain: Any, status: int = 0, retry_after: float | None = None) -> AcmeError:
     """Return the error for a problem document (RFC 7807)."""
     document = plain if isinstance(plain, dict) else {}
     kind = str(document.get("type") or "unknown").rpartition(":")[2]
     detail = str(document.get("detail") or (f"status {status}" if status else ""))
-    parts = document.get("subproblems")
-    if isinstance(parts, Sequence) and not isinstance(parts, str):
-        text = [str(part.get("detail", "")) for part in parts if isinstance(part, dict)]
+    subproblems = document.get("subproblems")
+    if isinstance(subproblems, Sequence) and not isinstance(subproblems, str):
+        text = [
+            str(subproblem.get("detail", ""))
+            for subproblem in subproblems
+            if isinstance(subproblem, dict)
+        ]
         detail = "; ".join(filter(None, [detail, *text]))
     # Validation results have no HTTP status; responses to requests do.
     meaning = "account" if kind == "unauthorized" and status else kind
-    return AcmeError(kind, explain(meaning, detail), status=status, retry_after=retry_after)
+    return AcmeError(
+        kind, explain_acme_error(meaning, detail), status=status, retry_after=retry_after
+    )

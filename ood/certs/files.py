@@ -19,10 +19,10 @@ D = TypeVar("D")
 _log = Logger(namespace="ood.certs")
 
 
-def make_private(directory: Path) -> None:
+def make_private_directory(directory: Path) -> None:
     """Create a directory, and missing parents, that only ood's user can enter."""
     if not directory.parent.exists():
-        make_private(directory.parent)
+        make_private_directory(directory.parent)
     directory.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
     if directory.stat().st_mode & 0o077 and directory.stat().st_uid == os.geteuid():
         directory.chmod(DIRECTORY_MODE)
@@ -30,7 +30,7 @@ def make_private(directory: Path) -> None:
 
 def write_private(path: Path, content: bytes) -> None:
     """Replace ``path`` atomically, and wait until it is on disk."""
-    make_private(path.parent)
+    make_private_directory(path.parent)
     replace_file(path, content)
 
 

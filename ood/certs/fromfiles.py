@@ -15,11 +15,17 @@ from typing import TypeVar
 import msgspec
 from twisted.logger import Logger
 
-from ood.certs.core.schedule import Leaf
+from ood.certs.core.schedule import LeafInfo
 from ood.certs.errors import CertificateError, KeyMismatchError
 from ood.certs.files import read_record, write_private, write_record
 from ood.certs.formats import PasswordError, read_certificates, read_key
-from ood.certs.pem import load_objects, load_pair, missing_signer, split_pem, weakness
+from ood.certs.pem import (
+    find_weakness,
+    load_pair,
+    load_pem_objects,
+    missing_intermediate,
+    split_pem,
+)
 from ood.common import userfiles
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces import Certificate
@@ -65,13 +71,13 @@ class FileCertificate:
     paths: CertificatePaths
     stamp: Stamp
     certificate: Certificate
-    leaf: Leaf
+    leaf: LeafInfo
     problem: str = ""
     warning: str = field(init=False)
 
     def __post_init__(self) -> None:
         """Check for missing intermediates, and for names that it may not serve."""
-        signer = missing_signer(self.certificate.chain_pem)
+        signer = missing_intermediate(self.certificate.chain_pem)
         extra = [name for name in self.leaf.names if name not in self.certificate.names]
         if extra:
             quoted = shlex.join((self.paths.cert, self.paths.key))
@@ -157,8 +163,8 @@ class FileCertificates:
                 return
         self.certificates[name] = FileCertificate(paths, stamp, certificate, leaf, problem)
 
-    def _last_valid(self, name: str) -> tuple[Certificate, Leaf]:
-        return load_objects(split_pem(self._copy(name).read_bytes()), "file")
+    def _last_valid(self, name: str) -> tuple[Certificate, LeafInfo]:
+        return load_pem_objects(split_pem(self._copy(name).read_bytes()), "file")
 
     def _served_before(self, name: str) -> tuple[str, ...]:
         with suppress(OSError, CertificateError):
@@ -231,7 +237,7 @@ class FileCertificates:
     def _copy(self, name: str) -> Path:
         return self._directory / _copy_of(name)
 
-    def _read(self, paths: CertificatePaths) -> tuple[Certificate, Leaf]:
+    def _read(self, paths: CertificatePaths) -> tuple[Certificate, LeafInfo]:
         password = _parse_file(_read_password, paths.password) if paths.password else None
         key = _parse_file(lambda content: read_key(content, password), paths.key)
         chain: list[bytes] = []
@@ -244,7 +250,7 @@ class FileCertificates:
             raise CertificateError(problem) from None
         except CertificateError as error:
             raise CertificateError(f"{paths.cert}: {error.message}", error.hint) from None
-        weak = weakness(certificate.chain_pem)
+        weak = find_weakness(certificate.chain_pem)
         if weak:
             raise CertificateError(f"{paths.cert}: {weak}", "browsers would refuse it")
         if not leaf.names:
@@ -261,8 +267,8 @@ class FileCertificates:
 
 
 def _restricted(
-    paths: CertificatePaths, certificate: Certificate, leaf: Leaf
-) -> tuple[Certificate, Leaf]:
+    paths: CertificatePaths, certificate: Certificate, leaf: LeafInfo
+) -> tuple[Certificate, LeafInfo]:
     """Limit a certificate to the names it was added for, if a site can modify its files.
 
     Otherwise that site could take over its neighbours' names.
@@ -281,7 +287,7 @@ def _only_root_can_write(paths: CertificatePaths) -> bool:
         return False
 
 
-def absolute(cert: str, key: str, chain: str, password: str = "") -> CertificatePaths:
+def require_absolute_paths(cert: str, key: str, chain: str, password: str = "") -> CertificatePaths:
     """Return the paths of a certificate.
 
     :raises ConflictError: one is relative.

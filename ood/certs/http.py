@@ -18,9 +18,9 @@ from twisted.web.client import BrowserLikePolicyForHTTPS, RequestTransmissionFai
 import ood
 from ood.certs.errors import AcmeError
 from ood.certs.formats import read_certificates
-from ood.common.background import cancellable, deferred, with_timeout
+from ood.common.background import deferred, with_plain_cancellation, with_timeout
 from ood.net.httpsclient import HttpsConnections, Response, dns_connector, tls_problem
-from ood.net.responses import TooLongError, causes
+from ood.net.responses import TooLongError, unwrap_errors
 
 REQUEST_SECONDS = 40.0
 """Response timeout: public CAs take up to half a minute."""
@@ -34,7 +34,7 @@ KEPT_SECONDS = 30
 """Time for which an idle connection is kept."""
 
 
-class Http(Interface):
+class CaTransport(Interface):
     """Sends requests to a CA."""
 
     def request(
@@ -43,7 +43,7 @@ class Http(Interface):
         """Fire with the response, whatever its status; fail with :class:`AcmeError`."""
 
 
-class CaHttp:
+class CaHttpClient:
     """:param reactor: an IReactorTCP and IReactorTime.
     :param clock: for timeouts.
     :param ca_file: PEM file of trusted roots; the system's if None.
@@ -61,7 +61,7 @@ class CaHttp:
     def request(
         self, method: str, url: str, data: bytes | None, headers: dict[str, str]
     ) -> Deferred[Response]:
-        return cancellable(self._slots.run(self._request, method, url, data, headers))
+        return with_plain_cancellation(self._slots.run(self._request, method, url, data, headers))
 
     @deferred
     async def _request(
@@ -90,7 +90,7 @@ class CaHttp:
             if problem := tls_problem(error):
                 reason = f"the CA's own certificate is not accepted: {problem}"
                 raise AcmeError("network", reason, "see acmeCaFile") from None
-            reason = "; ".join(map(str, causes(error)))
+            reason = "; ".join(map(str, unwrap_errors(error)))
             raise AcmeError("broken", f"the connection to the CA was lost: {reason}") from None
 
     def close(self) -> Deferred[None]:

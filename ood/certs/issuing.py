@@ -22,18 +22,18 @@ from twisted.python.failure import Failure
 
 from ood.certs.client import AcmeClient
 from ood.certs.core.schedule import (
-    OrderRate,
+    OrderRateLimit,
     RenewalState,
-    Window,
-    next_change,
-    pause_after,
+    RenewalWindow,
+    backoff_seconds,
     renewal_state,
+    renewal_time,
     why_unfit,
     why_worse,
 )
 from ood.certs.errors import AcmeError, CertificateError
 from ood.certs.interfaces import IResponder
-from ood.certs.journal import IssuanceRecord, Journal, PendingOrder
+from ood.certs.journal import IssuanceJournal, IssuanceRecord, PendingOrder
 from ood.certs.pem import load_pair, new_key
 from ood.certs.store import IssuedCertificate, IssuedCertificates
 from ood.common.background import Background
@@ -84,7 +84,7 @@ class AcmeIssuingService(Service):
         responders: Sequence[IResponder],
         *,
         now: Callable[[], datetime],
-        journal: Journal,
+        journal: IssuanceJournal,
         email: str = "",
         panic: Callable[[Failure, str], None] | None = None,
         profile: str = "",
@@ -109,7 +109,7 @@ class AcmeIssuingService(Service):
         self._replicated = replicated
         self._background = Background()
         self._windows_requested: set[tuple[str, str]] = set()
-        self._rate = OrderRate()
+        self._rate = OrderRateLimit()
         self._wanted: tuple[str, ...] = ()
         self._issuing: dict[str, list[Deferred[None]]] = {}
         self._timer: IDelayedCall | None = None
@@ -185,7 +185,7 @@ class AcmeIssuingService(Service):
             if entry.next_try > now:
                 moments.append(entry.next_try)
             if current is not None:
-                moments.append(next_change(current.leaf.validity, entry.window))
+                moments.append(renewal_time(current.leaf.validity, entry.window))
         soonest = min((one for one in moments if one > now), default=now)
         pause = max(soonest - now, SHORTEST_PAUSE_SECONDS)
         if self._timer is not None and self._timer.active():
@@ -222,7 +222,7 @@ class AcmeIssuingService(Service):
         before = entry.window
         keep = before is not None and start <= before.chosen <= end
         chosen = before.chosen if before and keep else SystemRandom().uniform(start, end)
-        window = Window(start, end, chosen, self._seconds() + pause)
+        window = RenewalWindow(start, end, chosen, self._seconds() + pause)
         self.journal.put(name, msgspec.structs.replace(entry, window=window))
 
     def issue_cert(self, server_name: str) -> Deferred[None]:
@@ -276,7 +276,7 @@ class AcmeIssuingService(Service):
             self.journal.delete_order(name)
         entry = self.journal.entry(name)
         count = entry.failures + 1
-        pause = pause_after(count, retry_after)
+        pause = backoff_seconds(count, retry_after)
         entry = msgspec.structs.replace(
             entry, failures=count, next_try=self._seconds() + pause, problem=str(error)
         )

@@ -33,7 +33,7 @@ def unb64(text: str) -> bytes:
     return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
 
 
-def dumps(value: Any) -> bytes:
+def canonical_json(value: Any) -> bytes:
     """Encode as JSON without whitespace, with sorted keys, as thumbprints require."""
     return json.dumps(value, separators=(",", ":"), sort_keys=True).encode()
 
@@ -54,7 +54,7 @@ class AccountKey:
             "x": b64(numbers.x.to_bytes(COORDINATE_BYTES, "big")),
             "y": b64(numbers.y.to_bytes(COORDINATE_BYTES, "big")),
         }
-        self.thumbprint = b64(hashlib.sha256(dumps(self.jwk)).digest())
+        self.thumbprint = b64(hashlib.sha256(canonical_json(self.jwk)).digest())
 
     @classmethod
     def generate(cls) -> AccountKey:
@@ -79,17 +79,17 @@ class AccountKey:
 
     def sign(self, payload: Any, **header: Any) -> bytes:
         """Return a signed request; a payload of None is POST-as-GET."""
-        head = b64(dumps({**header, "alg": "ES256"}))
-        body = "" if payload is None else b64(dumps(payload))
+        head = b64(canonical_json({**header, "alg": "ES256"}))
+        body = "" if payload is None else b64(canonical_json(payload))
         der = self._key.sign(f"{head}.{body}".encode(), ec.ECDSA(hashes.SHA256()))
         signature = b"".join(
             number.to_bytes(COORDINATE_BYTES, "big") for number in decode_dss_signature(der)
         )
-        return dumps({"protected": head, "payload": body, "signature": b64(signature)})
+        return canonical_json({"protected": head, "payload": body, "signature": b64(signature)})
 
     def binding(self, key_id: str, mac_key: bytes, url: str) -> dict[str, str]:
         """Return the external account binding (RFC 8555, 7.3.4) of this key."""
-        head = b64(dumps({"alg": "HS256", "kid": key_id, "url": url}))
-        body = b64(dumps(self.jwk))
+        head = b64(canonical_json({"alg": "HS256", "kid": key_id, "url": url}))
+        body = b64(canonical_json(self.jwk))
         digest = hmac.new(mac_key, f"{head}.{body}".encode(), "sha256").digest()
         return {"protected": head, "payload": body, "signature": b64(digest)}

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 from twisted.logger import Logger
 
-from ood.certs.core.schedule import Window
+from ood.certs.core.schedule import RenewalWindow
 from ood.certs.files import read_record, write_record
 
 
@@ -23,7 +23,7 @@ class IssuanceRecord(msgspec.Struct, kw_only=True, rename="camel", omit_defaults
     failures: int = 0
     next_try: float = 0.0
     problem: str = ""
-    window: Window | None = None
+    window: RenewalWindow | None = None
 
 
 class PendingOrder(msgspec.Struct, kw_only=True, rename="camel"):
@@ -38,7 +38,7 @@ class PendingOrder(msgspec.Struct, kw_only=True, rename="camel"):
     ca_profile: str = msgspec.field(name="terms")
 
 
-class Journal:
+class IssuanceJournal:
     """Stores the names' records in one file, and each unfinished order in its own."""
 
     log = Logger()

@@ -16,11 +16,11 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from twisted.logger import Logger
 
-from ood.certs.core.schedule import Leaf
+from ood.certs.core.schedule import LeafInfo
 from ood.certs.errors import CertificateError
 from ood.certs.files import write_private
-from ood.certs.pem import load_objects, load_signer, split_pem
-from ood.common.signing import SIGNS, key_pem, unsigned
+from ood.certs.pem import load_pem_objects, load_signer, split_pem
+from ood.common.signing import CA_KEY_USAGE, certificate_builder, key_pem
 from ood.interfaces import Certificate
 from ood.model.values.hostnames import LOCAL_SUFFIXES
 
@@ -46,7 +46,7 @@ class LocalAuthority:
         self._directory = directory
         self._now = now
         self.authority_file = directory / "ca.pem"
-        self.made: dict[str, tuple[Certificate, Leaf]] = {}
+        self.made: dict[str, tuple[Certificate, LeafInfo]] = {}
 
     def get(self, name: str) -> Certificate:
         found = self.made.get(name) or self._read(name)
@@ -74,21 +74,21 @@ class LocalAuthority:
     def _file(self, name: str) -> Path:
         return self._directory / f"{name}.pem"
 
-    def _read(self, name: str) -> tuple[Certificate, Leaf] | None:
+    def _read(self, name: str) -> tuple[Certificate, LeafInfo] | None:
         try:
-            certificate, leaf = load_objects(
+            certificate, leaf = load_pem_objects(
                 split_pem(self._file(name).read_bytes()), "self-signed"
             )
         except (OSError, CertificateError):
             return None
         return (certificate, leaf) if name in leaf.names else None
 
-    def _make(self, name: str) -> tuple[Certificate, Leaf]:
+    def _make(self, name: str) -> tuple[Certificate, LeafInfo]:
         authority, signer = self._authority()
         key = ec.generate_private_key(ec.SECP256R1())
         issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())
         builder = (
-            unsigned(name, AUTHORITY_NAME, key, self._now(), timedelta(days=LEAF_DAYS))
+            certificate_builder(name, AUTHORITY_NAME, key, self._now(), timedelta(days=LEAF_DAYS))
             .add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), critical=False)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), False)
@@ -98,7 +98,7 @@ class LocalAuthority:
         objects = [key_pem(key), leaf, authority]
         write_private(self._file(name), b"".join(objects))
         self.log.info("created a certificate for {name}", name=name)
-        return load_objects(objects, "self-signed")
+        return load_pem_objects(objects, "self-signed")
 
     def _authority(self) -> tuple[bytes, ec.EllipticCurvePrivateKey]:
         """Return the CA's certificate and key; both are replaced if either is invalid."""
@@ -124,10 +124,10 @@ def _authority_certificate(key: ec.EllipticCurvePrivateKey, now: datetime) -> by
     lifetime = timedelta(days=AUTHORITY_DAYS)
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     builder = (
-        unsigned(AUTHORITY_NAME, AUTHORITY_NAME, key, now, lifetime)
+        certificate_builder(AUTHORITY_NAME, AUTHORITY_NAME, key, now, lifetime)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(x509.NameConstraints(names, None), critical=True)
-        .add_extension(SIGNS, critical=True)
+        .add_extension(CA_KEY_USAGE, critical=True)
         .add_extension(identifier, critical=False)
     )
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)

@@ -12,21 +12,21 @@ from pathlib import Path
 from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.logger import Logger
 
-from ood.certs.acme import Acme, is_ours
+from ood.certs.acme import AcmeIssuer, is_own_address
 from ood.certs.context import CertificateContext
-from ood.certs.core.plan import NOTHING, CertificatePlan, covers
+from ood.certs.core.plan import EMPTY_PLAN, CertificatePlan, covers_name
 from ood.certs.fromfiles import SUPPLIED_DIRECTORY, FileCertificate, FileCertificates
 from ood.certs.interfaces import IResponder
-from ood.certs.journal import Journal
+from ood.certs.journal import IssuanceJournal
 from ood.certs.local import LocalAuthority
 from ood.certs.pem import make_challenge
-from ood.certs.report import NameState, rfc3339
+from ood.certs.report import DomainState, rfc3339
 from ood.certs.responders import HttpResponder, TlsResponder
 from ood.certs.store import DirectoryStore, IssuedCertificates
 from ood.common.background import Background
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.errors import OodError
-from ood.interfaces import Certificate, serving
+from ood.interfaces import Certificate, select_certificate
 from ood.model.document import Settings
 from ood.model.status import CertificateStatus
 
@@ -56,9 +56,9 @@ class CertificateManager:
         self._context = context
         self.now = now = context.now
         self.report = context.report
-        self.plan = NOTHING
+        self.plan = EMPTY_PLAN
         self.settings: Settings | None = None
-        self.acme: Acme | None = None
+        self.acme: AcmeIssuer | None = None
         self.acme_problem = ""
         self.ordering = True
         self.unrevoked: dict[str, set[bytes]] = {}
@@ -66,14 +66,14 @@ class CertificateManager:
         self._failures_reported: dict[str, int] = {}
         self._ca_lock = DeferredLock()
         self._background = Background()
-        self._checks = Periodic(context.clock, FILE_CHECK_SECONDS, self._check_files)
+        self._checks = PeriodicCall(context.clock, FILE_CHECK_SECONDS, self._check_files)
         self._checked = now()
         self.http = HttpResponder(self._answer_http)
         self._temporary: dict[str, Certificate] = {}
         self.tls = TlsResponder(now, context.validating)
         self.responders: tuple[IResponder, ...] = (self.http, self.tls)
         self.directory = directory = context.directory
-        self.journal = Journal(directory)
+        self.journal = IssuanceJournal(directory)
         self.issued = IssuedCertificates(DirectoryStore(directory / "acme"))
         self.local = LocalAuthority(directory / "local", now)
         self.file_certificates = FileCertificates(
@@ -94,7 +94,7 @@ class CertificateManager:
 
     def is_ours(self, address: str) -> bool:
         """Whether an IP address leads to ood."""
-        return is_ours(address)
+        return is_own_address(address)
 
     def forward(
         self,
@@ -136,13 +136,13 @@ class CertificateManager:
                 self.report(name, text, "read")
         ended = self._warn_of_expiry()
         if changed or ended or self.local.renew():
-            self.want()
+            self.update_wanted_names()
             self.update_table()
         if self._ca_files_changed():
             self._change_ca()
 
     def check_files_now(self) -> None:
-        self._checks.now()
+        self._checks.call_now()
 
     def _warn_of_expiry(self) -> bool:
         """Warn of user-supplied certificates that expire soon; return whether any has expired since
@@ -176,7 +176,7 @@ class CertificateManager:
                 self._background.run("choosing the CA", self._replace_ca())
             else:
                 self._change_ca()
-        self.want()
+        self.update_wanted_names()
 
     def _change_ca(self) -> None:
         """Replace the CA, and allow new attempts for all names."""
@@ -191,11 +191,13 @@ class CertificateManager:
             self.settings
         )
 
-    def want(self) -> None:
+    def update_wanted_names(self) -> None:
         """Set the names to order certificates for."""
         if self.acme is not None:
             from_file = self.names_from_files()
-            self.acme.service.want(name for name in self.plan.public if not covers(from_file, name))
+            self.acme.service.want(
+                name for name in self.plan.public if not covers_name(from_file, name)
+            )
 
     def order_problem(self, name: str) -> str:  # noqa: ARG002 - it matters in a cluster
         """Return why no certificate can be ordered for a name; empty if nothing is in the way."""
@@ -217,7 +219,7 @@ class CertificateManager:
             self._ca_file_stamps = () if settings is None else _ca_file_stamps_of(settings)
             if settings is None or not settings.acme_agree_tos or not self.ordering:
                 return
-            self.acme = Acme(
+            self.acme = AcmeIssuer(
                 self._context,
                 settings,
                 issued=self.issued,
@@ -228,7 +230,7 @@ class CertificateManager:
                 ours=self.is_ours,
             )
             await self.replicated()  # never register a key that could still be lost
-            self.want()
+            self.update_wanted_names()
             await self.acme.start()
         except (OodError, OSError) as error:
             self.acme_problem = str(error)
@@ -262,7 +264,7 @@ class CertificateManager:
 
     def _answer_http(self) -> None:
         """Publish http-01 answers, with temporary certificates for CDNs that only use HTTPS."""
-        names = {name for name in self.http.names.values() if self.serving(name) is None}
+        names = {name for name in self.http.names.values() if self.certificate_for(name) is None}
         if names != self._temporary.keys():
             self._temporary = {
                 name: self._temporary.get(name) or make_challenge(name, self.now())
@@ -289,7 +291,7 @@ class CertificateManager:
         return table
 
     def find(self, server_name: str) -> Certificate | None:
-        found = self.serving(server_name)
+        found = self.certificate_for(server_name)
         if found is None and server_name in self.plan.local:
             try:
                 return self.local.get(server_name)
@@ -297,22 +299,22 @@ class CertificateManager:
                 self.log.error("no certificate for {name}: {e}", name=server_name, e=error)
         return found
 
-    def serving(self, name: str) -> Certificate | None:
+    def certificate_for(self, name: str) -> Certificate | None:
         """Return the CA-issued or user-supplied certificate for a name."""
-        return serving(self.table, name, self.now())
+        return select_certificate(self.table, name, self.now())
 
-    def state_of(self, name: str) -> NameState:
-        found = self.serving(name)
+    def state_of(self, name: str) -> DomainState:
+        found = self.certificate_for(name)
         if found is not None and found.not_after <= self.now():
             found = None
-        return NameState(found, self._problem(name))
+        return DomainState(found, self._problem(name))
 
     def _problem(self, name: str) -> str:
         """Return why a name has no new certificate, and when the next attempt is."""
         entry = self.journal.entry(name)
         for from_file in self.from_files().values():
             problem = from_file.problem or from_file.warning
-            if problem and covers(from_file.certificate.names, name):
+            if problem and covers_name(from_file.certificate.names, name):
                 return problem
         if self.acme_problem and name in self.plan.public:
             return self.acme_problem

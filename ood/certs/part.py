@@ -17,24 +17,24 @@ from twisted.internet.interfaces import IReactorTime
 from zope.interface import implementer
 
 from ood.certs.context import CertificateContext
-from ood.certs.core.plan import NOTHING, is_local, plan
-from ood.certs.report import NameState, app_certificate, metrics
+from ood.certs.core.plan import EMPTY_PLAN, is_local, plan_certificates
+from ood.certs.report import DomainState, app_certificate, certificate_metrics
 from ood.common.clock import wall_time
-from ood.interfaces import Certificate, ICertificateAdmin, ICertificateCopies, Metric, RunCommand
+from ood.interfaces import Certificate, ICertificateAdmin, ICertificateExports, Metric, RunCommand
 from ood.model.document import Document, Settings
 from ood.model.status import AppCertificate, CertificateStatus
 
 if TYPE_CHECKING:
     from ood.certs.admin import CertificateAdmin
     from ood.certs.manager import CertificateManager
-    from ood.certs.sharing.manager import Peers
+    from ood.certs.sharing.manager import ClusterDependencies
 
 Publish = Callable[..., Any]
 """``publish(kind, text, app, **data)``, as on the event bus."""
 
 
-@implementer(ICertificateAdmin, ICertificateCopies)
-class CertificatesPart(Service):
+@implementer(ICertificateAdmin, ICertificateExports)
+class CertificateService(Service):
     """Keeps the certificates that the document needs.
 
     :param directory: where they are stored.
@@ -66,14 +66,14 @@ class CertificatesPart(Service):
         )
         self._root = root
         self._publish = publish
-        self._others: Peers | None = None
+        self._others: ClusterDependencies | None = None
         self._manager: CertificateManager | None = None
-        self._plan = NOTHING
+        self._plan = EMPTY_PLAN
         self._disabled = False
         self._settings = Settings()
         self._subscribers: list[tuple[Callable[[], None], Callable[[], None]]] = []
 
-    def share(self, others: Peers) -> None:
+    def share(self, others: ClusterDependencies) -> None:
         """Share certificates with other machines; call this before the service starts."""
         self._others = others
         self._manager = None  # its work hasn't started yet
@@ -82,7 +82,7 @@ class CertificatesPart(Service):
     def disable(self) -> None:
         """Never request certificates, because this machine serves no visitors."""
         self._disabled = True
-        self._plan = NOTHING
+        self._plan = EMPTY_PLAN
 
     def startService(self) -> None:
         self.running = True
@@ -108,10 +108,12 @@ class CertificatesPart(Service):
         apps = {name: app for name, app in document.apps.items() if app.tls == "terminate"}
         hosts = {name: app.hosts(name) for name, app in apps.items()}
         running = [name for name, app in apps.items() if app.running]
-        self._plan = plan(hosts, running) if https and not self._disabled else NOTHING
+        self._plan = (
+            plan_certificates(hosts, running) if https and not self._disabled else EMPTY_PLAN
+        )
         if self._manager is None:
             ordered = self._plan.public and self._settings.acme_agree_tos
-            if self._plan is not NOTHING and (ordered or self._has_stored()):
+            if self._plan is not EMPTY_PLAN and (ordered or self._has_stored()):
                 self._load()
         elif self.running:
             self._manager.converge(self._plan, self._settings)
@@ -133,9 +135,9 @@ class CertificatesPart(Service):
 
     def _make(self) -> CertificateManager:
         if self._others is not None:
-            from ood.certs.sharing.manager import SharedCertificateManager  # noqa: PLC0415 - see the module's docstring
+            from ood.certs.sharing.manager import ClusterCertificateManager  # noqa: PLC0415 - see the module's docstring
 
-            return SharedCertificateManager(self._others, self._context)
+            return ClusterCertificateManager(self._others, self._context)
         from ood.certs.manager import CertificateManager  # noqa: PLC0415
 
         return CertificateManager(self._context)
@@ -183,12 +185,12 @@ class CertificatesPart(Service):
 
     # copies of sites
 
-    def copies(self, names: Iterable[str]) -> Mapping[str, bytes]:
-        return {} if self._manager is None else self._admin().copies(names)
+    def export(self, names: Iterable[str]) -> Mapping[str, bytes]:
+        return {} if self._manager is None else self._admin().export(names)
 
-    async def restore(self, copied: Mapping[str, bytes]) -> None:
-        if copied:
-            await self._admin().restore(copied)
+    async def restore(self, exported: Mapping[str, bytes]) -> None:
+        if exported:
+            await self._admin().restore(exported)
 
     # for the API
 
@@ -200,10 +202,10 @@ class CertificatesPart(Service):
 
     def has_certificate(self, name: str) -> bool:
         """Whether a public name has one; expiry doesn't move an app back to HTTP."""
-        return bool(self._manager and not is_local(name) and self._manager.serving(name))
+        return bool(self._manager and not is_local(name) and self._manager.certificate_for(name))
 
-    def _state_of(self, name: str) -> NameState:
-        return NameState() if self._manager is None else self._manager.state_of(name)
+    def _state_of(self, name: str) -> DomainState:
+        return DomainState() if self._manager is None else self._manager.state_of(name)
 
     def certificates(self) -> list[CertificateStatus]:
         return self._admin().statuses()
@@ -231,9 +233,9 @@ class CertificatesPart(Service):
         context = self._context
         return Deferred.fromCoroutine(find_terms(context.reactor, context.clock, self._settings))
 
-    def loaded(self) -> list[CertificateStatus]:
+    def statuses_if_loaded(self) -> list[CertificateStatus]:
         """Return the certificates, without the imports if there has been no need for any."""
         return [] if self._manager is None else self._admin().statuses()
 
     def metrics(self) -> list[Metric]:
-        return metrics(self.loaded())
+        return certificate_metrics(self.statuses_if_loaded())

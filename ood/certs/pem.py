@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.x509.oid import ExtensionOID, NameOID
 
-from ood.certs.core.schedule import Leaf, Validity
+from ood.certs.core.schedule import LeafInfo, Validity
 from ood.certs.errors import CertificateError, KeyMismatchError
 from ood.certs.jose import b64
-from ood.common.signing import key_pem, unsigned
+from ood.common.signing import certificate_builder, key_pem
 from ood.interfaces import Certificate
 
 CHALLENGE_DAYS = 7
@@ -60,7 +60,7 @@ def load_signer(pem: bytes) -> ec.EllipticCurvePrivateKey:
     return key
 
 
-def make_request(names: tuple[str, ...], key: bytes) -> bytes:
+def make_csr(names: tuple[str, ...], key: bytes) -> bytes:
     """Return a certificate signing request as DER."""
     alternative = x509.SubjectAlternativeName([x509.DNSName(name) for name in names])
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
@@ -68,7 +68,7 @@ def make_request(names: tuple[str, ...], key: bytes) -> bytes:
     return request.sign(load_signer(key), hashes.SHA256()).public_bytes(serialization.Encoding.DER)
 
 
-def read_leaf(certificate: x509.Certificate) -> Leaf:
+def read_leaf(certificate: x509.Certificate) -> LeafInfo:
     """Extract the data of a certificate."""
     names: list[str] = []
     try:
@@ -81,7 +81,7 @@ def read_leaf(certificate: x509.Certificate) -> Leaf:
     )
     commons = certificate.issuer.get_attributes_for_oid(NameOID.COMMON_NAME)
     issuer = str(commons[0].value) if commons else certificate.issuer.rfc4514_string()
-    return Leaf(tuple(dict.fromkeys(names)), validity, issuer, _ari_id(certificate))
+    return LeafInfo(tuple(dict.fromkeys(names)), validity, issuer, _ari_id(certificate))
 
 
 def top_issuer(chain: Sequence[bytes]) -> str:
@@ -104,7 +104,7 @@ def _ari_id(certificate: x509.Certificate) -> str:
     return f"{b64(authority)}.{b64(serial.to_bytes(serial.bit_length() // 8 + 1, 'big'))}"
 
 
-def load_pair(key: bytes, chain: bytes, source: str) -> tuple[Certificate, Leaf]:
+def load_pair(key: bytes, chain: bytes, source: str) -> tuple[Certificate, LeafInfo]:
     """Return a certificate with its key, ready to be served.
 
     :param chain: the key's certificate and the intermediates, in any order.
@@ -118,7 +118,7 @@ def load_pair(key: bytes, chain: bytes, source: str) -> tuple[Certificate, Leaf]
     except ValueError as error:
         raise CertificateError(f"the certificate can't be read: {error}") from None
     texts = dict(zip(certificates, objects, strict=True))
-    certificates = _in_order(certificates, _public_part(key))
+    certificates = _in_order(certificates, _public_key_of_pem(key))
     leaf = read_leaf(certificates[0])
     made = Certificate(
         names=leaf.names,
@@ -158,7 +158,7 @@ def _public_key(certificate: x509.Certificate) -> PublicKeyTypes:
         raise CertificateError("the certificate's key type is unknown") from None
 
 
-def _public_part(pem: bytes) -> PublicKeyTypes:
+def _public_key_of_pem(pem: bytes) -> PublicKeyTypes:
     try:
         return serialization.load_pem_private_key(pem, None).public_key()
     except TypeError:
@@ -169,7 +169,7 @@ def _public_part(pem: bytes) -> PublicKeyTypes:
         raise CertificateError("the key can't be read", "it must be a private key in PEM") from None
 
 
-def load_objects(objects: list[bytes], source: str) -> tuple[Certificate, Leaf]:
+def load_pem_objects(objects: list[bytes], source: str) -> tuple[Certificate, LeafInfo]:
     """Return the certificate that a store keeps as key, leaf and chain."""
     keys = [one for one in objects if b"PRIVATE KEY-" in one]
     if not keys:
@@ -183,9 +183,9 @@ def make_challenge(name: str, now: datetime, digest: bytes = b"") -> Certificate
     :param digest: SHA-256 of the key authorization, if it answers a tls-alpn-01 challenge.
     """
     key = ec.generate_private_key(ec.SECP256R1())
-    certificate = unsigned(name, name, key, now, timedelta(days=CHALLENGE_DAYS)).add_extension(
-        x509.SubjectAlternativeName([x509.DNSName(name)]), critical=False
-    )
+    certificate = certificate_builder(
+        name, name, key, now, timedelta(days=CHALLENGE_DAYS)
+    ).add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), critical=False)
     if digest:
         proof = x509.UnrecognizedExtension(ACME_IDENTIFIER, b"\x04\x20" + digest)
         certificate = certificate.add_extension(proof, critical=True)
@@ -193,7 +193,7 @@ def make_challenge(name: str, now: datetime, digest: bytes = b"") -> Certificate
     return load_pair(key_pem(key), pem, "self-signed")[0]
 
 
-def weakness(chain_pem: bytes) -> str:
+def find_weakness(chain_pem: bytes) -> str:
     """Return why no client would accept a chain; empty if nothing is found.
 
     A root at its end is ignored, because it isn't sent.
@@ -231,7 +231,7 @@ def _weak_signature(certificate: x509.Certificate) -> str:
     return f"signed with {used.name}" if isinstance(used, hashes.SHA1 | hashes.MD5) else ""
 
 
-def missing_signer(chain_pem: bytes) -> str:
+def missing_intermediate(chain_pem: bytes) -> str:
     """Return a certificate's issuer if clients need an intermediate that is missing.
 
     This can only be determined for public CAs, recognized by their use of public logs: they never

@@ -10,12 +10,12 @@ from ood.certs.core.plan import CertificatePlan, is_local
 from ood.interfaces import Certificate, Metric
 from ood.model.status import AppCertificate, CertificateStatus
 
-TERMS = "the CA's terms have not been accepted: ood config --set acmeAgreeTos true"
+TERMS_NOT_ACCEPTED = "the CA's terms have not been accepted: ood config --set acmeAgreeTos true"
 """The reason given when no certificate is ordered."""
 
 
 @dataclass(frozen=True)
-class NameState:
+class DomainState:
     """State of a public name.
 
     :ivar certificate: the certificate being served.
@@ -32,7 +32,7 @@ def rfc3339(moment: datetime) -> str:
 
 
 def app_certificate(
-    plan: CertificatePlan, app: str, state_of: Callable[[str], NameState], *, agreed: bool | None
+    plan: CertificatePlan, app: str, state_of: Callable[[str], DomainState], *, agreed: bool | None
 ) -> AppCertificate | None:
     """Return the HTTPS state of ``app``; None if HTTPS is off.
 
@@ -52,7 +52,7 @@ def app_certificate(
         state=_state(served, wanted, any(states[host].problem for host in wanted), agreed=agreed),
         names=tuple(served),
         not_after=rfc3339(min(ends)) if ends else None,
-        trouble=(*dict.fromkeys(problems), *([TERMS] if needs_terms else [])),
+        trouble=(*dict.fromkeys(problems), *([TERMS_NOT_ACCEPTED] if needs_terms else [])),
         needs_terms=needs_terms,
     )
 
@@ -67,7 +67,7 @@ def _state(served: object, wanted: object, failed: bool, *, agreed: bool | None)
     return "failed" if failed else "pending"
 
 
-def metrics(statuses: Iterable[CertificateStatus]) -> list[Metric]:
+def certificate_metrics(statuses: Iterable[CertificateStatus]) -> list[Metric]:
     found = []
     for status in statuses:
         if status.source == "acme" and not status.apps:

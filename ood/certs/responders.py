@@ -91,8 +91,8 @@ ADD_SECONDS = 600.0
 REMOVE_SECONDS = 60.0
 """Timeout of ``remove``, for which the service waits when it stops."""
 
-Record = tuple[str, str]
-Replicated = Callable[[], "Deferred[None]"]
+TxtRecord = tuple[str, str]
+AwaitReplication = Callable[[], "Deferred[None]"]
 
 
 @implementer(IResponder)
@@ -112,13 +112,13 @@ class DnsHookResponder:
         run: RunCommand,
         command: tuple[str, ...],
         journal: Path,
-        replicated: Replicated = lambda: succeed(None),
+        replicated: AwaitReplication = lambda: succeed(None),
     ) -> None:
         self._run = run
         self._command = command
         self._journal = journal
         self._replicated = replicated
-        self._records: list[Record] = read_record(journal, list[Record], [])
+        self._records: list[TxtRecord] = read_record(journal, list[TxtRecord], [])
 
     @deferred
     async def start_responding(
@@ -136,7 +136,7 @@ class DnsHookResponder:
         """Remove the record; fire when the command has returned."""
         return Deferred.fromCoroutine(self._remove(_record(server_name, response)))
 
-    async def _remove(self, record: Record) -> None:
+    async def _remove(self, record: TxtRecord) -> None:
         if record not in self._records:
             return
         try:
@@ -152,11 +152,11 @@ class DnsHookResponder:
         for record in tuple(self._records):
             await self._remove(record)
 
-    def _save(self, records: list[Record]) -> None:
+    def _save(self, records: list[TxtRecord]) -> None:
         self._records = records
         write_record(self._journal, records)
 
-    async def _call(self, action: str, record: Record) -> None:
+    async def _call(self, action: str, record: TxtRecord) -> None:
         """Run the command.
 
         :raises AcmeError: the command failed; the message includes the end of its output.
@@ -169,6 +169,6 @@ class DnsHookResponder:
             raise AcmeError("hook", f"acmeDnsHook {action}: {fault}")
 
 
-def _record(server_name: str, challenge: Challenge) -> Record:
+def _record(server_name: str, challenge: Challenge) -> TxtRecord:
     """Return name and value of the TXT record that validates a name."""
     return f"_acme-challenge.{server_name.removeprefix('*.')}", challenge.validation

@@ -11,11 +11,11 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.certs.core.schedule import Leaf
+from ood.certs.core.schedule import LeafInfo
 from ood.certs.errors import CertificateError
 from ood.certs.files import write_private
 from ood.certs.interfaces import ICertificateStore
-from ood.certs.pem import load_objects, split_pem
+from ood.certs.pem import load_pem_objects, split_pem
 from ood.interfaces import Certificate
 
 SUFFIX = ".pem"
@@ -61,7 +61,7 @@ class DirectoryStore:
     def read_all(self) -> dict[str, list[bytes]]:
         found = {}
         for path in sorted(self._directory.glob(f"[!.]*{SUFFIX}")):
-            name = name_of(path.name.removesuffix(SUFFIX))
+            name = host_from_stem(path.name.removesuffix(SUFFIX))
             try:
                 found[name] = self.read(name)
             except (OSError, KeyError) as error:
@@ -77,7 +77,7 @@ class DirectoryStore:
         return self._directory / (server_name.replace("*", "_") + SUFFIX)
 
 
-def name_of(name: str) -> str:
+def host_from_stem(name: str) -> str:
     """Return the host name for a file's stem."""
     return "*" + name[1:] if name.startswith("_.") else name
 
@@ -85,7 +85,7 @@ def name_of(name: str) -> str:
 @dataclass(frozen=True)
 class IssuedCertificate:
     certificate: Certificate
-    leaf: Leaf
+    leaf: LeafInfo
 
 
 class IssuedCertificates:
@@ -106,7 +106,7 @@ class IssuedCertificates:
         self.by_name.pop(name, None)
         try:
             if objects:  # an empty file requests a certificate
-                self.by_name[name] = IssuedCertificate(*load_objects(objects, "acme"))
+                self.by_name[name] = IssuedCertificate(*load_pem_objects(objects, "acme"))
         except CertificateError as error:
             self.log.error("the certificate for {name}: {error}", name=name, error=error)
 

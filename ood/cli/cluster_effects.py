@@ -9,21 +9,21 @@ from ood.cli.connection import responses
 from ood.cli.connection.client import ApiClient
 from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output
-from ood.cli.console.progress import Progress
+from ood.cli.console.progress import ProgressLine
 from ood.errors import OodError
 
 ANSWER_SECONDS = 60.0
 """Far longer than the service waits for the other machines."""
 
 
-async def report_effects(client: ApiClient, output: Output) -> bool:
+async def report_unapplied_changes(client: ApiClient, output: Output) -> bool:
     """Write a line for each such machine to stderr; return whether there is one."""
     paths = sorted(client.effects)
     if len(paths) > EFFECT_APPS_MAX:
         paths = [paths[0].partition("?")[0]]
     missed: list[responses.EffectNotInEffect] = []
     try:
-        with Progress(output.err, client.clock, "waiting for the other servers"):
+        with ProgressLine(output.err, client.clock, "waiting for the other servers"):
             for path in paths:
                 request: Request[responses.Effect] = Request("GET", path, prefix="")
                 answer = await client.ask(request, timeout=ANSWER_SECONDS)

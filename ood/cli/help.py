@@ -13,7 +13,7 @@ import click
 
 from ood.cli.session import quick_imports
 
-Notes = Mapping[str, str | Mapping[str, str]]
+HelpSections = Mapping[str, str | Mapping[str, str]]
 """Extra help sections by title: paragraphs, or definition lists."""
 NAME = "NAME"
 """Stands for an app in a suggested command."""
@@ -73,7 +73,7 @@ class _Documented(click.Command):
         self,
         *given: Any,
         examples: Sequence[str] = (),
-        notes: Callable[[], Notes] = dict,
+        notes: Callable[[], HelpSections] = dict,
         **named: Any,
     ) -> None:
         super().__init__(*given, **named)

@@ -13,20 +13,20 @@ import click
 from ood.cli.connection import responses, routes
 from ood.cli.console.output import Output
 from ood.cli.console.prompts import ROOT, choose_user, confirm_root, is_interactive
-from ood.cli.deploying.source_options import given_variables, source_options
+from ood.cli.deploying.source_options import source_options, variables_from_options
 from ood.cli.names import NEW_APP
 from ood.cli.root import command
 from ood.cli.runtime_facts import runtime_facts
 from ood.cli.session import CommandContext, Invocation
-from ood.cli.settings.config import show_unverified
+from ood.cli.settings.config import warn_of_unverified_upstreams
 from ood.detect.core.plan import Server
-from ood.detect.directory import Directory
-from ood.detect.inplace import Found, detect
+from ood.detect.directory import DiskFiles
+from ood.detect.inplace import DetectedStart, detect_start
 from ood.errors import NotFoundError
 from ood.model.apps.types import NODE, PROGRAMS
 from ood.model.sitefile import OWN_FILE
 
-SITE_OPTIONS = ("domains", "port", "default")
+HTTP_OPTIONS = ("domains", "port", "default")
 """Options that only apply to sites."""
 PROGRAM_OPTIONS = (
     *("script", "interpreter", "node", "instances", "user", "env", "worker", "schedule"),
@@ -105,10 +105,10 @@ def init_command(invocation: Invocation, /, app: str, **options: Any) -> None:
     update fetches new versions from it later. Without SOURCE, the app runs in place, in the current
     directory or --cwd.
     """
-    add(invocation, app, options)
+    add_app(invocation, app, options)
 
 
-def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
+def add_app(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
     options = _with_deciding_settings(options)
     values = _given(options)
     _check_one_kind(options)
@@ -118,12 +118,12 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
         init_from_source(invocation, app, options, values)
         return
     if options["upstreams"]:
-        _add_remote(invocation, app, values)
+        _add_proxy_app(invocation, app, values)
         return
     invocation.require_local("init")
-    _warn_of_site_file(invocation.output, app, _directory(options["static"] or options["cwd"]))
+    _warn_of_project_config(invocation.output, app, _directory(options["static"] or options["cwd"]))
     if options["static"]:
-        _add_files(invocation, app, {**values, "cwd": str(_directory(options["static"]))})
+        _add_static_site(invocation, app, {**values, "cwd": str(_directory(options["static"]))})
         return
     directory = _directory(options["cwd"])
     values["cwd"] = str(directory)
@@ -135,7 +135,7 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
     if found is not None:
         env = {**found.server.env, **values.get("env", {})}
         values = {**found.values(), **values, **({"env": env} if env else {})}
-    decided = "type" in values or any(options[one] for one in SITE_OPTIONS)
+    decided = "type" in values or any(options[one] for one in HTTP_OPTIONS)
     portless = not decided and bool(runtime_facts(app, values).worker)
     if portless:
         values["type"] = "worker"
@@ -173,7 +173,7 @@ def _with_deciding_settings(options: Mapping[str, Any]) -> dict[str, Any]:
     return {**options, **unset, "settings": tuple(settings.items())}
 
 
-def _warn_of_site_file(output: Output, app: str, directory: Path) -> None:
+def _warn_of_project_config(output: Output, app: str, directory: Path) -> None:
     """Say that a directory's own settings, which may be guards, don't apply."""
     if os.path.lexists(directory / OWN_FILE):
         output.remark(
@@ -225,7 +225,7 @@ def _check_one_kind(options: Mapping[str, Any]) -> None:
 def _check_listening(options: Mapping[str, Any]) -> None:
     """Reject server-only options for a worker or job."""
     for portless in ("worker", "schedule"):
-        others = [name for name in SITE_OPTIONS if options[name]]
+        others = [name for name in HTTP_OPTIONS if options[name]]
         if portless == "worker" and options["schedule"]:
             others.append("schedule")
         if options[portless] and others:
@@ -235,11 +235,11 @@ def _check_listening(options: Mapping[str, Any]) -> None:
         raise click.UsageError("--timezone needs --schedule CRON")
 
 
-def _add_remote(invocation: Invocation, app: str, values: Mapping[str, Any]) -> None:
+def _add_proxy_app(invocation: Invocation, app: str, values: Mapping[str, Any]) -> None:
     _add_without_workers(invocation, app, {**values, "type": "proxy"})
 
 
-def _add_files(invocation: Invocation, app: str, values: Mapping[str, Any]) -> None:
+def _add_static_site(invocation: Invocation, app: str, values: Mapping[str, Any]) -> None:
     """Add a static site."""
     _add_without_workers(invocation, app, {**values, "type": "static"})
 
@@ -272,26 +272,26 @@ def _given(options: Mapping[str, Any]) -> dict[str, Any]:
         values["upstreams"] = list(options["upstreams"])
     if options["domains"]:
         values["domains"] = list(options["domains"])
-    if env := given_variables(options):
+    if env := variables_from_options(options):
         values["env"] = env
     if options["default"]:
         values["default"] = True
     return {**dict(options["settings"]), **values}
 
 
-def _find(directory: Path, values: Mapping[str, Any]) -> Found | None:
+def _find(directory: Path, values: Mapping[str, Any]) -> DetectedStart | None:
     """Detect what to run, unless the interpreter isn't Node."""
     if values.get("interpreter") == "npm":
-        return Found(Server("start", "npm"), "npm's usual script")
+        return DetectedStart(Server("start", "npm"), "npm's usual script")
     if values.get("interpreter", "node") != "node":
         raise click.UsageError("--interpreter needs --script FILE")
-    return detect(Directory(directory))
+    return detect_start(DiskFiles(directory))
 
 
 def _show_next_steps(
     invocation: Invocation,
     app: str,
-    found: Found | None,
+    found: DetectedStart | None,
     *,
     scheduled: bool = False,
 ) -> None:
@@ -338,10 +338,10 @@ async def _init(session: CommandContext, name: str, values: Mapping[str, Any], f
     for warning in configuration.get("warnings", ()):
         session.output.remark(warning)
     if changed and configuration["type"] == NODE:
-        from ood.cli.deploying.first_deployment import offer_sleep
+        from ood.cli.deploying.first_deployment import offer_scale_to_zero
 
-        await offer_sleep(session, name, await session.client.ask(routes.get_app(name)))
-    show_unverified(session, configuration)
+        await offer_scale_to_zero(session, name, await session.client.ask(routes.get_app(name)))
+    warn_of_unverified_upstreams(session, configuration)
     return changed
 
 

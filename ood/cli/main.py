@@ -14,11 +14,11 @@ import click
 from ood.api.types import URL_VARIABLE
 from ood.cli.commands import all_commands
 from ood.cli.console.output import Output
-from ood.cli.console.text import one_line, visible
-from ood.cli.root import VARIABLE
+from ood.cli.console.text import escape_controls, one_line
+from ood.cli.root import COMPLETION_VARIABLE
 from ood.cli.session import DEGRADED, CommandInterruptedError, ExitStatus, Invocation
 from ood.common.bootstrap import use_utf8
-from ood.errors import OodError, Remedy, without_logins
+from ood.errors import OodError, Remedy, mask_credentials
 
 DONE, FAILED, USAGE, INTERRUPTED = 0, 1, 2, 130
 """Exit statuses; the last one as in shells after SIGINT."""
@@ -30,7 +30,7 @@ ood = all_commands()
 
 def main() -> None:
     use_utf8()
-    hide_logins()
+    hide_credentials()
     home = os.environ.get("OOD_HOME") or None
     _reopen_closed_streams()
     _replace_unencodable()
@@ -44,9 +44,9 @@ def main() -> None:
     sys.exit(status)
 
 
-def hide_logins() -> None:
+def hide_credentials() -> None:
     """Hide credentials in URLs from the process list, which every user can read."""
-    shown = [without_logins(one) for one in sys.argv]
+    shown = [mask_credentials(one) for one in sys.argv]
     if shown != sys.argv:
         from setproctitle import setproctitle  # slow to import
 
@@ -73,7 +73,7 @@ def run(arguments: Sequence[str], invocation: Invocation) -> int:
         ood.main(
             args=list(arguments),
             prog_name="ood",
-            complete_var=VARIABLE,
+            complete_var=COMPLETION_VARIABLE,
             standalone_mode=False,
             obj=invocation,
         )
@@ -132,7 +132,7 @@ def _report(output: Output, error: OodError) -> None:
         output.err.write(json.dumps({"error": plain}) + "\n")
         return
     for line in log:
-        output.err.write(f"  | {visible(line)}\n")
+        output.err.write(f"  | {escape_controls(line)}\n")
     output.error(error, "ood: ")
 
 

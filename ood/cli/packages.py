@@ -44,7 +44,7 @@ class PackageError(OodError):
 
 
 @dataclass(frozen=True)
-class Package:
+class DebianPackage:
     """:ivar program: the program that ood needs; empty if the service locates it itself.
     :ivar service: the service that the package starts and that ood doesn't want; may be empty.
     """
@@ -54,8 +54,8 @@ class Package:
     service: str = ""
 
 
-ETCD = Package("etcd-server", "etcd", "etcd")
-KEEPALIVED = Package("keepalived", "keepalived")
+ETCD = DebianPackage("etcd-server", "etcd", "etcd")
+KEEPALIVED = DebianPackage("keepalived", "keepalived")
 """Its service only starts if it is configured."""
 
 
@@ -68,10 +68,12 @@ async def install_missing(invocation: Invocation, error: ApiError) -> None:
 
     :raises ApiError: the error names no package, or the package can't be installed here.
     """
-    await install_any(invocation, error.error.get("packages", ()), error)
+    await install_first_available(invocation, error.error.get("packages", ()), error)
 
 
-async def install_any(invocation: Invocation, names: Sequence[str], missing: OodError) -> None:
+async def install_first_available(
+    invocation: Invocation, names: Sequence[str], missing: OodError
+) -> None:
     """Install the first of these packages that this release of Debian has.
 
     :param missing: raised if there is none, or if packages can't be installed here.
@@ -80,7 +82,7 @@ async def install_any(invocation: Invocation, names: Sequence[str], missing: Ood
         raise missing
     if shutil.which("apt-cache") is not None:
         names = await deferToThread(_available, _run, names)
-    await install(invocation.output, Package(names[0]), missing)
+    await install_package(invocation.output, DebianPackage(names[0]), missing)
 
 
 async def install_over_ssh(output: Output, ssh: SshTunnel, error: ApiError) -> None:
@@ -99,7 +101,7 @@ async def install_over_ssh(output: Output, ssh: SshTunnel, error: ApiError) -> N
         raise error
     name = (await deferToThread(_available, run, names))[0]
     output.remark(f"Installing the package {name} on {ssh.host}, which ood needs for this ...")
-    await deferToThread(_install, Package(name), run, f"ssh {shlex.quote(ssh.host)} sudo")
+    await deferToThread(_install, DebianPackage(name), run, f"ssh {shlex.quote(ssh.host)} sudo")
 
 
 def _available(run: Run, names: Sequence[str]) -> Sequence[str]:
@@ -107,7 +109,7 @@ def _available(run: Run, names: Sequence[str]) -> Sequence[str]:
     return [name for name in names if not run(("apt-cache", "show", name)).returncode] or names
 
 
-async def install(output: Output, package: Package, missing: OodError) -> None:
+async def install_package(output: Output, package: DebianPackage, missing: OodError) -> None:
     """Install a package, and disable its own service.
 
     :param missing: raised if packages can't be installed here.
@@ -122,7 +124,7 @@ async def install(output: Output, package: Package, missing: OodError) -> None:
         raise
 
 
-def _install(package: Package, run: Run, prefix: str) -> None:
+def _install(package: DebianPackage, run: Run, prefix: str) -> None:
     """:param prefix: makes a command that the user types run as root on that machine."""
     install = ("apt-get", "install", "-y", "--no-install-recommends", package.name)
     done = run(install)

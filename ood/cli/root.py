@@ -15,7 +15,7 @@ from ood.cli.session import Invocation, invocation_of
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-VARIABLE = "_OOD_COMPLETE"
+COMPLETION_VARIABLE = "_OOD_COMPLETE"
 """Environment variable through which the shell requests completions."""
 
 
@@ -46,7 +46,7 @@ def _show_version(ctx: click.Context, _: click.Parameter, value: bool) -> None:
         ctx.exit()
 
 
-def common(function: F) -> F:
+def common_options(function: F) -> F:
     """Add the common options to a command, before or after its name.
 
     Their parameters have unique names, so that a command may have its own ``host``.
@@ -104,7 +104,7 @@ def common(function: F) -> F:
     callback=_show_version,
     help="Show the version and exit.",
 )
-@common
+@common_options
 @click.pass_context
 def ood(ctx: click.Context) -> None:
     """Deploy, run and monitor Node.js apps."""
@@ -129,7 +129,9 @@ def command(
             else:
                 function(invocation, **given)
 
-        created = parent.command(name, examples=examples, **options)(common(click.pass_obj(call)))
+        created = parent.command(name, examples=examples, **options)(
+            common_options(click.pass_obj(call))
+        )
         assert isinstance(created, OodCommand)
         return created
 
@@ -158,7 +160,7 @@ def group(
         options_metavar="",
         subcommand_metavar="[command]",
     )
-    @common
+    @common_options
     @click.pass_context
     def created(ctx: click.Context, /, **given: object) -> None:
         if ctx.invoked_subcommand is not None:

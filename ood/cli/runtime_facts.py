@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from ood.detect.request import RUNNING, Request, Start
+from ood.detect.request import RUNNING, AnalysisRequest, StartScript
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import OodError
 from ood.model.apps.types import NODE
@@ -19,10 +19,12 @@ def runtime_facts(name: str, values: Mapping[str, Any]) -> RuntimeFacts:
     is_off = str(values.get("sourceAnalysis")).lower() in {"false", "no", "off", "0"}
     if is_off or values.get("interpreter", "node") != "node" or values.get("type", NODE) != NODE:
         return RuntimeFacts()
-    from ood.analyzer.blocking import analyse
+    from ood.analyzer.blocking import analyse_blocking
 
-    start = Start(str(values.get("script", "")))
+    start = StartScript(str(values.get("script", "")))
     try:
-        return analyse(Request(stage=RUNNING, root=values["cwd"], app=name, start=start)).runtime
+        return analyse_blocking(
+            AnalysisRequest(stage=RUNNING, root=values["cwd"], app=name, start=start)
+        ).runtime
     except OodError:
         return RuntimeFacts()

@@ -83,9 +83,9 @@ class CommandContext:
 
     def restarting(self, app: str, what: str) -> AbstractContextManager[None]:
         """Return a context manager that shows the progress of a restart of ``app``."""
-        from ood.cli.console.progress import restarting
+        from ood.cli.console.progress import restart_progress
 
-        return restarting(self.client, self.output.err, app, what)
+        return restart_progress(self.client, self.output.err, app, what)
 
     @contextmanager
     def unstoppable(self, what: str, app: str) -> Iterator[None]:
@@ -101,12 +101,12 @@ class CommandContext:
 
     def waiting(self, what: str) -> AbstractContextManager[None]:
         """Return a context manager that shows what the command waits for."""
-        from ood.cli.console.progress import Progress
+        from ood.cli.console.progress import ProgressLine
 
-        return Progress(self.output.err, self.client.clock, what)
+        return ProgressLine(self.output.err, self.client.clock, what)
 
 
-Work: TypeAlias = Callable[[CommandContext], Coroutine[Any, Any, None]]
+BoundCommand: TypeAlias = Callable[[CommandContext], Coroutine[Any, Any, None]]
 """A command, bound to its arguments."""
 
 
@@ -126,7 +126,7 @@ class Invocation:
 
     output: Output
     home: str | None = None
-    runner: Callable[[Invocation, Work], None] | None = None
+    runner: Callable[[Invocation, BoundCommand], None] | None = None
     host: str | None = None
     is_by_url: bool = False
     remote_home: str = ""
@@ -148,7 +148,7 @@ class Invocation:
                 hint = f"run it on the server, without {URL_VARIABLE}"
             raise LocalOnlyError(f"ood {command} only works on the server itself", hint)
 
-    def run(self, work: Work) -> None:
+    def run(self, work: BoundCommand) -> None:
         """Run a command to completion.
 
         :raises OodError: the command failed.
@@ -156,7 +156,7 @@ class Invocation:
         (self.runner or run_on_reactor)(self, partial(_with_effects, work))
 
 
-async def _with_effects(work: Work, session: CommandContext) -> None:
+async def _with_effects(work: BoundCommand, session: CommandContext) -> None:
     """Run a command; then name the machines that its changes haven't reached."""
     try:
         await work(session)
@@ -168,9 +168,9 @@ async def _with_effects(work: Work, session: CommandContext) -> None:
 
 async def _report_effects(session: CommandContext) -> None:
     if session.client.effects:
-        from ood.cli.cluster_effects import report_effects
+        from ood.cli.cluster_effects import report_unapplied_changes
 
-        if await report_effects(session.client, session.output):
+        if await report_unapplied_changes(session.client, session.output):
             session.invocation.is_incomplete = True
 
 
@@ -180,7 +180,7 @@ def invocation_of(ctx: click.Context) -> Invocation:
     return invocation
 
 
-def run_on_reactor(invocation: Invocation, work: Work) -> None:
+def run_on_reactor(invocation: Invocation, work: BoundCommand) -> None:
     """Run ``work`` with the real service.
 
     :raises OodError: the command failed, or the service isn't running.
@@ -198,9 +198,9 @@ def run_on_reactor(invocation: Invocation, work: Work) -> None:
         if invocation.host is None:
             access = find_access(invocation.home_path)
         else:
-            from ood.cli.connection.ssh import tunnel
+            from ood.cli.connection.ssh import open_tunnel
 
-            ssh, access = stack.enter_context(tunnel(invocation.host, invocation.remote_home))
+            ssh, access = stack.enter_context(open_tunnel(invocation.host, invocation.remote_home))
         with quick_imports():
             from twisted.internet import reactor
 

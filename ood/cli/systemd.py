@@ -81,17 +81,17 @@ def search_path(installation: Installation) -> str:
     return ":".join(dict.fromkeys((*SYSTEM_PATH.split(":"), *found)))
 
 
-def quoted(text: str) -> str:
+def quote_for_unit(text: str) -> str:
     """Quote ``text`` for a unit file."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")
     return f'"{escaped}"' if any(letter in text for letter in " '\"\\;$") else escaped
 
 
-def start_line(installation: Installation) -> str:
+def exec_start_line(installation: Installation) -> str:
     # A dollar sign begins a variable here, and only here.
     command = (
-        f"{quoted(str(installation.twistd))} -n --pidfile= ood"
-        f" --home {quoted(str(installation.home))}"
+        f"{quote_for_unit(str(installation.twistd))} -n --pidfile= ood"
+        f" --home {quote_for_unit(str(installation.home))}"
     ).replace("$", "$$")
     return f"ExecStart={command}"
 
@@ -108,8 +108,8 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=notify
-{start_line(installation)}
-Environment={quoted("PATH=" + search_path(installation))}
+{exec_start_line(installation)}
+Environment={quote_for_unit("PATH=" + search_path(installation))}
 WorkingDirectory=/
 Restart=always
 RestartSec=1

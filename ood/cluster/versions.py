@@ -14,8 +14,8 @@ from ood.model.cluster.members import Machine
 from ood.model.document import Document, to_plain
 from ood.model.monitoring.notify import ALL
 
-FIRST_SERIES = "0.1."
-FIRST_APP_KEYS = frozenset(
+VERSION_0_1 = "0.1."
+APP_KEYS_0_1 = frozenset(
     """
     accessLog allow answers args autorestart balance basicAuth basicAuthPaths bodyLimit cache
     cacheControl clientCa compress cpuLimit cronRestart cwd default deny dependsOn directory
@@ -30,7 +30,7 @@ FIRST_APP_KEYS = frozenset(
     waitReady wakeOnChecks watch
     """.split()  # noqa: SIM905 - a line for each would fill two pages
 )
-FIRST_SETTINGS_KEYS = frozenset(
+SETTINGS_KEYS_0_1 = frozenset(
     """
     accessLog acmeAgreeTos acmeCaFile acmeChallenges acmeDirectory acmeDnsHook acmeEabKeyFile
     acmeEabKid acmeEmail acmePreferredChain acmeProfile apiPort apiTls backupDaily backupMonthly
@@ -38,31 +38,31 @@ FIRST_SETTINGS_KEYS = frozenset(
     httpsPort metricsAccess nodeMirror notify proxyProtocol trustedProxies
     """.split()  # noqa: SIM905 - the same
 )
-FIRST_TARGET_KEYS = frozenset({"command", "webhook", "events", "apps"})
-FIRST_EVENTS = (
+CHANNEL_KEYS_0_1 = frozenset({"command", "webhook", "events", "apps"})
+EVENTS_0_1 = (
     *("worker", "death", "errored", "recovered", "restart"),
     *("deploy", "configured", "certificate", "backup", "health"),
 )
 
 
-def is_first_series(machine: Machine) -> bool:
+def runs_ood_0_1(machine: Machine) -> bool:
     """Whether a machine runs ood 0.1, which names its version only once it has joined."""
-    return not machine.version or machine.version.startswith(FIRST_SERIES)
+    return not machine.version or machine.version.startswith(VERSION_0_1)
 
 
-def first_series(machines: Iterable[Machine]) -> list[str]:
+def machines_on_0_1(machines: Iterable[Machine]) -> list[str]:
     """Return the names of the machines that run ood 0.1."""
-    return sorted(machine.name for machine in machines if is_first_series(machine))
+    return sorted(machine.name for machine in machines if runs_ood_0_1(machine))
 
 
-def spokesman(members: IMembers) -> str | None:
+def choose_coordinator(members: IMembers) -> str | None:
     """Return the machine that does what only one should, and what ood 0.1 doesn't do."""
     machines = members.machines
-    able = (name for name in members.answering if not is_first_series(machines[name]))
+    able = (name for name in members.answering if not runs_ood_0_1(machines[name]))
     return min(able, default=None)
 
 
-def too_new(document: Document, before: Document | None = None) -> list[str]:
+def unreadable_by_0_1(document: Document, before: Document | None = None) -> list[str]:
     """Name what ood 0.1 can't read in ``document``, unless ``before`` already has it."""
     before = before or Document()
     changed = [name for name, app in document.apps.items() if app is not before.apps.get(name)]
@@ -71,27 +71,27 @@ def too_new(document: Document, before: Document | None = None) -> list[str]:
 
 
 def _unknown(document: Document, apps: Iterable[str]) -> Iterator[str]:
-    for key in sorted(to_plain(document.settings).keys() - FIRST_SETTINGS_KEYS):
+    for key in sorted(to_plain(document.settings).keys() - SETTINGS_KEYS_0_1):
         yield f"the setting {key}"
     for target in document.settings.notify:
-        if to_plain(target).keys() - FIRST_TARGET_KEYS:
+        if to_plain(target).keys() - CHANNEL_KEYS_0_1:
             yield f"notifications by {target.kind}"
         yield from (
-            f"the events {kind}" for kind in target.events if kind not in (*FIRST_EVENTS, ALL)
+            f"the events {kind}" for kind in target.events if kind not in (*EVENTS_0_1, ALL)
         )
     for name in apps:
         if name in document.apps:
-            for key in sorted(to_plain(document.apps[name]).keys() - FIRST_APP_KEYS):
+            for key in sorted(to_plain(document.apps[name]).keys() - APP_KEYS_0_1):
                 yield f"the setting {key} of {name}"
 
 
-def check_readable(machines: Iterable[Machine], before: Document, after: Document) -> None:
+def check_all_can_read(machines: Iterable[Machine], before: Document, after: Document) -> None:
     """Check that a change leaves all ``machines`` able to follow the document.
 
     :raises ConflictError: one of them couldn't.
     """
-    old = ", ".join(first_series(machines))
-    if old and (unknown := too_new(after, before)):
+    old = ", ".join(machines_on_0_1(machines))
+    if old and (unknown := unreadable_by_0_1(after, before)):
         raise ConflictError(
             f"the version of ood on {old} doesn't support {', '.join(unknown)}",
             f"upgrade ood on {old} first; see: ood cluster",

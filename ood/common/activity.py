@@ -17,7 +17,7 @@ a waiting program's housekeeping.
 """
 
 
-class Activity:
+class StallDetector:
     """Watches a program that transfers data, and its helpers, such as ssh.
 
     What the program itself writes doesn't count, because it may keep reporting its state.

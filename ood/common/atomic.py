@@ -16,19 +16,19 @@ PRIVATE_MODE = 0o600
 
 FULL_ERRORS = (errno.ENOSPC, errno.EDQUOT)
 """Errors of writes to a full disk."""
-SITES_SHARE = 0.05
+RESERVED_SHARE = 0.05
 """Share of a disk to keep free for sites."""
-SITES_BYTES_MAX = 1 << 30
+RESERVED_BYTES_MAX = 1 << 30
 """Upper bound on the space kept free for sites."""
 
 
-def room_bytes(disk: os.statvfs_result) -> float:
+def unreserved_bytes(disk: os.statvfs_result) -> float:
     """Return how much space copies may still use; negative if they exceed the limit."""
-    reserved = min(disk.f_blocks * disk.f_frsize * SITES_SHARE, SITES_BYTES_MAX)
+    reserved = min(disk.f_blocks * disk.f_frsize * RESERVED_SHARE, RESERVED_BYTES_MAX)
     return disk.f_bavail * disk.f_frsize - reserved
 
 
-def remedy(error: OSError, otherwise: str) -> str:
+def write_error_remedy(error: OSError, otherwise: str) -> str:
     """Return advice for a failed write: ``otherwise``, unless the disk is full."""
     return "free some disk space" if error.errno in FULL_ERRORS else otherwise
 

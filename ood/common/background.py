@@ -38,7 +38,7 @@ def deferred(function: Callable[P, Coroutine[Deferred[Any], Any, T]]) -> Callabl
     return start
 
 
-async def to_the_end(work: Coroutine[Deferred[Any], Any, T], *, final: bool = False) -> T:
+async def run_shielded(work: Coroutine[Deferred[Any], Any, T], *, final: bool = False) -> T:
     """Wait for ``work``, which continues even if the caller is cancelled.
 
     :param final: ignore the cancellation and return the result; otherwise the caller is cancelled
@@ -69,16 +69,16 @@ async def to_the_end(work: Coroutine[Deferred[Any], Any, T], *, final: bool = Fa
     return value
 
 
-async def completed(work: Deferred[T]) -> T:
+async def wait_shielded(work: Deferred[T]) -> T:
     """Wait for ``work`` even if the caller is cancelled, as for a thread, which can't be."""
 
     async def result() -> T:
         return await work
 
-    return await to_the_end(result())
+    return await run_shielded(result())
 
 
-def cancellable(asked: Deferred[T]) -> Deferred[T]:
+def with_plain_cancellation(asked: Deferred[T]) -> Deferred[T]:
     """Make cancelled work fail with CancelledError, unlike Twisted's HTTP client's errors."""
     cancelled: list[bool] = []
 
@@ -100,16 +100,16 @@ def with_timeout(
     work: Coroutine[Deferred[Any], Any, T], seconds: float, clock: IReactorTime
 ) -> Deferred[T]:
     """Run an HTTP request; after ``seconds`` cancel it and fail with Twisted's TimeoutError."""
-    return cancellable(Deferred.fromCoroutine(work)).addTimeout(seconds, clock)
+    return with_plain_cancellation(Deferred.fromCoroutine(work)).addTimeout(seconds, clock)
 
 
-class Pending:
+class PendingWork:
     """Tracks work that callers wait for, so that its owner can wait for all of it to finish."""
 
     def __init__(self) -> None:
         self._waiting: dict[Deferred[Any], Deferred[None]] = {}
 
-    def wait_for(self, work: Deferred[T]) -> Deferred[T]:
+    def track(self, work: Deferred[T]) -> Deferred[T]:
         """Return ``work``; :meth:`ended` waits for it."""
         self._waiting[work] = Deferred()
 
@@ -170,17 +170,17 @@ class Background:
         return DeferredList(ended).addCallback(lambda _: None)
 
 
-PARTS_PER_TURN = 32
+ITEMS_PER_TURN = 32
 """Parts to process per reactor turn, assuming about 0.1 ms each."""
 
 
-async def in_slices(
-    clock: IReactorTime, parts: Iterable[T], per_turn: int = PARTS_PER_TURN
+async def collect_in_slices(
+    clock: IReactorTime, items: Iterable[T], per_turn: int = ITEMS_PER_TURN
 ) -> list[T]:
-    """Collect the lazily created ``parts``, yielding to the reactor between slices."""
+    """Collect the lazily created ``items``, yielding to the reactor between slices."""
     done: list[T] = []
-    for part in parts:
-        done.append(part)
+    for item in items:
+        done.append(item)
         if len(done) % per_turn == 0:
             await deferLater(clock, 0)
     return done
@@ -229,7 +229,7 @@ class BackgroundService(Service):
         return self._background.stop()
 
 
-class Retries(Service):
+class RetryService(Service):
     """Retries work until it succeeds or the service stops."""
 
     def __init__(self, clock: IReactorTime) -> None:

@@ -18,7 +18,7 @@ SERVICE = "service"
 """Name of ood's own control group: a group with processes can't limit its subgroups."""
 CONTROLLERS = ("cpu", "memory")
 """Controllers that limit processes; only enabled once an app has a limit, or is confined."""
-SITE_WEIGHT = 100
+APP_WEIGHT = 100
 """A site's share of busy processors, which its workers divide; the kernel's default for a group."""
 BUILDS = "builds"
 """Name of the group of all builds."""
@@ -31,7 +31,7 @@ _PROC_CGROUP = Path("/proc/self/cgroup")
 
 
 @dataclass(frozen=True)
-class WorkerGroup:
+class WorkerCgroup:
     """The control group of one worker, which may not exist."""
 
     path: Path
@@ -56,21 +56,21 @@ class WorkerGroup:
 
     def held_bytes(self) -> int:
         """Return the group's use of memory and swap, without the page cache."""
-        stat = counters(self.path / "memory.stat")
-        swapped = number(self.path / "memory.swap.current") or 0
+        stat = read_counters(self.path / "memory.stat")
+        swapped = read_number(self.path / "memory.swap.current") or 0
         return stat["anon"] + stat["shmem"] + swapped - stat["swapcached"]
 
-    def has_run_out(self) -> bool:
+    def had_oom_kill(self) -> bool:
         """Whether the group's own limit has ever invoked the OOM killer."""
-        return counters(self.path / "memory.events")["oom"] > 0
+        return read_counters(self.path / "memory.events")["oom"] > 0
 
-    def share(self, weight: int) -> None:
+    def set_cpu_weight(self, weight: int) -> None:
         """Set the group's share of the processors, for times when they are all busy."""
         with suppress(OSError):  # the unit doesn't have the controller
             _enable_controllers()
             (self.path / "cpu.weight").write_text(str(max(weight, 1)), "ascii")
 
-    def take(self, pid: int) -> None:
+    def add_process(self, pid: int) -> None:
         """Move a process, and thereby its future children, into the group."""
         with suppress(OSError):  # the process has exited, or there is no group
             _move(pid, self.path)
@@ -81,7 +81,7 @@ class WorkerGroup:
             self.path.rmdir()
 
 
-def enter() -> None:
+def enter_service_cgroup() -> None:
     """Move the service, and any processes left by an earlier one, into its own subgroup.
 
     Call this before starting processes.
@@ -95,29 +95,29 @@ def enter() -> None:
                 _move(pid, UNIT / SERVICE)
 
 
-def worker_group(app: str, token: str) -> WorkerGroup | None:
+def worker_cgroup(app: str, token: str) -> WorkerCgroup | None:
     """Return the group of a worker; None if ood can't use groups here.
 
     :param token: the worker's secret, which the group's name doesn't reveal.
     """
     if not (UNIT / SERVICE).exists() or not _delegated():
         return None
-    return WorkerGroup(UNIT / f"{app}-{hashlib.sha256(token.encode()).hexdigest()[:12]}")
+    return WorkerCgroup(UNIT / f"{app}-{hashlib.sha256(token.encode()).hexdigest()[:12]}")
 
 
-def builds_group() -> WorkerGroup | None:
+def builds_cgroup() -> WorkerCgroup | None:
     """Return the group of all builds; None if ood can't use groups here."""
     if not (UNIT / SERVICE).exists() or not _delegated():
         return None
-    group = WorkerGroup(UNIT / BUILDS)
+    group = WorkerCgroup(UNIT / BUILDS)
     with suppress(OSError):
         group.make()
-        if shares_processors():
-            group.share(BUILDS_WEIGHT)
+        if has_cpu_controller():
+            group.set_cpu_weight(BUILDS_WEIGHT)
     return group
 
 
-def shares_processors() -> bool:
+def has_cpu_controller() -> bool:
     """Whether the kernel divides the processors among the unit's groups."""
     with suppress(OSError):
         return (
@@ -126,17 +126,17 @@ def shares_processors() -> bool:
     return False
 
 
-def strays(known: Collection[WorkerGroup]) -> Iterator[tuple[str, int]]:
+def stray_processes(known: Collection[WorkerCgroup]) -> Iterator[tuple[str, int]]:
     """Yield the app and pid of each process in a worker group that isn't in ``known``."""
     if not _delegated():
         return
     for path in UNIT.glob("*-*/"):
-        if WorkerGroup(path) not in known:
+        if WorkerCgroup(path) not in known:
             for pid in _members(path):
                 yield path.name.rpartition("-")[0], pid
 
 
-def words(file: Path) -> list[str]:
+def read_words(file: Path) -> list[str]:
     """Return the words in a control file; none if it doesn't exist."""
     try:
         return file.read_text("ascii", "replace").split()
@@ -144,14 +144,14 @@ def words(file: Path) -> list[str]:
         return []
 
 
-def number(file: Path) -> int | None:
+def read_number(file: Path) -> int | None:
     """Return the number in a control file; None for ``max``, or if it doesn't exist."""
-    return next((int(word) for word in words(file) if word.isdigit()), None)
+    return next((int(word) for word in read_words(file) if word.isdigit()), None)
 
 
-def counters(file: Path) -> Counter[str]:
+def read_counters(file: Path) -> Counter[str]:
     """Return the values in a control file with a name and a number on each line."""
-    found = words(file)
+    found = read_words(file)
     return Counter(dict(zip(found[::2], map(int, found[1::2]), strict=False)))
 
 
@@ -171,7 +171,7 @@ def _delegated() -> bool:
 
 
 def _members(group: Path) -> list[int]:
-    return [int(pid) for pid in words(group / "cgroup.procs")]
+    return [int(pid) for pid in read_words(group / "cgroup.procs")]
 
 
 def _move(pid: int, group: Path) -> None:

@@ -79,12 +79,12 @@ def wall_time() -> datetime:
     return datetime.now(timezone.utc)
 
 
-def stamp(moment: datetime) -> str:
+def to_rfc3339(moment: datetime) -> str:
     """Format ``moment`` as RFC 3339 in UTC with milliseconds."""
     return moment.astimezone(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"
 
 
-def name_after(names: Iterable[str], moment: datetime, form: str) -> str:
+def next_timestamped_name(names: Iterable[str], moment: datetime, form: str) -> str:
     """Return a name based on ``moment`` that sorts after all of ``names``.
 
     Otherwise, after the clock is set back, pruning the oldest files by name would remove new ones.
@@ -100,7 +100,7 @@ def name_after(names: Iterable[str], moment: datetime, form: str) -> str:
     return made
 
 
-class Periodic:
+class PeriodicCall:
     """Calls a function at regular intervals, even if it fails.
 
     :param seconds: the interval.
@@ -114,9 +114,9 @@ class Periodic:
 
     def start(self) -> None:
         """Start the timer; the first call comes after one interval."""
-        self._timer = self._clock.callLater(self._seconds, self.now)
+        self._timer = self._clock.callLater(self._seconds, self.call_now)
 
-    def now(self) -> None:
+    def call_now(self) -> None:
         """Call the function now, and restart the interval."""
         self.stop()
         self.start()
@@ -127,7 +127,7 @@ class Periodic:
             self._timer.cancel()
 
 
-async def watched(
+async def run_with_checks(
     clock: IReactorTime, seconds: float, check: Callable[[], None], work: Coroutine[Any, Any, T]
 ) -> T:
     """Run ``work``, and call ``check`` every ``seconds`` meanwhile.
@@ -145,7 +145,7 @@ async def watched(
             checks.stop()
             running.cancel()
 
-    checks = Periodic(clock, seconds, cancel_on_error)
+    checks = PeriodicCall(clock, seconds, cancel_on_error)
     checks.start()
     try:
         return await running

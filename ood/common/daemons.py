@@ -78,8 +78,8 @@ class RunningProcess:
         """Fire when the process has exited."""
         return self._waiters.wait()
 
-    def note(self, directory: Path) -> None:
-        """Record the process in ``directory``, for :func:`running_in`.
+    def write_pid_file(self, directory: Path) -> None:
+        """Record the process in ``directory``, for :func:`find_daemon`.
 
         The file is overwritten in place, which works on a full disk.
 
@@ -126,7 +126,7 @@ def _start_time(pid: int) -> str:
     return fields[START_FIELD]
 
 
-def running_in(reactor: Any, directory: Path) -> RunningProcess | None:
+def find_daemon(reactor: Any, directory: Path) -> RunningProcess | None:
     """Return the process that an earlier ood recorded in ``directory``; None if it has exited."""
     try:
         number, began = (directory / PID_FILE).read_text("ascii").split()
@@ -137,7 +137,7 @@ def running_in(reactor: Any, directory: Path) -> RunningProcess | None:
     return None
 
 
-def start_program(
+def start_daemon(
     reactor: Any,
     command: Sequence[str],
     environment: Mapping[str, str],

@@ -36,7 +36,7 @@ def raise_descriptor_limit() -> int:
     return sys.maxsize if allowed == resource.RLIM_INFINITY else allowed
 
 
-def close_others(*kept: int) -> None:
+def close_other_descriptors(*kept: int) -> None:
     """Close all descriptors except the standard streams and ``kept``."""
     for name in os.listdir("/proc/self/fd"):
         if int(name) > 2 and int(name) not in kept:
@@ -44,7 +44,7 @@ def close_others(*kept: int) -> None:
                 os.close(int(name))
 
 
-def file_with(content: bytes) -> int:
+def create_memfd(content: bytes) -> int:
     """Return the descriptor of a file in memory that holds ``content``."""
     descriptor = os.memfd_create("ood", os.MFD_CLOEXEC)
     with open(descriptor, "wb", closefd=False) as file:
@@ -53,6 +53,6 @@ def file_with(content: bytes) -> int:
     return descriptor
 
 
-def content_of(descriptor: int) -> bytes:
+def read_memfd(descriptor: int) -> bytes:
     """Return the content of an in-memory file, leaving it open."""
     return os.pread(descriptor, os.fstat(descriptor).st_size, 0)

@@ -41,7 +41,7 @@ from shlex import quote
 import msgspec
 from twisted.logger import Logger
 
-from ood.common.atomic import remedy, replace_file
+from ood.common.atomic import replace_file, write_error_remedy
 from ood.common.paths import (
     ADDRESS_FILE,
     APPS_DIRECTORY,
@@ -52,7 +52,7 @@ from ood.common.paths import (
 from ood.errors import StartupError
 
 
-class Home:
+class StateDirectory:
     """A home, with the lock that restricts it to one service."""
 
     log = Logger()
@@ -134,7 +134,7 @@ class Home:
             path = quote(str(self.path))
             quoted = f"--reference={path} {path}"
             return f"other users own files in it; as root: chown -R {quoted}"
-        return remedy(error, "specify a writable directory with --home or OOD_HOME")
+        return write_error_remedy(error, "specify a writable directory with --home or OOD_HOME")
 
     def _take_lock(self) -> None:
         path = self.run / "lock"
@@ -161,7 +161,7 @@ class Home:
             return ""
         return f" (process {pid})"
 
-    def announce(self, api_port: int) -> bool:
+    def write_api_port(self, api_port: int) -> bool:
         """Store the API's port for the ``ood`` command; return whether it is stored in a file.
 
         If the disk is full, the port is stored in the target of a dangling symbolic link, which

@@ -47,41 +47,43 @@ def forbid_new_privileges() -> None:
 
     :raises OSError: the kernel refused.
     """
-    checked(_libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0), "PR_SET_NO_NEW_PRIVS")
+    check_libc_result(_libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0), "PR_SET_NO_NEW_PRIVS")
 
 
 class Ruleset:
-    """The exceptions to a refusal of ``rights``, as far as a version of Landlock knows these.
+    """The exceptions to a refusal of ``access``, as far as a version of Landlock knows these.
 
     :param scoped: whether to refuse other processes' abstract Unix sockets, too.
     :raises OSError: the kernel refused; also from the methods.
     """
 
-    def __init__(self, abi: int, rights: int, *, scoped: bool = False) -> None:
+    def __init__(self, abi: int, access: int, *, scoped: bool = False) -> None:
         known = ALL_FIRST | REFER * (abi >= REFER_SINCE) | TRUNCATE * (abi >= TRUNCATE_SINCE)
-        self._handled = rights & known
+        self._handled = access & known
         scopes = _SCOPE_ABSTRACT_SOCKETS * (scoped and abi >= SCOPES_SINCE)
         attributes = struct.pack("=QQQ", self._handled, 0, scopes)
         created = _libc.syscall(_CREATE_RULESET, attributes, len(attributes), 0)
-        self._descriptor = checked(created, "landlock_create_ruleset")
+        self._descriptor = check_libc_result(created, "landlock_create_ruleset")
 
-    def allow(self, descriptor: int, rights: int) -> None:
+    def allow(self, descriptor: int, access: int) -> None:
         """Grant rights on an open file, or on all that is below an open directory."""
         if not stat.S_ISDIR(os.fstat(descriptor).st_mode):
-            rights &= _OF_FILES
-        rule = struct.pack("=Qi", rights & self._handled, descriptor)
+            access &= _OF_FILES
+        rule = struct.pack("=Qi", access & self._handled, descriptor)
         added = _libc.syscall(_ADD_RULE, self._descriptor, _PATH_BENEATH, rule, 0)
-        checked(added, "landlock_add_rule")
+        check_libc_result(added, "landlock_add_rule")
 
     def enforce(self) -> None:
         """Restrict this thread and its future children, for good."""
         try:
-            checked(_libc.syscall(_RESTRICT_SELF, self._descriptor, 0), "landlock_restrict_self")
+            check_libc_result(
+                _libc.syscall(_RESTRICT_SELF, self._descriptor, 0), "landlock_restrict_self"
+            )
         finally:
             os.close(self._descriptor)
 
 
-def checked(result: int, call: str) -> int:
+def check_libc_result(result: int, call: str) -> int:
     """:raises OSError: a function of the C library has failed."""
     if result < 0:
         number = ctypes.get_errno()

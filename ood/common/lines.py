@@ -7,7 +7,7 @@ class TooLongError(ValueError):
     pass
 
 
-class Lines:
+class LineSplitter:
     """:ivar limit_bytes: maximum length of a line."""
 
     def __init__(self, limit_bytes: int) -> None:

@@ -42,7 +42,7 @@ class NetlinkError(Exception):
     """The data is not a valid netlink message."""
 
 
-class Message(NamedTuple):
+class NetlinkMessage(NamedTuple):
     """:ivar command: the generic command; 0 for messages of netlink itself.
     :ivar error: errno of an acknowledgement (0 is success), None for other messages.
     :ivar payload: the attributes, after all headers.
@@ -56,19 +56,19 @@ class Message(NamedTuple):
     error: int | None = None
 
 
-def attribute(kind: int, value: bytes) -> bytes:
+def encode_attribute(kind: int, value: bytes) -> bytes:
     """Encode an attribute, padded to four bytes."""
     length = len(value) + 4
     return _ATTRIBUTE.pack(length, kind) + value + b"\0" * (-length % 4)
 
 
-def request(family: int, command: int, flags: int, sequence: int, payload: bytes) -> bytes:
+def encode_request(family: int, command: int, flags: int, sequence: int, payload: bytes) -> bytes:
     """Encode a request to version 1 of a generic netlink family."""
     length = HEADER_BYTES + GENERIC_BYTES + len(payload)
     return _HEADER.pack(length, family, flags | REQUEST, sequence, 0, command, 1, 0) + payload
 
 
-def messages(data: bytes) -> Iterator[Message]:
+def decode_messages(data: bytes) -> Iterator[NetlinkMessage]:
     at, end = 0, len(data)
     while at < end:
         if end - at < HEADER_BYTES:
@@ -80,25 +80,25 @@ def messages(data: bytes) -> Iterator[Message]:
         at += length + 3 & ~3
 
 
-def _message(body: bytes, kind: int, flags: int, sequence: int) -> Message:
+def _message(body: bytes, kind: int, flags: int, sequence: int) -> NetlinkMessage:
     if kind in {ERROR, DONE}:
         if len(body) < 4:
             raise NetlinkError("an acknowledgement without a status")
         error = -_INT.unpack_from(body)[0]
-        return Message(kind, flags, sequence, 0, body[4:], error)
+        return NetlinkMessage(kind, flags, sequence, 0, body[4:], error)
     if kind == NOOP:
-        return Message(kind, flags, sequence, 0, body)
+        return NetlinkMessage(kind, flags, sequence, 0, body)
     if len(body) < GENERIC_BYTES:
         raise NetlinkError("a generic message without a command")
-    return Message(kind, flags, sequence, body[0], body[GENERIC_BYTES:])
+    return NetlinkMessage(kind, flags, sequence, body[0], body[GENERIC_BYTES:])
 
 
-def attributes(data: bytes) -> dict[int, bytes]:
+def decode_attributes(data: bytes) -> dict[int, bytes]:
     """Decode attributes by type; the last of duplicates wins."""
-    return dict(attribute_list(data))
+    return dict(iter_attributes(data))
 
 
-def attribute_list(data: bytes) -> Iterator[tuple[int, bytes]]:
+def iter_attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the type and value of each attribute."""
     at, end = 0, len(data)
     unpack = _ATTRIBUTE.unpack_from
@@ -110,13 +110,13 @@ def attribute_list(data: bytes) -> Iterator[tuple[int, bytes]]:
         at += length + 3 & ~3
 
 
-def family_request(name: str, sequence: int) -> bytes:
+def encode_family_request(name: str, sequence: int) -> bytes:
     """Encode the request for a generic family's number."""
-    wanted = attribute(_FAMILY_NAME, name.encode() + b"\0")
-    return request(CONTROL_FAMILY, _GET_FAMILY, 0, sequence, wanted)
+    wanted = encode_attribute(_FAMILY_NAME, name.encode() + b"\0")
+    return encode_request(CONTROL_FAMILY, _GET_FAMILY, 0, sequence, wanted)
 
 
-def family_answer(message: Message) -> int:
-    """Decode the answer to :func:`family_request`."""
-    number: int = _SHORT.unpack(attributes(message.payload)[_FAMILY_ID])[0]
+def decode_family_id(message: NetlinkMessage) -> int:
+    """Decode the answer to :func:`encode_family_request`."""
+    number: int = _SHORT.unpack(decode_attributes(message.payload)[_FAMILY_ID])[0]
     return number

@@ -28,7 +28,7 @@ UPLOADS_DIRECTORY = "run/uploads"
 """Uploads of the web page, kept for an hour."""
 LOGS_DIRECTORY = "logs"
 APPS_DIRECTORY = "apps"
-COPIES_DIRECTORY = "copies"
+SNAPSHOTS_DIRECTORY = "copies"
 """Copies of sites' data from before updates and replacements."""
 MOVES_DIRECTORY = "moves"
 """Sites being moved to or from another machine."""
@@ -38,7 +38,7 @@ DEPLOYMENTS_FILE = "deployments.json"
 """Deployments that are running, or were interrupted."""
 RENAMES_FILE = "renames.json"
 """The renames of apps, including one in progress."""
-SIGNS_DIRECTORY = "signs"
+ALERTS_DIRECTORY = "signs"
 """Signs of a break-in, by app."""
 AUDITS_DIRECTORY = "audits"
 """The known holes of each app."""
@@ -89,7 +89,7 @@ PUBLIC_API_SOCKET = "run/public/socket"
 
 
 @contextmanager
-def socket_address(path: Path) -> Iterator[str]:
+def short_socket_address(path: Path) -> Iterator[str]:
     """Yield an address for a Unix socket that fits the kernel's limit, however long ``path`` is."""
     directory = os.open(path.parent, os.O_PATH | os.O_DIRECTORY)
     try:
@@ -111,12 +111,12 @@ def default_backup_location(home: Path) -> Path:
     return SYSTEM_BACKUPS if home == SYSTEM_HOME else home / BACKUPS_DIRECTORY / "repository"
 
 
-def recovery_key(home: Path, place: str) -> Path:
+def recovery_key_path(home: Path, repository: str) -> Path:
     """Return the file with the recovery key for a place.
 
     The default place contains its own key, so that backups can be restored after the home is lost.
     """
-    if place == str(default_backup_location(home)):
-        return Path(place) / "recovery.key"
-    name = hashlib.sha256(place.encode()).hexdigest()[:16]
+    if repository == str(default_backup_location(home)):
+        return Path(repository) / "recovery.key"
+    name = hashlib.sha256(repository.encode()).hexdigest()[:16]
     return home / BACKUPS_DIRECTORY / "keys" / name

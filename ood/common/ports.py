@@ -10,7 +10,7 @@ BLOCK_PORTS = 1000
 """A port keeps its last three digits, so PostgreSQL gets 12432 in the block at 12000."""
 
 
-def first_port(usual: int) -> int:
+def first_port_to_try(usual: int) -> int:
     """Return where the search for a free port begins."""
     block = os.environ.get(PORT_BLOCK)
     return int(block) + usual % BLOCK_PORTS if block else usual

@@ -16,7 +16,7 @@ from tempfile import TemporaryFile
 from typing import Any
 
 from ood.common import userfiles
-from ood.common.system import OUTSIDE, SYSTEM_ENVIRONMENT, SYSTEM_PATH
+from ood.common.system import OUTSIDE_UNIT, SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.errors import StartupError
 
 
@@ -46,7 +46,7 @@ def run_program(
     command: Sequence[str],
     *,
     env: Mapping[str, str] = SYSTEM_ENVIRONMENT,
-    user: userfiles.Identity | None = None,
+    user: userfiles.UserIdentity | None = None,
     cwd: str = "/",
     text: str = "",
     timeout: float | None = None,
@@ -83,7 +83,7 @@ def run_program(
         )
 
 
-def service_user(name: str, server: str) -> pwd.struct_passwd:
+def ensure_service_user(name: str, server: str) -> pwd.struct_passwd:
     """Return the user of a server that ood runs, which is created if necessary.
 
     :raises StartupError: it can't be created.
@@ -96,7 +96,7 @@ def service_user(name: str, server: str) -> pwd.struct_passwd:
         shell = ("--shell", "/usr/sbin/nologin", "--comment", f"ood ({server})")
         command = [useradd, "--system", "--user-group", *home, *shell, name]
         if not os.access("/etc", os.W_OK):
-            command = [*OUTSIDE, *command]
+            command = [*OUTSIDE_UNIT, *command]
         run_program(command)
     try:
         return pwd.getpwnam(name)

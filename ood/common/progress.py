@@ -1,6 +1,6 @@
 """Lets long work report its progress to the command that waits for it, however deep it is.
 
-The work only keeps a :class:`Meter` up to date, which the command reads at its own pace. If no
+The work only keeps a :class:`ProgressMeter` up to date, which the command reads at its own pace. If no
 command waits, nothing here has an effect.
 """
 
@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 
 @dataclass(eq=False)
-class Meter:
+class ProgressMeter:
     """How far a task has got. Any thread may set the numbers, as often as it likes.
 
     :ivar task: what is being done, such as ``copying files``.
@@ -30,24 +30,24 @@ class Meter:
     files: int = 0
 
 
-Observer = Callable[[Meter], AbstractContextManager[object]]
+Observer = Callable[[ProgressMeter], AbstractContextManager[object]]
 """Returns a context that lasts as long as the meter's task."""
 
 _observer: ContextVar[Observer] = ContextVar("progress", default=nullcontext)
 
 
 @contextmanager
-def metered(
+def track_progress(
     task: str, *, total_bytes: int = 0, total_files: int = 0, poll: Callable[[], int] | None = None
-) -> Iterator[Meter]:
+) -> Iterator[ProgressMeter]:
     """Report a task while the block runs. Enter it in the reactor's thread; tasks may overlap."""
-    meter = Meter(task, total_bytes, total_files, poll)
+    meter = ProgressMeter(task, total_bytes, total_files, poll)
     with _observer.get()(meter):
         yield meter
 
 
 @contextmanager
-def observed_by(observer: Observer) -> Iterator[None]:
+def observe_progress(observer: Observer) -> Iterator[None]:
     """Show ``observer`` the tasks of a block, and of the coroutines that it starts."""
     before = _observer.get()
     _observer.set(observer)

@@ -13,7 +13,7 @@ _log = Logger()
 
 
 @contextmanager
-def reported(failure: str, note: Callable[[str], None]) -> Iterator[None]:
+def warn_on_error(failure: str, note: Callable[[str], None]) -> Iterator[None]:
     """Turn an error in the block into a warning that begins with ``failure``."""
     try:
         yield
@@ -22,7 +22,7 @@ def reported(failure: str, note: Callable[[str], None]) -> Iterator[None]:
 
 
 @contextmanager
-def logged(failure: str, *others: type[Exception]) -> Iterator[None]:
+def log_on_error(failure: str, *others: type[Exception]) -> Iterator[None]:
     """Turn an error in the block into a warning in the service's log.
 
     :param others: exceptions to catch besides :class:`OodError`.
@@ -35,12 +35,12 @@ def logged(failure: str, *others: type[Exception]) -> Iterator[None]:
 
 
 @contextmanager
-def added_to(original: BaseException, failure: str) -> Iterator[None]:
+def append_error_to(original: BaseException, failure: str) -> Iterator[None]:
     """Clean up after ``original``; if the block fails too, append ``failure`` to its message.
 
     The failure is also logged, because a cancelled command has no caller to read the message.
     """
-    with logged(failure):
+    with log_on_error(failure):
         try:
             yield
         except OodError as error:

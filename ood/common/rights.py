@@ -1,7 +1,7 @@
 """Associates running work, at any call depth, with the cluster locks ("rights") it holds.
 
 In a cluster, work that must not happen on two machines at once holds a right that can be lost. Its
-commands end with the right, and :func:`check_rights` stops it before each step that counts. A
+commands end with the right, and :func:`check_locks_held` stops it before each step that counts. A
 standalone machine holds no rights, so nothing here has an effect.
 """
 
@@ -15,18 +15,18 @@ from typing import Protocol
 from ood.errors import UnavailableError
 
 
-class RightLostError(UnavailableError):
+class LockLostError(UnavailableError):
     """Another machine may be about to do the same work."""
 
 
-class Right(Protocol):
+class ClusterLock(Protocol):
     """An exclusive right of this machine."""
 
     @property
     def lost(self) -> bool:
         """Whether the right was lost before its release; if so, it never returns."""
 
-    def guard(self, pid: int, lost: Callable[[], None]) -> Callable[[], None]:
+    def tie_process(self, pid: int, lost: Callable[[], None]) -> Callable[[], None]:
         """Tie the session of ``pid`` to the right; return a function to call when it has ended.
 
         :param lost: called when the right is lost, to end the processes. Any that remain are killed
@@ -37,40 +37,40 @@ class Right(Protocol):
         """Give the right up."""
 
 
-_held: ContextVar[tuple[Right, ...]] = ContextVar("rights", default=())
+_held: ContextVar[tuple[ClusterLock, ...]] = ContextVar("rights", default=())
 
 
 @contextmanager
-def holding(right: Right) -> Iterator[None]:
-    """Run a block, and the coroutines that it starts, under ``right``; release it afterwards."""
+def hold_lock(lock: ClusterLock) -> Iterator[None]:
+    """Run a block, and the coroutines that it starts, under ``lock``; release it afterwards."""
     before = _held.get()
-    _held.set((*before, right))
+    _held.set((*before, lock))
     try:
         yield
     finally:
         _held.set(before)
-        right.release()
+        lock.release()
 
 
-def check_rights(rights: Sequence[Right] | None = None) -> None:
-    """:param rights: by default, those of the calling work.
-    :raises RightLostError: one of them is lost.
+def check_locks_held(locks: Sequence[ClusterLock] | None = None) -> None:
+    """:param locks: by default, those of the calling work.
+    :raises LockLostError: one of them is lost.
     """
-    if any(right.lost for right in (_held.get() if rights is None else rights)):
-        raise RightLostError(
+    if any(lock.lost for lock in (_held.get() if locks is None else locks)):
+        raise LockLostError(
             "this server lost quorum and aborted the operation so that it can't run twice",
             "repeat the command when quorum returns; see: ood cluster",
         )
 
 
 @contextmanager
-def guarded(pid: int, lost: Callable[[], None]) -> Iterator[Sequence[Right]]:
-    """Tie a command to the rights of the calling work, and yield them; see :meth:`Right.guard`.
+def tie_to_locks(pid: int, lost: Callable[[], None]) -> Iterator[Sequence[ClusterLock]]:
+    """Tie a command to the rights of the calling work, and yield them; see :meth:`ClusterLock.guard`.
 
     A command that starts after a loss isn't tied: it cleans up.
     """
-    rights = [right for right in _held.get() if not right.lost]
+    locks = [lock for lock in _held.get() if not lock.lost]
     with ExitStack() as stack:
-        for right in rights:
-            stack.callback(right.guard(pid, lost))
-        yield rights
+        for lock in locks:
+            stack.callback(lock.tie_process(pid, lost))
+        yield locks

@@ -13,7 +13,7 @@ COMMON_NAME_LENGTH_MAX = 64
 """RFC 5280's limit; the alternative names have the full name."""
 BACKDATED = timedelta(hours=1)
 """How far to backdate certificates, to allow for clock skew."""
-SIGNS = x509.KeyUsage(
+CA_KEY_USAGE = x509.KeyUsage(
     digital_signature=False,
     content_commitment=False,
     key_encipherment=False,
@@ -35,7 +35,7 @@ def key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     )
 
 
-def unsigned(
+def certificate_builder(
     subject: str,
     issuer: str,
     key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey,
@@ -55,10 +55,10 @@ def unsigned(
     )
 
 
-def self_signed(name: str, now: datetime, lifetime: timedelta) -> bytes:
+def make_self_signed_pem(name: str, now: datetime, lifetime: timedelta) -> bytes:
     """Return a new key and a certificate for it, as PEM."""
     key = ec.generate_private_key(ec.SECP256R1())
-    certificate = unsigned(name, name, key, now, lifetime).sign(key, hashes.SHA256())
+    certificate = certificate_builder(name, name, key, now, lifetime).sign(key, hashes.SHA256())
     return key_pem(key) + certificate.public_bytes(serialization.Encoding.PEM)
 
 

@@ -33,12 +33,12 @@ class _FastClock:
         return self._clock.getDelayedCalls()
 
 
-def watch_clock(clock: IReactorTime) -> IReactorTime:
+def monitoring_clock(clock: IReactorTime) -> IReactorTime:
     """Return the clock for intervals of watching. Timeouts of real work need the real one."""
     speed = os.environ.get(SPEED)
     return _FastClock(clock, float(speed)) if speed else clock
 
 
-def wait_seconds(seconds: float) -> float:
+def scaled_wait_seconds(seconds: float) -> float:
     """Return the real duration of a period for which a command watches an app."""
     return seconds / float(os.environ.get(WAIT_SPEED) or 1)

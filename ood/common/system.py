@@ -10,11 +10,11 @@ SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """Directories of the system's programs."""
 SYSTEM_ENVIRONMENT = {"PATH": SYSTEM_PATH, "LC_ALL": "C"}
 
-EDGE_USER = "ood-edge"
+PROXY_USER = "ood-edge"
 """User of the edges if ood runs as root; ``ood install`` creates it."""
 USER_PREFIX = "ood-"
 """Makes the names of sites' users recognizable."""
 ETCD_USER = "ood-etcd"
 """User of etcd if ood runs as root; created with the first etcd."""
-OUTSIDE = ("systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--")
+OUTSIDE_UNIT = ("systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--")
 """Runs a command outside of the service's own unit, in which /etc is read-only."""

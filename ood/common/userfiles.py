@@ -31,7 +31,7 @@ LINKS_MAX = 40
 """Maximum number of symbolic links on one path, as in the kernel."""
 NOBODY = 65534
 """Id of a user and group that own nothing, on every Linux."""
-SEALED_MODE = 0o1570
+READ_ONLY_MODE = 0o1570
 """Mode of a sealed release (``ood.system.sealing``). It is root's, but its site has chosen every
 name and link in it, so it counts as the site's here. Nobody uses this mode for anything else.
 """
@@ -41,7 +41,7 @@ PATH_FLAGS = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 FILE_FLAGS = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 
-_SHARED = stat.S_IWGRP | stat.S_IWOTH  # the group's bits include access control lists
+_WRITABLE_BY_OTHERS = stat.S_IWGRP | stat.S_IWOTH  # the group's bits include access control lists
 _PR_SET_DUMPABLE, _CAP_SETUID = 4, 7
 _libc = ctypes.CDLL(None, use_errno=True)
 _libc.setfsuid.restype = _libc.setfsgid.restype = ctypes.c_uint32
@@ -55,7 +55,7 @@ process.
 """
 
 
-class Identity(NamedTuple):
+class UserIdentity(NamedTuple):
     """User and groups whose rights apply to file access."""
 
     uid: int
@@ -63,7 +63,7 @@ class Identity(NamedTuple):
     groups: tuple[int, ...]
 
 
-def identity_of(uid: int) -> Identity:
+def identity_of(uid: int) -> UserIdentity:
     """Return a user's identity, with all groups."""
     return _identity_of(uid, _accounts_changed())
 
@@ -73,12 +73,12 @@ def _accounts_changed() -> tuple[int, ...]:
 
 
 @lru_cache(maxsize=64)
-def _identity_of(uid: int, _changed: tuple[int, ...]) -> Identity:
+def _identity_of(uid: int, _changed: tuple[int, ...]) -> UserIdentity:
     try:
         user = pwd.getpwuid(uid)
     except KeyError:  # as for files from another machine
-        return Identity(uid, NOBODY, ())
-    return Identity(uid, user.pw_gid, tuple(os.getgrouplist(user.pw_name, user.pw_gid)))
+        return UserIdentity(uid, NOBODY, ())
+    return UserIdentity(uid, user.pw_gid, tuple(os.getgrouplist(user.pw_name, user.pw_gid)))
 
 
 def user_of_group(gid: int) -> int:
@@ -95,17 +95,17 @@ def _user_of_group(gid: int, _changed: tuple[int, ...]) -> int:
     return NOBODY
 
 
-def is_sealed(status: os.stat_result) -> bool:
+def is_read_only_release(status: os.stat_result) -> bool:
     """Whether this is the directory of a sealed release."""
-    return status.st_mode == stat.S_IFDIR | SEALED_MODE and status.st_uid == 0 != status.st_gid
+    return status.st_mode == stat.S_IFDIR | READ_ONLY_MODE and status.st_uid == 0 != status.st_gid
 
 
-def keeper_of(status: os.stat_result) -> int:
+def effective_owner(status: os.stat_result) -> int:
     """Return the owner of a file, or the site's user if it is a sealed release."""
-    return user_of_group(status.st_gid) if is_sealed(status) else status.st_uid
+    return user_of_group(status.st_gid) if is_read_only_release(status) else status.st_uid
 
 
-class _Rights:
+class _ThreadPrivileges:
     """The identity of this thread; restored at the end of the block.
 
     :ivar is_root: whether it is still root's.
@@ -114,9 +114,9 @@ class _Rights:
     def __init__(self) -> None:
         # an invalid id just returns the current one
         self.is_root = _libc.setfsuid(-1) == 0 and _can_switch_user()
-        self._before: Identity | None = None
+        self._before: UserIdentity | None = None
 
-    def __enter__(self) -> _Rights:
+    def __enter__(self) -> _ThreadPrivileges:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -125,9 +125,9 @@ class _Rights:
             # Keeps /proc of this process accessible to root's other processes.
             _libc.prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)
 
-    def switch_to(self, identity: Identity) -> None:
+    def switch_to(self, identity: UserIdentity) -> None:
         """Take the identity of a user."""
-        self._before = Identity(0, _libc.setfsgid(-1), tuple(os.getgroups()))
+        self._before = UserIdentity(0, _libc.setfsgid(-1), tuple(os.getgroups()))
         self.is_root = False
         _set(identity)
 
@@ -140,7 +140,7 @@ def _can_switch_user() -> bool:
     return bool(int(lines["CapEff"], 16) >> _CAP_SETUID & 1)
 
 
-def _set(identity: Identity) -> None:
+def _set(identity: UserIdentity) -> None:
     groups = (ctypes.c_uint32 * len(identity.groups))(*identity.groups)
     failed = _libc.syscall(_SETGROUPS, len(groups), groups)
     _libc.setfsgid(identity.gid)
@@ -150,16 +150,16 @@ def _set(identity: Identity) -> None:
 
 
 @contextmanager
-def acting_as(identity: Identity) -> Iterator[None]:
+def acting_as(identity: UserIdentity) -> Iterator[None]:
     """Access files as a user within the block, if ood runs as root."""
-    with _Rights() as rights:
-        if rights.is_root and identity.uid != 0:
-            rights.switch_to(identity)
+    with _ThreadPrivileges() as privileges:
+        if privileges.is_root and identity.uid != 0:
+            privileges.switch_to(identity)
         yield
 
 
 @contextmanager
-def entry(
+def open_parent(
     path: str | os.PathLike[str], *, follow: bool = True, keys: bool = False
 ) -> Iterator[tuple[int, str]]:
     """Yield the open directory that really contains ``path``, and the name there.
@@ -174,15 +174,15 @@ def entry(
     :raises OSError: the directory doesn't exist, or that user can't access it.
     """
     with _resolve(path, follow=follow, keys=keys) as walk:
-        walk.drop_rights()
+        walk.drop_privileges()
         yield walk.directory, walk.name
 
 
 @contextmanager
 def _resolve(path: str | os.PathLike[str], *, follow: bool, keys: bool = False) -> Iterator[_Walk]:
     asked = os.fspath(path)
-    with _Rights() as rights:
-        walk = _Walk("/" if asked.startswith("/") else ".", rights, keys=keys)
+    with _ThreadPrivileges() as privileges:
+        walk = _Walk("/" if asked.startswith("/") else ".", privileges, keys=keys)
         try:
             walk.go(asked, follow=follow)
             yield walk
@@ -202,14 +202,14 @@ class _Walk:
     :ivar uid: the user who could have changed the entry; 0 if only root.
     """
 
-    def __init__(self, start: str, rights: _Rights, *, keys: bool) -> None:
+    def __init__(self, start: str, privileges: _ThreadPrivileges, *, keys: bool) -> None:
         self.directory = os.open(start, PATH_FLAGS)
         self.name = "."
-        self.rights = rights
+        self.privileges = privileges
         self.uid = 0
         self._status = os.fstat(self.directory)
         self._keys = keys
-        self._sealed_gid = 0
+        self._release_gid = 0
 
     def go(self, path: str, *, follow: bool) -> None:
         """Resolve ``path`` up to the directory that contains it."""
@@ -227,7 +227,7 @@ class _Walk:
             try:
                 self._note_owner(status)
                 if stat.S_ISLNK(status.st_mode) and (names or follow):
-                    self.drop_rights()
+                    self.drop_privileges()
                     links += 1
                     if links > LINKS_MAX:
                         raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
@@ -251,16 +251,16 @@ class _Walk:
         try:
             return os.open(name, PATH_FLAGS, dir_fd=self.directory)
         except PermissionError:
-            if not self.rights.is_root or self._status.st_uid == 0:
+            if not self.privileges.is_root or self._status.st_uid == 0:
                 raise
-        self.rights.switch_to(identity_of(self._status.st_uid))  # root has no rights on NFS
+        self.privileges.switch_to(identity_of(self._status.st_uid))  # root has no rights on NFS
         return os.open(name, PATH_FLAGS, dir_fd=self.directory)
 
     def keeper(self, directory: os.stat_result) -> int:
         """Return whose directory this is, and remember a sealed release on the way."""
-        if is_sealed(directory):
-            self._sealed_gid = directory.st_gid
-        return keeper_of(directory)
+        if is_read_only_release(directory):
+            self._release_gid = directory.st_gid
+        return effective_owner(directory)
 
     def _note_owner(self, status: os.stat_result | None) -> None:
         """Determine who can change an entry of the directory.
@@ -270,19 +270,21 @@ class _Walk:
         """
         uid = self.keeper(self._status)
         is_roots = status is not None and status.st_uid == 0 and status.st_nlink == 1
-        if is_roots and self._keys and not self._sealed_gid:
+        if is_roots and self._keys and not self._release_gid:
             self.uid = 0
             return
-        if uid == 0 and status is not None and self._status.st_mode & _SHARED:
+        if uid == 0 and status is not None and self._status.st_mode & _WRITABLE_BY_OTHERS:
             uid = status.st_uid
         self.uid = uid or self.uid
 
-    def drop_rights(self) -> None:
+    def drop_privileges(self) -> None:
         """Switch to the rights of the user who can change the found entry."""
-        if self.rights.is_root and self.uid != 0:
-            gid = self._sealed_gid
+        if self.privileges.is_root and self.uid != 0:
+            gid = self._release_gid
             is_orphan = gid and self.uid == NOBODY  # as in a backup from another machine
-            self.rights.switch_to(Identity(NOBODY, gid, ()) if is_orphan else identity_of(self.uid))
+            self.privileges.switch_to(
+                UserIdentity(NOBODY, gid, ()) if is_orphan else identity_of(self.uid)
+            )
 
 
 def _names(path: str) -> list[str]:
@@ -290,7 +292,7 @@ def _names(path: str) -> list[str]:
 
 
 @contextmanager
-def directory(path: str | os.PathLike[str]) -> Iterator[int]:
+def open_directory(path: str | os.PathLike[str]) -> Iterator[int]:
     """Yield the open directory ``path``.
 
     Within the block this thread has the rights of the user who can change its content.
@@ -302,9 +304,9 @@ def directory(path: str | os.PathLike[str]) -> Iterator[int]:
         try:
             status = os.fstat(handle)
             walk.uid = walk.keeper(status) or walk.uid
-            walk.drop_rights()
-            if walk.rights.is_root and status.st_mode & _SHARED:
-                walk.rights.switch_to(Identity(NOBODY, status.st_gid, (status.st_gid,)))
+            walk.drop_privileges()
+            if walk.privileges.is_root and status.st_mode & _WRITABLE_BY_OTHERS:
+                walk.privileges.switch_to(UserIdentity(NOBODY, status.st_gid, (status.st_gid,)))
             opened = os.open(".", DIRECTORY_FLAGS, dir_fd=handle)
         finally:
             os.close(handle)
@@ -323,10 +325,10 @@ def open_file(
 ) -> int:
     """Open a regular file; return its descriptor.
 
-    :param keys: as for :func:`entry`.
+    :param keys: as for :func:`open_parent`.
     :raises OSError: the user who can change the path may not open it, or it isn't a regular file.
     """
-    with entry(path, keys=keys) as (above, name):
+    with open_parent(path, keys=keys) as (above, name):
         descriptor = os.open(name, flags | FILE_FLAGS, mode, dir_fd=above)
         found = os.fstat(descriptor).st_mode
         if stat.S_ISREG(found):
@@ -352,7 +354,7 @@ def status(path: str | os.PathLike[str]) -> os.stat_result:
 
     :raises OSError: it doesn't exist, or the user who can change the path can't access it.
     """
-    with entry(path) as (above, name):
+    with open_parent(path) as (above, name):
         return os.stat(name, dir_fd=above, follow_symlinks=False)
 
 
@@ -381,9 +383,9 @@ def _is(path: str | os.PathLike[str], kind: Callable[[int], bool]) -> bool:
 def names_in(path: str | os.PathLike[str]) -> list[str]:
     """Return the names in a directory.
 
-    :raises OSError: as :func:`directory` does.
+    :raises OSError: as :func:`open_directory` does.
     """
-    with directory(path) as handle:
+    with open_directory(path) as handle:
         return os.listdir(handle)
 
 
@@ -396,9 +398,9 @@ def owner_of(path: str | os.PathLike[str]) -> int:
         handle = walk.open(walk.name)
         found = os.fstat(handle)
         os.close(handle)
-        if not walk.rights.is_root:
+        if not walk.privileges.is_root:
             return int(_libc.setfsuid(-1))
-        first, second = keeper_of(found), walk.uid
+        first, second = effective_owner(found), walk.uid
         return first or second if stat.S_ISDIR(found.st_mode) else second or first
 
 
@@ -413,7 +415,7 @@ def as_user_of(path: str | os.PathLike[str]) -> Iterator[None]:
         yield
 
 
-def user_of(path: str | os.PathLike[str]) -> Identity | None:
+def user_of(path: str | os.PathLike[str]) -> UserIdentity | None:
     """Return the user who can change a file, and as whom to run it.
 
     :return: None means this process's user.

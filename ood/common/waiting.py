@@ -16,7 +16,7 @@ WAITING_MAX = 1024
 """Maximum number of waiting requests for an app: each has a connection."""
 
 
-class Obstacle(NamedTuple):
+class UnavailableReason(NamedTuple):
     """Why requests don't wait for an app.
 
     :ivar retry_seconds: time until ood starts the app again; 0 if it doesn't.

@@ -9,20 +9,20 @@ from itertools import chain
 from twisted.internet.threads import deferToThread
 
 from ood.api.actions import RecordedResource
-from ood.api.browser import requester
+from ood.api.browser import caller_of
 from ood.api.guard import Mount
 from ood.api.metrics import MetricsResource
 from ood.api.operations.cluster import ClusterAccess
-from ood.api.publiclistener import SITE
+from ood.api.publiclistener import WEB_INTERFACE_APP
 from ood.api.service import ApiService
-from ood.api.site import Api, ApiSite, PageFiles
-from ood.common.background import in_slices
+from ood.api.site import Api, ApiSite, WebInterfaceFiles
+from ood.common.background import collect_in_slices
 from ood.common.paths import TOKENS_FILE, UPLOADED_CERTS_DIRECTORY, UPLOADS_DIRECTORY, USERS_FILE
-from ood.composition.assembly import Parts
-from ood.composition.foundation import Foundation
+from ood.composition.assembly import Subsystems
+from ood.composition.foundation import SharedResources
 from ood.control.databases.provisioning import DatabaseAdmin
-from ood.control.incidents.commands import BreakIns
-from ood.control.incidents.secret_rotation import SecretRenewal
+from ood.control.incidents.commands import IncidentCommands
+from ood.control.incidents.secret_rotation import SecretRotation
 from ood.control.logs.search import LogSearch
 from ood.control.metrics import (
     app_metrics,
@@ -32,23 +32,23 @@ from ood.control.metrics import (
     tls_metrics,
     traffic_metrics,
 )
-from ood.data.clients import Clients
+from ood.data.clients import ClientRunner
 from ood.data.unpacking import DumpUnpacker
 from ood.interfaces import Histogram, IClusterFounder, Metric
 from ood.model.monitoring.resources import MachineUsage
 
 
-def make_api(parts: Parts, usage: Callable[[], MachineUsage]) -> Api:
-    base, store, controller = parts.base, parts.store, parts.controller
-    services = parts.network.balancer.resource(
+def make_api(subsystems: Subsystems, usage: Callable[[], MachineUsage]) -> Api:
+    base, store, controller = subsystems.base, subsystems.store, subsystems.controller
+    services = subsystems.network.balancer.resource(
         base.token,
         lambda: base.listeners(store.document),
-        lambda request: requester(request).is_admin,
+        lambda request: caller_of(request).is_admin,
     )
     balancer = RecordedResource(
-        parts.records.actions, "balancer", "Change the load balancer", services
+        subsystems.records.actions, "balancer", "Change the load balancer", services
     )
-    metrics = MetricsResource(partial(_measure, parts), base.clock)
+    metrics = MetricsResource(partial(_measure, subsystems), base.clock)
     tls = base.listening.api_tls
     return Api(
         controller,
@@ -60,43 +60,43 @@ def make_api(parts: Parts, usage: Callable[[], MachineUsage]) -> Api:
             ),
         },
         store=store,
-        certificates=parts.network.certificates,
-        history=parts.state.history,
-        actions=parts.records.actions,
-        builds=parts.state.builds,
-        backups=parts.backups,
+        certificates=subsystems.network.certificates,
+        history=subsystems.state.history,
+        actions=subsystems.records.actions,
+        builds=subsystems.state.builds,
+        backups=subsystems.backups,
         snapshots=controller.snapshots,
-        storage=parts.storage,
-        moves=parts.moves,
-        clones=parts.cloning.clones,
-        renames=parts.renames,
-        problems=parts.records.problems,
+        storage=subsystems.storage,
+        moves=subsystems.moves,
+        clones=subsystems.cloning.clones,
+        renames=subsystems.renames,
+        problems=subsystems.records.problems,
         usage=usage,
         databases=DatabaseAdmin(
             store,
             controller.machines,
-            parts.runtime.databases,
-            facts=parts.runtime.analyzer.of,
+            subsystems.runtime.databases,
+            facts=subsystems.runtime.analyzer.of,
             configure=controller.configure,
             locked=controller.locked,
-            copies=parts.state.sites,
-            clients=Clients(base.reactor),
-            unpacker=DumpUnpacker(Clients(base.reactor), base.home.path),
+            snapshots=subsystems.state.archives,
+            clients=ClientRunner(base.reactor),
+            unpacker=DumpUnpacker(ClientRunner(base.reactor), base.home.path),
         ),
-        break_ins=BreakIns(
+        incidents=IncidentCommands(
             controller.machines,
-            parts.state.intrusions,
-            SecretRenewal(
+            subsystems.state.intrusions,
+            SecretRotation(
                 store,
                 controller,
-                parts.runtime.databases,
-                parts.network.secrets,
-                parts.state.sites.variables,
-                push_renewed=parts.network.pushes.renewed,
+                subsystems.runtime.databases,
+                subsystems.network.secrets,
+                subsystems.state.archives.variables,
+                push_rotated=subsystems.network.pushes.announce_rotation,
             ),
         ),
-        search=LogSearch(controller, base.home.path, base.reactor).here,
-        page=PageFiles(
+        search=LogSearch(controller, base.home.path, base.reactor).search_locally,
+        page=WebInterfaceFiles(
             users=base.home.path / USERS_FILE,
             tokens=base.home.path / TOKENS_FILE,
             uploads=base.home.path / UPLOADS_DIRECTORY,
@@ -106,15 +106,15 @@ def make_api(parts: Parts, usage: Callable[[], MachineUsage]) -> Api:
         events=base.events,
         clock=base.clock,
         tls_hosts=tls[1].hosts() if tls else frozenset(),
-        web_url=partial(_web_url, parts),
+        web_url=partial(_web_url, subsystems),
         cluster=ClusterAccess(
-            parts.cluster.admin if parts.cluster else None,
-            partial(_make_founder, parts),
+            subsystems.cluster.admin if subsystems.cluster else None,
+            partial(_make_founder, subsystems),
         ),
     )
 
 
-def api_services(base: Foundation, api: Api) -> list[ApiService]:
+def api_services(base: SharedResources, api: Api) -> list[ApiService]:
     """Return the API's services: on loopback, and for other machines if configured."""
     tls = base.listening.api_tls
     apis = [ApiService(ApiSite(api, base.clock), base.listening.api, base.reactor, base.clock)]
@@ -124,36 +124,36 @@ def api_services(base: Foundation, api: Api) -> list[ApiService]:
     return apis
 
 
-def _web_url(parts: Parts) -> str:
-    domain = parts.store.document.settings.web_domain
-    return parts.public_url(domain, SITE) if domain else ""
+def _web_url(subsystems: Subsystems) -> str:
+    domain = subsystems.store.document.settings.web_domain
+    return subsystems.public_url(domain, WEB_INTERFACE_APP) if domain else ""
 
 
-def _make_founder(parts: Parts) -> IClusterFounder:
+def _make_founder(subsystems: Subsystems) -> IClusterFounder:
     """Return the service that creates or joins a cluster."""
-    from ood.cluster.features.lifecycle.founding import Founder  # noqa: PLC0415 - only members load it
+    from ood.cluster.features.lifecycle.founding import ClusterFounder  # noqa: PLC0415 - only members load it
 
-    base = parts.base
-    return Founder(
+    base = subsystems.base
+    return ClusterFounder(
         base.reactor,
         base.clock,
         base.home,
         base.file,
-        facts=parts.runtime.analyzer.of,
-        data=parts.runtime.data,
-        renew=parts.upgrade,
+        facts=subsystems.runtime.analyzer.of,
+        data=subsystems.runtime.data,
+        restart_service=subsystems.upgrade,
     )
 
 
-async def _measure(parts: Parts) -> list[Metric | Histogram]:
-    of_apps = (app_metrics([status]) for status in parts.controller.statuses())
+async def _measure(subsystems: Subsystems) -> list[Metric | Histogram]:
+    of_apps = (app_metrics([status]) for status in subsystems.controller.statuses())
     return [
-        *chain.from_iterable(await in_slices(parts.clock, of_apps)),
-        *proxy_metrics(parts.network.edges.totals()),
-        *tls_metrics(parts.network.edges.totals()),
-        *traffic_metrics(parts.records.traffic),
-        *parts.network.certificates.metrics(),
-        *problem_metrics(parts.records.problems.lasting()),
-        *backup_metrics(parts.backups.status()),
-        *await parts.network.balancer.metrics(),
+        *chain.from_iterable(await collect_in_slices(subsystems.clock, of_apps)),
+        *proxy_metrics(subsystems.network.proxies.totals()),
+        *tls_metrics(subsystems.network.proxies.totals()),
+        *traffic_metrics(subsystems.records.traffic),
+        *subsystems.network.certificates.metrics(),
+        *problem_metrics(subsystems.records.problems.unresolved()),
+        *backup_metrics(subsystems.backups.status()),
+        *await subsystems.network.balancer.metrics(),
     ]

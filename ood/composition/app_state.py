@@ -9,69 +9,69 @@ from functools import partial
 from twisted.internet.threads import deferToThread
 
 from ood.common.paths import (
+    ALERTS_DIRECTORY,
     BUILDS_DIRECTORY,
-    COPIES_DIRECTORY,
     FORMER_VALUES_FILE,
     HISTORY_FILE,
-    SIGNS_DIRECTORY,
+    SNAPSHOTS_DIRECTORY,
 )
-from ood.composition.foundation import Foundation
-from ood.composition.intrusions import describe
-from ood.composition.network import Network
-from ood.composition.notify import Masking
-from ood.composition.records import Records
-from ood.composition.runtime import Runtime
-from ood.control.apps.registry import Apps, AppSource
+from ood.composition.foundation import SharedResources
+from ood.composition.intrusions import describe_watched_app
+from ood.composition.network import NetworkSubsystem
+from ood.composition.notify import SecretMasker
+from ood.composition.records import RecordsSubsystem
+from ood.composition.runtime import RuntimeSubsystem
+from ood.control.apps.registry import AppRegistry, AppSource
 from ood.control.controller import Controller
-from ood.control.records.builds import Builds
-from ood.control.settings.provenance import on_release
-from ood.data.contents.sitedata import SiteData
+from ood.control.records.builds import BuildRecorder
+from ood.control.settings.provenance import configure_for_release
+from ood.data.contents.sitedata import AppArchives
 from ood.edgesupervisor.apps import StaticApps
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
-from ood.intrusions.service import Intrusions
+from ood.intrusions.service import IntrusionMonitor
 from ood.model.apps.types import PROGRAMS, PROXY, STATIC
-from ood.traffic.history import HistoryKeeper
+from ood.traffic.history import TrafficHistory
 
 
-class AppState:
+class AppStateSubsystem:
     def __init__(
         self,
-        base: Foundation,
+        base: SharedResources,
         store: IStore,
         *,
-        records: Records,
-        runtime: Runtime,
-        network: Network,
+        records: RecordsSubsystem,
+        runtime: RuntimeSubsystem,
+        network: NetworkSubsystem,
         controller: Callable[[], Controller],
     ) -> None:
         home = base.home.path
         sources: dict[str, AppSource] = dict.fromkeys(PROGRAMS, runtime.monitor)
-        self.apps = Apps(
-            {**sources, PROXY: network.edges.servers, STATIC: StaticApps(records.traffic)}
+        self.apps = AppRegistry(
+            {**sources, PROXY: network.proxies.servers, STATIC: StaticApps(records.traffic)}
         )
-        self.history = HistoryKeeper(
+        self.history = TrafficHistory(
             home / HISTORY_FILE,
             base.clock,
             records.traffic,
             self.apps.usage,
             in_thread=deferToThread,
         )
-        self.builds = Builds(
+        self.builds = BuildRecorder(
             home / BUILDS_DIRECTORY,
             lambda name: name in store.document.apps,
         )
-        self.intrusions = Intrusions(
-            home / SIGNS_DIRECTORY,
+        self.intrusions = IntrusionMonitor(
+            home / ALERTS_DIRECTORY,
             base.clock,
             deferToThread,
             base.events,
-            describe=partial(describe, base.home.apps, base.home.run),
+            describe=partial(describe_watched_app, base.home.apps, base.home.run),
             workers=self._pids,
             remark=records.logs.notice,
         )
-        self.sites = SiteData(
-            home / COPIES_DIRECTORY,
+        self.archives = AppArchives(
+            home / SNAPSHOTS_DIRECTORY,
             base.home.apps,
             store,
             self.apps,
@@ -83,17 +83,17 @@ class AppState:
             secrets=network.secrets,
             facts=runtime.analyzer.of,
             alert=lambda name, text: base.events.publish("backup", text, name, outcome="failed"),
-            merged=lambda name, app, release: on_release(name, app, release)[0],
-            adopted=lambda *site: controller().machines.adopted(*site),  # noqa: PLW0108 - created later
+            merged=lambda name, app, release: configure_for_release(name, app, release)[0],
+            adopted=lambda *args: controller().machines.adopted(*args),  # noqa: PLW0108 - created later
             workers=self._pids,
             commands=runtime.commands,
             clock=base.clock,
             in_thread=deferToThread,
         )
-        self.masking = Masking(
+        self.masker = SecretMasker(
             home / FORMER_VALUES_FILE, store, runtime.databases, runtime.monitor.apps
         )
-        base.events.subscribe(self.masking.follow)
+        base.events.subscribe(self.masker.follow)
 
     def _pids(self, app: str) -> tuple[int, ...]:
         """Return the ids of an app's processes; none if it was deleted."""

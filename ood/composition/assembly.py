@@ -11,38 +11,38 @@ from twisted.internet.defer import Deferred
 
 from ood.api.publiclistener import PublicListener
 from ood.api.site import Api
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 from ood.common.paths import MEMBER_FILE, NOTIFY_DIRECTORY
-from ood.composition.app_state import AppState
+from ood.composition.app_state import AppStateSubsystem
 from ood.composition.backups import make_backups, make_moves
-from ood.composition.clones import Cloning
-from ood.composition.control import Control
-from ood.composition.foundation import Foundation
-from ood.composition.network import Network
-from ood.composition.notify import evidence
-from ood.composition.records import Records
-from ood.composition.runtime import Runtime
+from ood.composition.clones import CloneSubsystem
+from ood.composition.control import ControlSubsystem
+from ood.composition.foundation import SharedResources
+from ood.composition.network import NetworkSubsystem
+from ood.composition.notify import collect_evidence
+from ood.composition.records import RecordsSubsystem
+from ood.composition.runtime import RuntimeSubsystem
 from ood.control.controller import Controller
-from ood.control.renames.files import AppFiles
-from ood.control.renames.service import Renames
+from ood.control.renames.files import FileRenamer
+from ood.control.renames.service import RenameService
 from ood.edgesupervisor.helper import ForkServer
 from ood.interfaces import IStore
 from ood.model.deployment.public_url import USUAL_PORTS, public_url
 from ood.model.document import App
 from ood.net.systemd import SystemdNotifier
-from ood.notify.senders import Sender
-from ood.notify.service import Notifier, Surroundings
+from ood.notify.senders import NotificationSender
+from ood.notify.service import Notifier, NotifierDependencies
 from ood.procmon.fdstore.store import FdStore
-from ood.procmon.upgrade import Inheritance
+from ood.procmon.upgrade import UpgradeState
 from ood.system.runner import Runner
 from ood.upgrade.inplace import InPlaceUpgrade
 
 if TYPE_CHECKING:
-    from ood.cluster.features.clusterpart import ClusterPart
+    from ood.cluster.features.clusterpart import ClusterSubsystem
     from ood.cluster.features.lifecycle.damaged import DamagedCluster
 
 
-class Parts:
+class Subsystems:
     """The parts of the service, grouped by subject.
 
     A group that depends on a later one gets a function that returns it, and must not call that
@@ -54,15 +54,15 @@ class Parts:
     :param systemd: the service manager's notification interface.
     :param launch: starts edges.
     :param fdstore: keeps workers' descriptors open if this process is killed.
-    :param left: what the previous version of ood left behind.
+    :param inheritance: what the previous version of ood left behind.
     :ivar in_place: replaces the service; set when all parts are composed, as are ``api`` and
         ``public``.
     :raises OodError: the document can't be read, or a port can't be bound.
     """
 
     controller: Controller
-    state: AppState
-    cloning: Cloning
+    state: AppStateSubsystem
+    cloning: CloneSubsystem
     in_place: InPlaceUpgrade
     api: Api
     public: PublicListener
@@ -70,52 +70,52 @@ class Parts:
     def __init__(
         self,
         reactor: Any,
-        home: Home,
+        home: StateDirectory,
         overrides: Mapping[str, int],
         open_files: int,
         systemd: SystemdNotifier,
         *,
         launch: ForkServer,
         fdstore: FdStore,
-        left: Inheritance,
+        inheritance: UpgradeState,
     ) -> None:
-        self.base = base = Foundation(reactor, home, overrides, systemd)
+        self.base = base = SharedResources(reactor, home, overrides, systemd)
         self.reactor, self.clock, self.events = reactor, base.clock, base.events
         self.fdstore = fdstore
-        self.left = left
+        self.inheritance = inheritance
         visitors = (*base.listening.http, *base.listening.https)
         fdstore.keep_listening([sock.fileno() for sock in visitors])
         self.cluster = self._find_cluster()
         self.store: IStore = self.cluster.store if self.cluster else base.file
-        self.records = Records(base, self.store, controller=lambda: self.controller)
+        self.records = RecordsSubsystem(base, self.store, controller=lambda: self.controller)
         self._make_notifier()
         self._make_serving(launch, open_files)
         self._make_commands()
 
     def _make_serving(self, launch: ForkServer, open_files: int) -> None:
         base, store, records = self.base, self.store, self.records
-        self.runtime = Runtime(
+        self.runtime = RuntimeSubsystem(
             base,
             store,
             records,
             fdstore=self.fdstore,
-            left=self.left,
+            inheritance=self.inheritance,
             public_url=self.public_url,
             apps=lambda: self.state.apps,
             controller=lambda: self.controller,
         )
-        self.network = Network(
+        self.network = NetworkSubsystem(
             base,
             store,
             records,
             self.runtime.monitor,
             launch=launch,
             open_files=open_files,
-            left=self.left,
+            inheritance=self.inheritance,
             controller=lambda: self.controller,
             preview_queue=lambda: self.cloning.preview_queue,
         )
-        self.state = AppState(
+        self.state = AppStateSubsystem(
             base,
             store,
             records=records,
@@ -125,8 +125,8 @@ class Parts:
         )
 
     def _make_commands(self) -> None:
-        base, store, sites = self.base, self.store, self.state.sites
-        self.control = Control(
+        base, store, archives = self.base, self.store, self.state.archives
+        self.control = ControlSubsystem(
             base,
             store,
             records=self.records,
@@ -140,24 +140,26 @@ class Parts:
         self.backups = make_backups(
             base,
             store,
-            sites,
+            archives,
             controller,
             records=self.records,
             runtime=self.runtime,
             member=self.cluster.machine_name if self.cluster else "",
             api=lambda: self.api,
         )
-        self.storage = controller.storage(
+        self.storage = controller.make_storage_reports(
             base.home, Runner(self.reactor, self.clock), self.backups.status
         )
-        self.moves = make_moves(base, store, sites, controller, is_member=self.cluster is not None)
+        self.moves = make_moves(
+            base, store, archives, controller, is_member=self.cluster is not None
+        )
         self._make_renames()
-        self.cloning = Cloning(
+        self.cloning = CloneSubsystem(
             base,
             store,
             controller,
             records=self.records,
-            sites=sites,
+            archives=archives,
             databases=self.runtime.databases,
             storage=self.storage,
             sender=self._sender,
@@ -165,39 +167,39 @@ class Parts:
         )
 
     def _make_notifier(self) -> None:
-        around = Surroundings(
-            evidence=lambda app: evidence(
-                self.store, self.state.apps, self.records.logs, self.state.masking, app
+        around = NotifierDependencies(
+            evidence=lambda app: collect_evidence(
+                self.store, self.state.apps, self.records.logs, self.state.masker, app
             ),
-            problems=self.records.problems.lasting,
+            problems=self.records.problems.unresolved,
             is_temporary=lambda app: app in self.records.unfinished_clones,
             announced=self.records.problems.announced,
             is_explained=self.records.problems.explains,
             is_busy=lambda app: self.controller.is_locked(app),  # noqa: PLW0108 - created later
-            obstacle=lambda: self.network.edges.obstacle(),  # noqa: PLW0108 - created later
+            obstacle=lambda: self.network.proxies.obstacle(),  # noqa: PLW0108 - created later
         )
         run = Runner(self.reactor, self.clock).run_as_service
-        self._sender = Sender(self.reactor, self.clock, run, socket.gethostname())
+        self._sender = NotificationSender(self.reactor, self.clock, run, socket.gethostname())
         self.notifier = Notifier(
             self.base.home.path / NOTIFY_DIRECTORY,
             self.clock,
             self.events,
             self._sender,
             pace=self.records.problems.clock,
-            around=around,
+            deps=around,
         )
 
     def _make_renames(self) -> None:
-        self.renames = Renames(
+        self.renames = RenameService(
             journal=self.records.rename_journal,
             retries=self.base.retries,
-            files=AppFiles(self.base.home),
+            files=FileRenamer(self.base.home),
             store=self.store,
             clock=self.clock,
             controller=self.controller,
             apps=self.state.apps,
             data=self.runtime.data,
-            sites=self.state.sites,
+            snapshots=self.state.archives,
             databases=self.runtime.databases,
             backups=self.backups,
             interruptions=self.control.interruptions,
@@ -209,13 +211,15 @@ class Parts:
             is_cloning=lambda: bool(self.records.unfinished_clones.names),
         )
 
-    def _find_cluster(self) -> ClusterPart | DamagedCluster | None:
+    def _find_cluster(self) -> ClusterSubsystem | DamagedCluster | None:
         base = self.base
         if not (base.home.path / MEMBER_FILE).exists():
             return None
-        from ood.cluster.features.clusterpart import make_part  # noqa: PLC0415 - only members load it
+        from ood.cluster.features.clusterpart import make_cluster_subsystem  # noqa: PLC0415 - only members load it
 
-        return make_part(base.reactor, base.clock, base.home, base.file, renew=self.upgrade)
+        return make_cluster_subsystem(
+            base.reactor, base.clock, base.home, base.file, restart_service=self.upgrade
+        )
 
     def public_url(self, name: str, app: App) -> str:
         is_behind_proxy = self.store.document.settings.trusted_proxies

@@ -10,23 +10,23 @@ from ood.api.site import Api
 from ood.backups.moves.service import Moves
 from ood.backups.moves.side import MoveContext
 from ood.backups.service import Backups
-from ood.common.paths import COPIES_DIRECTORY, MOVES_DIRECTORY
-from ood.composition.foundation import Foundation
-from ood.composition.records import Records
-from ood.composition.runtime import Runtime
+from ood.common.paths import MOVES_DIRECTORY, SNAPSHOTS_DIRECTORY
+from ood.composition.foundation import SharedResources
+from ood.composition.records import RecordsSubsystem
+from ood.composition.runtime import RuntimeSubsystem
 from ood.control.controller import Controller
-from ood.data.contents.sitedata import SiteData
+from ood.data.contents.sitedata import AppArchives
 from ood.interfaces import IStore
 
 
 def make_backups(
-    base: Foundation,
+    base: SharedResources,
     store: IStore,
-    sites: SiteData,
+    archives: AppArchives,
     controller: Controller,
     *,
-    records: Records,
-    runtime: Runtime,
+    records: RecordsSubsystem,
+    runtime: RuntimeSubsystem,
     member: str,
     api: Callable[[], Api],
 ) -> Backups:
@@ -36,7 +36,7 @@ def make_backups(
         base.clock,
         base.home.path,
         store,
-        sites,
+        archives,
         configure=controller.configure,
         status_of=lambda name: controller.status(name)[0],
         events=base.events,
@@ -61,15 +61,20 @@ def make_backups(
 
 
 def make_moves(
-    base: Foundation, store: IStore, sites: SiteData, controller: Controller, *, is_member: bool
+    base: SharedResources,
+    store: IStore,
+    archives: AppArchives,
+    controller: Controller,
+    *,
+    is_member: bool,
 ) -> Moves:
     context = MoveContext(
         clock=base.clock,
         directory=base.home.path / MOVES_DIRECTORY,
-        copied=base.home.path / COPIES_DIRECTORY,
+        snapshot_directory=base.home.path / SNAPSHOTS_DIRECTORY,
         store=store,
-        data=sites,
-        copies=sites,
+        data=archives,
+        snapshots=archives,
         ports=lambda: base.ports,
         start=controller.start,
         locked=controller.locked,

@@ -5,55 +5,59 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from ood.composition.foundation import Foundation
-from ood.composition.records import Records
-from ood.control.clones.lifecycle import Lifecycle
-from ood.control.clones.relocation import Relocation
-from ood.control.clones.service import Clones
+from ood.composition.foundation import SharedResources
+from ood.composition.records import RecordsSubsystem
+from ood.control.clones.lifecycle import CloneLifecycle
+from ood.control.clones.relocation import DatabaseMover
+from ood.control.clones.service import CloneService
 from ood.control.controller import Controller
 from ood.control.housekeeping.storage import StorageReports
-from ood.control.previews.lifecycle import Previews
+from ood.control.previews.lifecycle import PreviewLifecycle
 from ood.control.previews.queue import PreviewQueue
-from ood.control.previews.reports import Reports
-from ood.data.contents.sitedata import SiteData
+from ood.control.previews.reports import PreviewReporter
+from ood.data.contents.sitedata import AppArchives
 from ood.data.databases import Databases
 from ood.interfaces import IStore
 from ood.model.document import App
-from ood.notify.senders import Sender
-from ood.procmon.verification.visiting import Visitor
+from ood.notify.senders import NotificationSender
+from ood.procmon.verification.visiting import PageVisitor
 
 
-class Cloning:
+class CloneSubsystem:
     def __init__(
         self,
-        base: Foundation,
+        base: SharedResources,
         store: IStore,
         controller: Controller,
         *,
-        records: Records,
-        sites: SiteData,
+        records: RecordsSubsystem,
+        archives: AppArchives,
         databases: Databases,
         storage: StorageReports,
-        sender: Sender,
+        sender: NotificationSender,
         public_url: Callable[[str, App], str],
     ) -> None:
-        copier = controller.copier(base.home, sites, databases)
+        cloner = controller.make_cloner(base.home, archives, databases)
         unfinished = records.unfinished_clones
-        self.relocation = Relocation(copier, databases, sites, unfinished, records.logs.notice)
-        lifecycle = Lifecycle(
-            controller.deletion, copier, unfinished, self.relocation, base.retries
+        self.database_mover = DatabaseMover(
+            cloner, databases, archives, unfinished, records.logs.notice
         )
-        self.clones = Clones(
-            controller, copier, lifecycle, partial(Visitor, base.reactor, base.clock)
+        lifecycle = CloneLifecycle(
+            controller.deletion, cloner, unfinished, self.database_mover, base.retries
         )
-        copier.deployments.rehearse = self.clones.before_migration
-        self.previews = Previews(
-            parts=copier.parts,
+        self.clones = CloneService(
+            controller, cloner, lifecycle, partial(PageVisitor, base.reactor, base.clock)
+        )
+        cloner.deployments.rehearse = self.clones.rehearse_before_migration
+        self.previews = PreviewLifecycle(
+            deps=cloner.deps,
             controller=controller,
-            deployments=copier.deployments,
+            deployments=cloner.deployments,
             clones=self.clones,
             storage=storage,
-            reports=Reports(store, base.clock, records.actions, sender, records.logs.notice),
+            reports=PreviewReporter(
+                store, base.clock, records.actions, sender, records.logs.notice
+            ),
             url_of=public_url,
         )
         self.preview_queue = PreviewQueue(store, base.clock, self.previews)

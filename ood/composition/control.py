@@ -8,44 +8,44 @@ from functools import partial
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
-from ood.audit.service import Audits
+from ood.audit.service import VulnerabilityScanner
 from ood.common.paths import AUDITS_DIRECTORY, DEPLOYMENTS_FILE
-from ood.composition.app_state import AppState
-from ood.composition.foundation import Foundation
-from ood.composition.network import Network
-from ood.composition.records import Records
-from ood.composition.runtime import Runtime
+from ood.composition.app_state import AppStateSubsystem
+from ood.composition.foundation import SharedResources
+from ood.composition.network import NetworkSubsystem
+from ood.composition.records import RecordsSubsystem
+from ood.composition.runtime import RuntimeSubsystem
 from ood.control.controller import Controller
-from ood.control.dependencies import Parts as ControlParts
-from ood.control.incidents.secret_rotation import interrupted_renewal
-from ood.control.records.interruptions import Interruptions
-from ood.control.verification.first_start import FirstStart
-from ood.data.contents.guard.watch import DataGuard
+from ood.control.dependencies import Dependencies as ControlSubsystems
+from ood.control.incidents.secret_rotation import interrupted_rotation_findings
+from ood.control.records.interruptions import InterruptedDeployments
+from ood.control.verification.first_start import FirstStartCheck
+from ood.data.contents.guard.watch import LossDetector
 from ood.interfaces import IStore
 from ood.net.listen import port_is_free
 from ood.notify.service import Notifier
-from ood.procmon.inforce import in_force
-from ood.procmon.verification.visiting import Visitor
+from ood.procmon.inforce import collect_sandbox_status
+from ood.procmon.verification.visiting import PageVisitor
 from ood.system.runner import Runner
 
 
-class Control:
+class ControlSubsystem:
     controller: Controller
 
     def __init__(
         self,
-        base: Foundation,
+        base: SharedResources,
         store: IStore,
         *,
-        records: Records,
-        runtime: Runtime,
-        network: Network,
-        state: AppState,
+        records: RecordsSubsystem,
+        runtime: RuntimeSubsystem,
+        network: NetworkSubsystem,
+        state: AppStateSubsystem,
         notifier: Notifier,
         upgrade: Callable[[], Deferred[None]],
     ) -> None:
         home = base.home.path
-        self.audits = Audits(
+        self.audits = VulnerabilityScanner(
             Runner(base.reactor, base.clock),
             base.clock,
             home / AUDITS_DIRECTORY,
@@ -55,17 +55,17 @@ class Control:
             facts=runtime.analyzer.of,
             runs_here=lambda app: self.controller.machines.runs_here(app),  # noqa: PLW0108 - created later
             leads=lambda app: self.controller.machines.updates_here(app),  # noqa: PLW0108 - created later
-            checked=lambda name: self.controller.release_commands.security.follow_check(name),  # noqa: PLW0108 - created later
+            checked=lambda name: self.controller.release_commands.security.patch_after_scan(name),  # noqa: PLW0108 - created later
         )
-        self.interruptions = Interruptions(
-            home / DEPLOYMENTS_FILE, store, state.sites.copies, records.problems.look
+        self.interruptions = InterruptedDeployments(
+            home / DEPLOYMENTS_FILE, store, state.archives.list_snapshots, records.problems.refresh
         )
         self.controller = Controller(
-            ControlParts(
+            ControlSubsystems(
                 store=store,
                 apps=state.apps,
                 logs=records.logs,
-                access=records.access,
+                access_logs=records.access,
                 releases=runtime.releases,
                 nodes=runtime.nodes,
                 data=runtime.data,
@@ -73,16 +73,16 @@ class Control:
                 in_thread=deferToThread,
                 overrides=base.overrides,
                 port_is_free=port_is_free,
-                trouble=network.edges.trouble,
-                obstacle=network.edges.obstacle,
-                caches=network.edges.caches,
+                trouble=network.proxies.trouble,
+                obstacle=network.proxies.obstacle,
+                caches=network.proxies.caches,
                 events=base.events,
                 notifier=notifier,
-                first_start=FirstStart(
+                first_start=FirstStartCheck(
                     base.clock,
                     base.events,
                     records.logs,
-                    partial(Visitor, base.reactor, base.clock),
+                    partial(PageVisitor, base.reactor, base.clock),
                     records.home_pages,
                     logins=runtime.databases.placeholders,
                     latest_facts=runtime.analyzer.latest,
@@ -90,15 +90,15 @@ class Control:
                 builds=state.builds,
                 databases=runtime.databases,
                 certificate=network.certificates.app_certificate,
-                isolation_fault=runtime.confiner.isolation_fault,
-                push_secret=network.secrets.push,
-                renew=upgrade,
-                confinement=lambda: in_force(
-                    runtime.confiner,
+                isolation_fault=runtime.sandboxer.isolation_fault,
+                push_secret=network.secrets.webhook_secret,
+                upgrade=upgrade,
+                sandbox_status=lambda: collect_sandbox_status(
+                    runtime.sandboxer,
                     runtime.monitor.apps.values(),
                     self.controller.machines.runs_here,
                 ),
-                sites=state.sites,
+                snapshots=state.archives,
                 audits=self.audits,
                 run_job=runtime.monitor.run_job,
                 store_evidence=runtime.monitor.store_evidence,
@@ -107,11 +107,13 @@ class Control:
                 findings=(
                     self.audits.findings,
                     state.intrusions.findings,
-                    partial(interrupted_renewal, network.secrets),
+                    partial(interrupted_rotation_findings, network.secrets),
                 ),
                 problems=records.problems.of_app,
-                building=state.intrusions.building,
-                watch=DataGuard(base.home.apps, runtime.databases, base.clock, deferToThread).watch,
+                building=state.intrusions.during_build,
+                watch_tables=LossDetector(
+                    base.home.apps, runtime.databases, base.clock, deferToThread
+                ).watch,
                 interruptions=self.interruptions,
                 facts=runtime.analyzer.of,
             )

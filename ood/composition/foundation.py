@@ -14,9 +14,9 @@ import msgspec
 
 from ood.api.types import LOOPBACK
 from ood.common.atomic import replace_file
-from ood.common.background import Retries
+from ood.common.background import RetryService
 from ood.common.clock import MonotonicClock
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 from ood.common.paths import TOKEN_FILE
 from ood.control.listening import bind_ports
 from ood.control.startup import start_with_document
@@ -32,7 +32,7 @@ TOKEN_LENGTH_MIN = 16
 """Shortest accepted token in characters."""
 
 
-class Foundation:
+class SharedResources:
     """Resources shared by all parts: configuration, bound ports, clock.
 
     :param home: the state directory, opened.
@@ -47,7 +47,11 @@ class Foundation:
     """
 
     def __init__(
-        self, reactor: Any, home: Home, overrides: Mapping[str, int], systemd: SystemdNotifier
+        self,
+        reactor: Any,
+        home: StateDirectory,
+        overrides: Mapping[str, int],
+        systemd: SystemdNotifier,
     ) -> None:
         self.reactor = reactor
         self.clock = MonotonicClock(reactor)
@@ -62,7 +66,7 @@ class Foundation:
         self.settings = msgspec.structs.replace(started.settings, api_port=api_port)
         self.token = load_or_create_token(home.path)
         self.events = EventBus()
-        self.retries = Retries(self.clock)
+        self.retries = RetryService(self.clock)
         self.run_hook = Runner(reactor, self.clock).run_hook
 
     def secret(self, purpose: str) -> bytes:

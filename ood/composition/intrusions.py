@@ -6,37 +6,39 @@ import os
 from functools import partial
 from pathlib import Path
 
-from ood.data.appdata.release import shipped_among
+from ood.data.appdata.release import unchanged_shipped_files
 from ood.errors import WorkerError
-from ood.intrusions.sites import DATA, OWN_DIRECTORY, RELEASE, Place, Site
+from ood.intrusions.sites import DATA, OWN_DIRECTORY, RELEASE, WatchTarget, WritableDirectory
 from ood.model.deployment.release import data_directory, private_directories, release_directory
 from ood.model.document import App
-from ood.procmon.endpoints.joinlistener import directory_name
+from ood.procmon.endpoints.joinlistener import socket_directory_name
 from ood.procmon.workers.launcher import BLOCKED_FILE
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.confinement.confiner import allowed_paths
 
 
-def describe(apps: Path, run: Path, name: str, app: App) -> Site | None:
+def describe_watched_app(apps: Path, run: Path, name: str, app: App) -> WatchTarget | None:
     """Return what to watch of an app; None if its user is missing.
 
     :param run: the directory of the apps' sockets.
     :param app: with its real working directory.
     """
     try:
-        account = find(app.user, app.group)
+        account = find_account(app.user, app.group)
     except WorkerError:
         return None
     private = private_directories(str(apps), name)
     written = (data_directory(str(apps), name), *private.values())
-    places = [Place(DATA, Path(path)) for path in written]
+    places = [WritableDirectory(DATA, Path(path)) for path in written]
     if app.release is not None:
-        places.append(Place(RELEASE, Path(release_directory(str(apps), name, app.release))))
+        places.append(
+            WritableDirectory(RELEASE, Path(release_directory(str(apps), name, app.release)))
+        )
     elif app.cwd:
-        places.append(Place(OWN_DIRECTORY, Path(os.path.realpath(app.cwd))))
-    shipped = partial(shipped_among, apps / name, account)
-    blocked = run / directory_name(name, account.uid) / BLOCKED_FILE
+        places.append(WritableDirectory(OWN_DIRECTORY, Path(os.path.realpath(app.cwd))))
+    shipped = partial(unchanged_shipped_files, apps / name, account)
+    blocked = run / socket_directory_name(name, account.uid) / BLOCKED_FILE
     allowed = allowed_paths(str(apps), name, app, app.allow_run)
-    return Site(
+    return WatchTarget(
         name, app, account, places, apps / name / "releases", allowed, blocked, shipped, private
     )

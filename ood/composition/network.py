@@ -5,46 +5,46 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 
-from ood.balancer.part import BalancerPart
-from ood.certs.part import CertificatesPart
+from ood.balancer.part import BalancerSubsystem
+from ood.certs.part import CertificateService
 from ood.common.paths import ASSETS_DIRECTORY, BALANCER_FILE, CERTS_DIRECTORY
-from ood.composition.foundation import Foundation
-from ood.composition.records import Records
+from ood.composition.foundation import SharedResources
+from ood.composition.records import RecordsSubsystem
 from ood.control.controller import Controller
 from ood.control.previews.queue import PreviewQueue
 from ood.control.pushes import PushHooks
-from ood.data.secrets import SiteSecrets
+from ood.data.secrets import AppSecrets
 from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
 from ood.deploy.releases.files import ReleaseFiles
-from ood.edgesupervisor.counts import EdgeCounts
-from ood.edgesupervisor.edges import Edges
-from ood.edgesupervisor.edges import Parts as EdgeParts
+from ood.edgesupervisor.counts import TrafficAggregator
+from ood.edgesupervisor.edges import ProxySupervisor
+from ood.edgesupervisor.edges import SupervisorDependencies as ProxySubsystems
 from ood.edgesupervisor.helper import ForkServer
 from ood.interfaces import IStore
-from ood.model.http.upstreams import Tls
-from ood.problems.sources.loops import RedirectLoops
+from ood.model.http.upstreams import UpstreamTlsOptions
+from ood.problems.sources.loops import RedirectLoopSource
 from ood.procmon.monitor import ProcessMonitor
-from ood.procmon.upgrade import Inheritance
+from ood.procmon.upgrade import UpgradeState
 from ood.proxy.ipc.messages import Begin
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 
 
-class Network:
+class NetworkSubsystem:
     def __init__(
         self,
-        base: Foundation,
+        base: SharedResources,
         store: IStore,
-        records: Records,
+        records: RecordsSubsystem,
         monitor: ProcessMonitor,
         *,
         launch: ForkServer,
         open_files: int,
-        left: Inheritance,
+        inheritance: UpgradeState,
         controller: Callable[[], Controller],
         preview_queue: Callable[[], PreviewQueue],
     ) -> None:
         home = base.home.path
-        self.certificates = CertificatesPart(
+        self.certificates = CertificateService(
             home / CERTS_DIRECTORY,
             base.reactor,
             base.clock,
@@ -52,23 +52,23 @@ class Network:
             run=base.run_hook,
             publish=base.events.publish,
         )
-        self.secrets = SiteSecrets(
+        self.secrets = AppSecrets(
             home / KEYS_DIRECTORY, base.secret("push"), records.rename_journal.identity
         )
         self.pushes = PushHooks(
             store,
             base.clock,
             lambda *order: controller().deploy(*order),
-            self.secrets.push,
+            self.secrets.webhook_secret,
             records.logs.notice,
             actions=records.actions,
             preview=lambda *event: preview_queue().add(*event),
         )
-        self.loops = RedirectLoops(store, records.traffic, records.problems)
-        parts = EdgeParts(
+        self.loops = RedirectLoopSource(store, records.traffic, records.problems)
+        deps = ProxySubsystems(
             endpoints=monitor.endpoints,
             certificates=self.certificates,
-            counts=EdgeCounts(records.traffic, records.access),
+            counts=TrafficAggregator(records.traffic, records.access),
             remark=records.logs.notice,
             publish=base.events.publish,
             pushes=self.pushes.targets,
@@ -79,20 +79,20 @@ class Network:
             surveys=home / ASSETS_DIRECTORY,
             looped=self.loops.add,
         )
-        self.edges = Edges(
+        self.proxies = ProxySupervisor(
             base.reactor,
             base.clock,
             launch,
-            parts,
+            deps,
             http=base.listening.http,
             https=base.listening.https,
             begin=Begin(0, base.secret("worker"), base.ports, open_files),
-            kept=left.kept,
+            kept=inheritance.kept,
         )
-        base.events.subscribe(self.edges.caches.follow)
-        base.events.subscribe(self.edges.assets.follow)
+        base.events.subscribe(self.proxies.caches.follow)
+        base.events.subscribe(self.proxies.assets.follow)
         tls = UpstreamTlsContexts(base.clock)
-        self.balancer = BalancerPart(
+        self.balancer = BalancerSubsystem(
             store,
             base.settings.balancer_engine,
             base.reactor,
@@ -100,7 +100,7 @@ class Network:
             home / BALANCER_FILE,
             events=base.events,
             handshakes=lambda name: tls.upstream_tls(
-                Tls(server_name=name, verify=False)
+                UpstreamTlsOptions(server_name=name, verify=False)
             ).handshake(),
             run=base.run_hook,
         )

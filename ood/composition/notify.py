@@ -7,29 +7,29 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import parse_qsl
 
-from ood.control.apps.registry import Apps
+from ood.control.apps.registry import AppRegistry
 from ood.data.databases import Databases
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.model.monitoring.notify import Event
-from ood.notify.core.message import LOG_LINES, Evidence
-from ood.notify.core.secrets import mask, secrets_of
-from ood.notify.formervalues import FormerValues
-from ood.procmon.inforce import Program
+from ood.notify.core.message import LOG_LINES, AppDiagnostics
+from ood.notify.core.secrets import mask, secrets_to_mask
+from ood.notify.formervalues import FormerSecrets
+from ood.procmon.inforce import MonitoredApp
 from ood.procmon.logs import Logs
 
 
-class Masking:
+class SecretMasker:
     """Knows the secrets that an app has, and those that it or any of its workers had.
 
     :param path: keeps the latter.
     """
 
     def __init__(
-        self, path: Path, store: IStore, databases: Databases, programs: Mapping[str, Program]
+        self, path: Path, store: IStore, databases: Databases, programs: Mapping[str, MonitoredApp]
     ) -> None:
         self._store, self._databases, self._programs = store, databases, programs
-        self._former = FormerValues(path, store.document)
+        self._former = FormerSecrets(path, store.document)
         store.subscribe(self._former.converge)
 
     def follow(self, event: Event) -> None:
@@ -39,7 +39,7 @@ class Masking:
     def _note_workers(self, name: str) -> None:
         program = self._programs.get(name)
         for worker in program.all_workers if program else ():
-            self._former.note(name, worker.settings.env)
+            self._former.remember(name, worker.settings.env)
 
     def secrets(self, name: str) -> set[str]:
         self._note_workers(name)
@@ -48,19 +48,21 @@ class Masking:
         passwords = [(key, value) for key, value in logins if key.endswith(".password}")]
         query = parse_qsl((app.health_path or "").partition("?")[2])  # a site may log requests
         variables = [*app.env.items(), *self._former.of(name), *passwords, *query]
-        return secrets_of(variables, {name, *app.domains})
+        return secrets_to_mask(variables, {name, *app.domains})
 
     def masked(self, name: str, text: str) -> str:
         """Return a text without an app's secrets."""
         return mask(text, self.secrets(name))
 
 
-def evidence(store: IStore, apps: Apps, logs: Logs, masking: Masking, name: str) -> Evidence:
+def collect_evidence(
+    store: IStore, apps: AppRegistry, logs: Logs, masker: SecretMasker, name: str
+) -> AppDiagnostics:
     if name not in store.document.apps:
-        return Evidence()
-    hidden, death = masking.secrets(name), None
+        return AppDiagnostics()
+    hidden, death = masker.secrets(name), None
     with suppress(NotFoundError, KeyError):  # it has gone, as when the service stops
         death = next(iter(apps.find(name).deaths().deaths), None)
     with suppress(OSError):
-        return Evidence(logs.last(name, LOG_LINES), death, hidden)
-    return Evidence((), death, hidden)
+        return AppDiagnostics(logs.last(name, LOG_LINES), death, hidden)
+    return AppDiagnostics((), death, hidden)

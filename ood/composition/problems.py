@@ -2,29 +2,35 @@
 
 from __future__ import annotations
 
-from ood.composition.assembly import Parts
-from ood.composition.watching import Watching
+from ood.composition.assembly import Subsystems
+from ood.composition.watching import MonitoringSubsystem
 from ood.control.apps.statuses import UNSAVED
 from ood.problems import known
-from ood.problems.apps import AppTroubles
+from ood.problems.apps import AppStatusSource
 from ood.proxy.ipc.state import COMMON
 
 
-def add_sources(parts: Parts, watching: Watching) -> None:
+def add_problem_sources(subsystems: Subsystems, monitoring: MonitoringSubsystem) -> None:
     """Add every source. Of an app's symptoms, the one of the earliest source is shown."""
-    _add_known(parts)
-    parts.records.problems.add("the notifications", parts.notifier.troubles)
-    for name, source in watching.sources.items():
-        parts.records.problems.add(name, source)
+    _add_known(subsystems)
+    subsystems.records.problems.add("the notifications", subsystems.notifier.troubles)
+    for name, source in monitoring.sources.items():
+        subsystems.records.problems.add(name, source)
 
 
-def _add_known(parts: Parts) -> None:
+def _add_known(subsystems: Subsystems) -> None:
     """Add the sources for what other parts already know."""
-    problems, store, machines = parts.records.problems, parts.store, parts.controller.machines
+    problems, store, machines = (
+        subsystems.records.problems,
+        subsystems.store,
+        subsystems.controller.machines,
+    )
 
     def common() -> list[str]:
         return list(
-            dict.fromkeys(filter(None, (machines.fault, *parts.network.edges.trouble(COMMON))))
+            dict.fromkeys(
+                filter(None, (machines.fault, *subsystems.network.proxies.trouble(COMMON)))
+            )
         )
 
     def is_mine(name: str) -> bool:
@@ -32,30 +38,41 @@ def _add_known(parts: Parts) -> None:
         return app is not None and app.running and machines.leads(app)
 
     def elsewhere(name: str) -> list[str]:
-        return [UNSAVED, *common(), *parts.state.sites.trouble(name)]
+        return [UNSAVED, *common(), *subsystems.state.archives.trouble(name)]
 
     def has_database(name: str) -> bool:
-        return name in store.document.apps and bool(parts.runtime.databases.of(name))
+        return name in store.document.apps and bool(subsystems.runtime.databases.of(name))
 
     def unusable() -> dict[str, str]:
-        tls, balancer = parts.base.listening.api_tls_fault, parts.network.balancer.fault
+        tls, balancer = subsystems.base.listening.api_tls_fault, subsystems.network.balancer.fault
         return {"apiTls": tls, "balancerEngine": balancer}
 
-    apps = AppTroubles(store, parts.controller, elsewhere, problems, parts.state.masking.masked)
-    parts.events.subscribe(apps.follow)
-    problems.add("the apps", apps)
-    problems.add("the service", lambda: known.for_all_apps(common()))
-    problems.add("the configuration", lambda: known.unsaved(store, problems.lasting()))
-    problems.add(
-        "the sites' data", lambda: known.data(store.document.apps, parts.state.sites.trouble)
+    apps = AppStatusSource(
+        store, subsystems.controller, elsewhere, problems, subsystems.state.masker.masked
     )
-    problems.add("the apps' settings", lambda: known.time_zones(store.document.apps, is_mine))
-    problems.add("the service's settings", lambda: known.unusable_settings(unusable()))
-    problems.add("the backups", lambda: known.backups(parts.backups.status(), has_database))
-    problems.add("the balancer", lambda: known.balancer(parts.network.balancer.down()))
-    certificates = known.Certificates(
+    subsystems.events.subscribe(apps.follow)
+    problems.add("the apps", apps)
+    problems.add("the service", lambda: known.service_troubles(common()))
+    problems.add(
+        "the configuration", lambda: known.unsaved_config_troubles(store, problems.unresolved())
+    )
+    problems.add(
+        "the sites' data",
+        lambda: known.data_troubles(store.document.apps, subsystems.state.archives.trouble),
+    )
+    problems.add(
+        "the apps' settings", lambda: known.time_zone_troubles(store.document.apps, is_mine)
+    )
+    problems.add("the service's settings", lambda: known.setting_troubles(unusable()))
+    problems.add(
+        "the backups", lambda: known.backup_troubles(subsystems.backups.status(), has_database)
+    )
+    problems.add(
+        "the balancer", lambda: known.balancer_troubles(subsystems.network.balancer.down())
+    )
+    certificates = known.CertificateSource(
         problems.clock,
-        parts.network.certificates.loaded,
+        subsystems.network.certificates.statuses_if_loaded,
         is_mine,
         web_domain=lambda: store.document.settings.web_domain,
     )

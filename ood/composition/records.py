@@ -8,21 +8,21 @@ from twisted.internet.threads import deferToThread
 
 from ood.actionlog import ActionLog
 from ood.common.paths import ACTIONS_FILE, HOME_PAGES_FILE, PROBLEMS_FILE, RENAMES_FILE
-from ood.composition.foundation import Foundation
+from ood.composition.foundation import SharedResources
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.controller import Controller
 from ood.control.renames.journal import RenameJournal
-from ood.control.verification.history import HomePages
+from ood.control.verification.history import HomePageHistory
 from ood.interfaces import IStore
-from ood.problems.service import Problems
+from ood.problems.service import ProblemService
 from ood.procmon.logs import Logs
 from ood.traffic.access import AccessLogs
 from ood.traffic.traffic import Traffic
 
 
-class Records:
+class RecordsSubsystem:
     def __init__(
-        self, base: Foundation, store: IStore, *, controller: Callable[[], Controller]
+        self, base: SharedResources, store: IStore, *, controller: Callable[[], Controller]
     ) -> None:
         self._store, self._controller = store, controller
         self.rename_journal = RenameJournal(base.home.path / RENAMES_FILE, store)
@@ -30,7 +30,7 @@ class Records:
         self.access = AccessLogs(base.home.logs, base.clock, deferToThread)
         self.traffic = Traffic(base.clock, self.access.of)
         self.unfinished_clones = UnfinishedClones(base.home.path, deferToThread)
-        self.problems = Problems(
+        self.problems = ProblemService(
             base.home.path / PROBLEMS_FILE,
             base.clock,
             base.events,
@@ -38,7 +38,7 @@ class Records:
             closed=self._closed,
             temporary=self.unfinished_clones,
         )
-        self.home_pages = HomePages(base.home.path / HOME_PAGES_FILE)
+        self.home_pages = HomePageHistory(base.home.path / HOME_PAGES_FILE)
         self.actions = ActionLog(base.home.path / ACTIONS_FILE, deferToThread)
         base.events.subscribe(self.actions.follow)
 

@@ -13,12 +13,12 @@ from ood.analyzer.service import Analyzer
 from ood.common.paths import COMMANDS_SOCKET, DATABASES_DIRECTORY, DATABASES_FILE, NODES_DIRECTORY
 from ood.common.registry import plugins
 from ood.composition.effective_document import EffectiveDocument
-from ood.composition.foundation import Foundation
-from ood.composition.records import Records
-from ood.control.apps.registry import Apps
+from ood.composition.foundation import SharedResources
+from ood.composition.records import RecordsSubsystem
+from ood.control.apps.registry import AppRegistry
 from ood.control.controller import Controller
-from ood.control.deploying.handover import Handover
-from ood.data.appdata.store import AppData, rescue
+from ood.control.deploying.handover import WorkerFileHandover
+from ood.data.appdata.store import AppData, rescue_written_files
 from ood.data.databases import Databases
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.store import ReleaseStore
@@ -28,28 +28,28 @@ from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.procmon.baseapp import BaseApp
-from ood.procmon.commands import Commands
+from ood.procmon.commands import CommandService
 from ood.procmon.context import MonitorContext
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.monitor import ProcessMonitor
-from ood.procmon.upgrade import Inheritance, InheritedWorkers
+from ood.procmon.upgrade import InheritedWorkers, UpgradeState
 from ood.system.command import NodeRuntime
-from ood.system.confinement.confiner import Confiner
-from ood.system.memoryguard import MemoryGuard
+from ood.system.confinement.confiner import Sandboxer
+from ood.system.memoryguard import OomKiller
 from ood.system.runner import Runner
 
 
-class Runtime:
+class RuntimeSubsystem:
     def __init__(
         self,
-        base: Foundation,
+        base: SharedResources,
         store: IStore,
-        records: Records,
+        records: RecordsSubsystem,
         *,
         fdstore: FdStore,
-        left: Inheritance,
+        inheritance: UpgradeState,
         public_url: Callable[[str, App], str],
-        apps: Callable[[], Apps],
+        apps: Callable[[], AppRegistry],
         controller: Callable[[], Controller],
     ) -> None:
         self._apps, self._controller = apps, controller
@@ -61,7 +61,7 @@ class Runtime:
             deferToThread,
             self.node,
             restored=self._retry,
-            settle=lambda app: controller().nodes.settle(app),  # noqa: PLW0108 - created later
+            settle=lambda app: controller().nodes.select_version(app),  # noqa: PLW0108 - created later
         )
         self.data = AppData(
             base.reactor,
@@ -78,21 +78,21 @@ class Runtime:
             partial(_engines, base, servers),
             lambda: store.document.apps,
         )
-        self.confiner = Confiner(base.home.apps, home)
-        self.confiner.ports.databases_of = self.databases.ports
-        self.confiner.ports.logins_of = self._logins
-        self.confiner.ports.configured = lambda: store.document.apps
-        self.databases.changed = self.confiner.ports.repair
+        self.sandboxer = Sandboxer(base.home.apps, home)
+        self.sandboxer.ports.databases_of = self.databases.ports
+        self.sandboxer.ports.logins_of = self._logins
+        self.sandboxer.ports.configured = lambda: store.document.apps
+        self.databases.changed = self.sandboxer.ports.repair
         self.analyzer = Analyzer(Runner(base.reactor, base.clock), base.home.apps)
-        self.memory = MemoryGuard(base.clock)
+        self.memory = OomKiller(base.clock)
         self.releases = ReleaseStore(
             base.reactor,
             base.clock,
             base.home.apps,
-            rescue,
+            rescue_written_files,
             runtime=self.node,
             nodes=self.nodes,
-            confiner=self.confiner,
+            sandboxer=self.sandboxer,
             analyzer=self.analyzer,
             in_thread=deferToThread,
             memory=self.memory,
@@ -110,18 +110,18 @@ class Runtime:
             runtime=self.node,
             events=base.events,
             traffic=records.traffic,
-            confiner=self.confiner,
+            sandboxer=self.sandboxer,
             memory=self.memory,
             logins=self.databases.placeholders,
             analyzer=self.analyzer,
-            found_exclusive=lambda app: controller().workers.found_exclusive(app),  # noqa: PLW0108 - created later
+            found_exclusive=lambda app: controller().workers.mark_single_instance(app),  # noqa: PLW0108 - created later
             has_other_owner=self.data.has_other_owner,
-            between_workers=Handover(store, self.data).between_workers,
-            inherited_workers=InheritedWorkers(left.workers, left.joining),
+            between_workers=WorkerFileHandover(store, self.data).between_workers,
+            inherited_workers=InheritedWorkers(inheritance.workers, inheritance.joining),
             store=fdstore,
         )
         self.monitor = ProcessMonitor(context, self.data.settle)
-        self.commands = Commands(
+        self.commands = CommandService(
             context, home / COMMANDS_SOCKET, self._commanded_app, self.monitor.busy_releases
         )
 
@@ -141,7 +141,7 @@ class Runtime:
             self._apps().find(app).retry()
 
 
-def _engines(base: Foundation, servers: Path) -> Mapping[str, Callable[[], IDatabaseEngine]]:
+def _engines(base: SharedResources, servers: Path) -> Mapping[str, Callable[[], IDatabaseEngine]]:
     makers: Mapping[str, IDatabaseEngineMaker] = plugins(IDatabaseEngineMaker)
     return {
         name: partial(maker.make, base.reactor, base.clock, servers / name)

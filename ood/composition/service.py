@@ -16,24 +16,24 @@ from twisted.logger import Logger
 
 import ood
 from ood.api.publiclistener import PublicListener
-from ood.common.background import Retries
-from ood.common.home import Home
+from ood.common.background import RetryService
+from ood.common.home import StateDirectory
 from ood.common.paths import PUBLIC_API_SOCKET
 from ood.composition.api import api_services, make_api
-from ood.composition.assembly import Parts
-from ood.composition.problems import add_sources
-from ood.composition.watching import Watching
+from ood.composition.assembly import Subsystems
+from ood.composition.problems import add_problem_sources
+from ood.composition.watching import MonitoringSubsystem
 from ood.control.records.changes import ConfigChangePublisher
 from ood.errors import OodError, StoreError
 from ood.interfaces import IStore
 from ood.model.document import Document, Settings
 from ood.net.systemd import SystemdNotifier
-from ood.store.file import WorkingDocument
-from ood.system.process import RootProcess, kill_rest, wait_for
+from ood.store.file import LastGoodDocument
+from ood.system.process import RootProcess, kill_remaining, watch_child
 from ood.upgrade.inplace import InPlaceUpgrade
 
 if TYPE_CHECKING:
-    from ood.cluster.features.clusterpart import ClusterPart
+    from ood.cluster.features.clusterpart import ClusterSubsystem
     from ood.cluster.features.lifecycle.damaged import DamagedCluster
 
 
@@ -54,11 +54,11 @@ class OodService(MultiService):
 
     def __init__(
         self,
-        home: Home,
+        home: StateDirectory,
         settings: Settings,
         systemd: SystemdNotifier,
         *,
-        retries: Retries | None = None,
+        retries: RetryService | None = None,
         stop_seconds: Callable[[], float] = lambda: 0.0,
         when_running: Callable[[Callable[[], None]], object] = lambda ready: ready(),
         first: Sequence[Callable[[], Awaitable[None]]] = (),
@@ -99,7 +99,7 @@ class OodService(MultiService):
         )
 
     def _announce(self) -> bool:
-        return self._home.announce(self._settings.api_port)
+        return self._home.write_api_port(self._settings.api_port)
 
     def stopService(self) -> Deferred[None]:
         """Stop every part; fire when all processes and connections have ended."""
@@ -121,45 +121,51 @@ def _stopping_already(_number: int, _frame: object) -> None:
     """Ignore further signals to stop, which the reactor would log as an error."""
 
 
-def make_service(parts: Parts) -> OodService:
+def make_service(subsystems: Subsystems) -> OodService:
     """Return all parts as one service, with the document applied."""
-    base, store = parts.base, parts.store
-    parts.runtime.monitor.set_edge(parts.network.edges)
+    base, store = subsystems.base, subsystems.store
+    subsystems.runtime.monitor.set_proxy(subsystems.network.proxies)
     first: list[Callable[[], Awaitable[None]]] = [
-        parts.fdstore.stopping,
-        parts.network.edges.settle,
+        subsystems.fdstore.stopping,
+        subsystems.network.proxies.settle,
     ]
-    retired = [wait_for(parts.reactor, pid) for pid in parts.left.children]
-    last = _last(parts, retired)
+    retired = [watch_child(subsystems.reactor, pid) for pid in subsystems.inheritance.children]
+    last = _last(subsystems, retired)
     service = OodService(
         base.home,
         base.settings,
         base.systemd,
         retries=base.retries,
-        stop_seconds=parts.runtime.monitor.stop_seconds,
-        when_running=parts.reactor.callWhenRunning,
+        stop_seconds=subsystems.runtime.monitor.stop_seconds,
+        when_running=subsystems.reactor.callWhenRunning,
         first=first,
         last=last,
     )
-    watching = Watching(parts)
-    add_sources(parts, watching)
-    parts.api = make_api(parts, watching.usage)
-    parts.public = PublicListener(
-        parts.api, base.home.path / PUBLIC_API_SOCKET, base.reactor, base.clock
+    monitoring = MonitoringSubsystem(subsystems)
+    add_problem_sources(subsystems, monitoring)
+    subsystems.api = make_api(subsystems, monitoring.usage)
+    subsystems.public = PublicListener(
+        subsystems.api, base.home.path / PUBLIC_API_SOCKET, base.reactor, base.clock
     )
-    for part in (*_services(parts), *api_services(base, parts.api), parts.public):
-        part.setServiceParent(service)  # type: ignore[no-untyped-call]
-    if parts.cluster is not None:
-        _connect(parts, parts.cluster, service, first)
-    parts.in_place = InPlaceUpgrade(
-        parts.clock,
+    for subsystem in (
+        *_services(subsystems),
+        *api_services(base, subsystems.api),
+        subsystems.public,
+    ):
+        subsystem.setServiceParent(service)  # type: ignore[no-untyped-call]
+    if subsystems.cluster is not None:
+        _connect(subsystems, subsystems.cluster, service, first)
+    subsystems.in_place = InPlaceUpgrade(
+        subsystems.clock,
         base.home,
         base.systemd,
-        parts.runtime.monitor,
-        parts.network.edges,
-        store=parts.fdstore,
+        subsystems.runtime.monitor,
+        subsystems.network.proxies,
+        store=subsystems.fdstore,
         others=[
-            part for part in service if part not in {parts.runtime.monitor, parts.network.edges}
+            subsystem
+            for subsystem in service
+            if subsystem not in {subsystems.runtime.monitor, subsystems.network.proxies}
         ],
         last=last[:2],
         retired=retired,
@@ -168,54 +174,60 @@ def make_service(parts: Parts) -> OodService:
     async def replace_helper() -> bool:
         """Start a new helper, which must be a child of the current process image."""
         with suppress(OodError):
-            await parts.upgrade()
+            await subsystems.upgrade()
             return True
         return False
 
-    parts.fdstore.watch(
-        parts.reactor, lambda: base.retries.add("replacing the helper", replace_helper)
+    subsystems.fdstore.watch(
+        subsystems.reactor, lambda: base.retries.add("replacing the helper", replace_helper)
     )
 
-    store.subscribe(ConfigChangePublisher(parts.events, store.document))
-    store.subscribe(partial(_converge, parts))
+    store.subscribe(ConfigChangePublisher(subsystems.events, store.document))
+    store.subscribe(partial(_converge, subsystems))
     _keep_saved(base.home.path, store, base.retries)
-    _converge(parts, store.document)
-    parts.network.certificates.subscribe(partial(_follow_urls, parts), lambda: None)
-    parts.reactor.callWhenRunning(parts.notifier.startService)  # it stops after the other parts
+    _converge(subsystems, store.document)
+    subsystems.network.certificates.subscribe(partial(_follow_urls, subsystems), lambda: None)
+    subsystems.reactor.callWhenRunning(
+        subsystems.notifier.startService
+    )  # it stops after the other parts
     return service
 
 
-def _converge(parts: Parts, document: Document) -> None:
-    effective = parts.runtime.effective.of(document)
-    parts.renames.files.converge(document)
-    parts.runtime.confiner.hide(document)
-    parts.records.traffic.converge(effective)
-    parts.public.converge(effective)
-    parts.network.certificates.converge(parts.public.with_site(effective.sites()))
-    parts.runtime.effective.forget_old_urls()  # certificates may only just have been read
-    effective = parts.runtime.effective.of(document)
-    parts.network.edges.converge(parts.public.with_site(effective.sites()))
-    parts.state.intrusions.converge(effective)
-    for part in (
-        parts.state.apps,
-        parts.runtime.nodes,
-        parts.network.balancer,
-        parts.notifier,
-        parts.backups,
+def _converge(subsystems: Subsystems, document: Document) -> None:
+    effective = subsystems.runtime.effective.of(document)
+    subsystems.renames.files.converge(document)
+    subsystems.runtime.sandboxer.hide(document)
+    subsystems.records.traffic.converge(effective)
+    subsystems.public.converge(effective)
+    subsystems.network.certificates.converge(
+        subsystems.public.with_web_interface(effective.only_http_apps())
+    )
+    subsystems.runtime.effective.forget_old_urls()  # certificates may only just have been read
+    effective = subsystems.runtime.effective.of(document)
+    subsystems.network.proxies.converge(
+        subsystems.public.with_web_interface(effective.only_http_apps())
+    )
+    subsystems.state.intrusions.converge(effective)
+    for subsystem in (
+        subsystems.state.apps,
+        subsystems.runtime.nodes,
+        subsystems.network.balancer,
+        subsystems.notifier,
+        subsystems.backups,
     ):
-        part.converge(effective)
-    parts.control.audits.converge(document)
+        subsystem.converge(effective)
+    subsystems.control.audits.converge(document)
 
 
-def _follow_urls(parts: Parts) -> None:
+def _follow_urls(subsystems: Subsystems) -> None:
     """Give new workers the ``{url}`` that a certificate has changed. Running ones stay."""
-    if parts.runtime.effective.forget_old_urls():
-        parts.state.apps.converge(parts.runtime.effective.of(parts.store.document))
+    if subsystems.runtime.effective.forget_old_urls():
+        subsystems.state.apps.converge(subsystems.runtime.effective.of(subsystems.store.document))
 
 
-def _keep_saved(home: Path, store: IStore, retries: Retries) -> None:
+def _keep_saved(home: Path, store: IStore, retries: RetryService) -> None:
     """Keep a known-good copy of each new document, and retry saving it if that failed."""
-    working, started_with = WorkingDocument(home), store.document.settings
+    working, started_with = LastGoodDocument(home), store.document.settings
 
     async def save() -> bool:
         with suppress(StoreError):
@@ -230,91 +242,93 @@ def _keep_saved(home: Path, store: IStore, retries: Retries) -> None:
     store.subscribe(changed)
 
 
-def _services(parts: Parts) -> Iterable[IService]:
+def _services(subsystems: Subsystems) -> Iterable[IService]:
     """Return the parts that are services, in start order."""
     return (
-        parts.base.retries,
-        parts.records.actions,
-        parts.records.logs,
-        parts.runtime.monitor,
-        parts.runtime.commands,
-        parts.runtime.releases,
-        parts.runtime.nodes,
-        parts.runtime.data,
-        parts.runtime.databases,
-        parts.state.sites,
-        parts.state.intrusions,
-        parts.network.pushes,
-        parts.state.history,
-        parts.network.certificates,
-        parts.network.edges,
-        parts.network.balancer,
-        parts.backups,
-        parts.moves,
-        parts.cloning.clones,
-        parts.cloning.relocation,
-        parts.renames,
-        parts.storage,
-        parts.cloning.preview_queue,
-        parts.control.audits,
-        parts.records.problems,
+        subsystems.base.retries,
+        subsystems.records.actions,
+        subsystems.records.logs,
+        subsystems.runtime.monitor,
+        subsystems.runtime.commands,
+        subsystems.runtime.releases,
+        subsystems.runtime.nodes,
+        subsystems.runtime.data,
+        subsystems.runtime.databases,
+        subsystems.state.archives,
+        subsystems.state.intrusions,
+        subsystems.network.pushes,
+        subsystems.state.history,
+        subsystems.network.certificates,
+        subsystems.network.proxies,
+        subsystems.network.balancer,
+        subsystems.backups,
+        subsystems.moves,
+        subsystems.cloning.clones,
+        subsystems.cloning.database_mover,
+        subsystems.renames,
+        subsystems.storage,
+        subsystems.cloning.preview_queue,
+        subsystems.control.audits,
+        subsystems.records.problems,
     )
 
 
-def _last(parts: Parts, retired: Sequence[RootProcess]) -> list[Callable[[], Awaitable[None]]]:
+def _last(
+    subsystems: Subsystems, retired: Sequence[RootProcess]
+) -> list[Callable[[], Awaitable[None]]]:
     """Return functions to call in order once the parts have stopped."""
     return [
-        parts.notifier.stopService,
-        parts.records.access.close,
-        parts.network.edges.close,
-        parts.runtime.databases.end,
-        *([parts.cluster.close] if parts.cluster is not None else []),
-        parts.fdstore.close,
-        partial(kill_rest, parts.clock, retired),
+        subsystems.notifier.stopService,
+        subsystems.records.access.close,
+        subsystems.network.proxies.close,
+        subsystems.runtime.databases.end,
+        *([subsystems.cluster.close] if subsystems.cluster is not None else []),
+        subsystems.fdstore.close,
+        partial(kill_remaining, subsystems.clock, retired),
     ]
 
 
 def _connect(
-    parts: Parts,
-    cluster: ClusterPart | DamagedCluster,
+    subsystems: Subsystems,
+    cluster: ClusterSubsystem | DamagedCluster,
     service: OodService,
     first: list[Callable[[], Awaitable[None]]],
 ) -> None:
     """Connect the parts to their counterparts on other machines."""
-    from ood.cluster.features import parts as cluster_parts  # noqa: PLC0415 - only members load it
+    from ood.cluster.features import parts as cluster_subsystems  # noqa: PLC0415 - only members load it
 
     def withdraw(is_out: bool) -> None:
-        if is_out != parts.runtime.effective.is_out:
-            parts.runtime.effective.withdraw(is_out=is_out)
-            _converge(parts, parts.store.document)
+        if is_out != subsystems.runtime.effective.is_out:
+            subsystems.runtime.effective.withdraw(is_out=is_out)
+            _converge(subsystems, subsystems.store.document)
 
-    shared = cluster_parts.Parts(
-        reactor=parts.reactor,
-        clock=parts.clock,
-        home=parts.base.home,
+    deps = cluster_subsystems.FeatureDependencies(
+        reactor=subsystems.reactor,
+        clock=subsystems.clock,
+        home=subsystems.base.home,
         service=service,
-        first=first,
-        store=parts.store,
-        apps=parts.state.apps,
-        controller=parts.controller,
-        releases=parts.runtime.releases,
-        nodes=parts.runtime.nodes,
-        data=parts.runtime.data,
-        databases=parts.runtime.databases,
-        certificates=parts.network.certificates,
-        edges=parts.network.edges,
-        http_port=parts.base.ports[0],
-        balancer=parts.network.balancer,
-        events=parts.events,
-        logs=parts.records.logs,
-        api=parts.api,
-        history=parts.state.history,
-        problems=parts.records.problems,
-        permit=parts.runtime.monitor.set_permits,
+        before_shutdown=first,
+        store=subsystems.store,
+        apps=subsystems.state.apps,
+        controller=subsystems.controller,
+        releases=subsystems.runtime.releases,
+        nodes=subsystems.runtime.nodes,
+        data=subsystems.runtime.data,
+        databases=subsystems.runtime.databases,
+        certificates=subsystems.network.certificates,
+        proxies=subsystems.network.proxies,
+        http_port=subsystems.base.ports[0],
+        balancer=subsystems.network.balancer,
+        events=subsystems.events,
+        logs=subsystems.records.logs,
+        api=subsystems.api,
+        history=subsystems.state.history,
+        problems=subsystems.records.problems,
+        permit=subsystems.runtime.monitor.set_permits,
         withdraw=withdraw,
-        pushes=parts.network.pushes,
-        previews=parts.cloning.previews,
-        preview_queue=parts.cloning.preview_queue,
-        secrets=parts.network.secrets,
+        pushes=subsystems.network.pushes,
+        previews=subsystems.cloning.previews,
+        preview_queue=subsystems.cloning.preview_queue,
+        secrets=subsystems.network.secrets,
     )
-    cluster.connect(shared)
+    cluster.connect(deps)

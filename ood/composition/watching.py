@@ -9,100 +9,104 @@ from functools import partial
 from twisted.internet.threads import deferToThread
 
 from ood.common.paths import DATABASES_DIRECTORY
-from ood.composition.assembly import Parts
-from ood.model.monitoring.problems import Source
+from ood.composition.assembly import Subsystems
+from ood.model.monitoring.problems import ProblemSource
 from ood.model.monitoring.resources import MachineUsage
-from ood.problems.sources.asking import Asker
-from ood.problems.sources.databases import DatabaseServers
-from ood.problems.sources.disks import Disks
-from ood.problems.sources.errors import Errors
-from ood.problems.sources.examplevalues import UnsafeVariables
-from ood.problems.sources.fatalities import Fatalities
-from ood.problems.sources.health import Health
+from ood.problems.sources.asking import AppRequester
+from ood.problems.sources.databases import DatabaseProbe
+from ood.problems.sources.disks import DiskProbe
+from ood.problems.sources.errors import HttpErrorProbe
+from ood.problems.sources.examplevalues import UnsafeVariableSource
+from ood.problems.sources.fatalities import FatalRequestCounter
+from ood.problems.sources.health import HealthPathProbe
 from ood.problems.sources.interpreter import interpreter_probe
-from ood.problems.sources.machine import Memory, Processors
-from ood.problems.sources.spinning import spinning
-from ood.problems.sources.unready import Unready
+from ood.problems.sources.machine import CpuProbe, MemoryProbe
+from ood.problems.sources.spinning import stuck_worker_troubles
+from ood.problems.sources.unready import ReadinessProbe
 from ood.procmon.app import NodeApp
 from ood.system import machine
 from ood.system.runner import Runner
 
 
-class Watching:
+class MonitoringSubsystem:
     """:ivar sources: by name. Problem IDs are derived from these names, so they must not change."""
 
-    def __init__(self, parts: Parts) -> None:
-        self._parts = parts
+    def __init__(self, subsystems: Subsystems) -> None:
+        self._subsystems = subsystems
         reactor, clock, store, problems = (
-            parts.reactor,
-            parts.clock,
-            parts.store,
-            parts.records.problems,
+            subsystems.reactor,
+            subsystems.clock,
+            subsystems.store,
+            subsystems.records.problems,
         )
-        home, programs = parts.base.home, parts.runtime.monitor.long_running
-        asker = Asker(reactor, clock, parts.records.traffic, self._program)
-        fatalities = Fatalities(self._program, parts.state.masking.masked)
-        parts.events.subscribe(fatalities.follow)
-        store.subscribe(parts.records.home_pages.converge)
-        servers = DatabaseServers(
+        home, programs = subsystems.base.home, subsystems.runtime.monitor.long_running
+        asker = AppRequester(reactor, clock, subsystems.records.traffic, self._program)
+        fatalities = FatalRequestCounter(self._program, subsystems.state.masker.masked)
+        subsystems.events.subscribe(fatalities.follow)
+        store.subscribe(subsystems.records.home_pages.converge)
+        servers = DatabaseProbe(
             reactor,
             clock,
             store,
-            parts.runtime.databases,
+            subsystems.runtime.databases,
             directory=home.path / DATABASES_DIRECTORY,
             problems=problems,
             in_thread=deferToThread,
         )
-        self._disks = Disks(
+        self._disks = DiskProbe(
             clock,
             home,
             store,
-            more_places=servers.places,
-            freeing=parts.controller.freeing(home, Runner(reactor, clock), deferToThread),
+            more_locations=servers.write_locations,
+            cleanup=subsystems.controller.make_disk_cleanup(
+                home, Runner(reactor, clock), deferToThread
+            ),
             working=self._is_working,
             problems=problems,
             in_thread=deferToThread,
         )
         servers.is_disk_full = self._disks.is_full
-        self._processors = Processors(clock, programs, problems, self._is_working)
-        self.sources: dict[str, Source] = {
-            "the sites' responses": Errors(
+        self._processors = CpuProbe(clock, programs, problems, self._is_working)
+        self.sources: dict[str, ProblemSource] = {
+            "the sites' responses": HttpErrorProbe(
                 clock,
                 store,
-                parts.records.traffic,
+                subsystems.records.traffic,
                 asker,
                 problems,
-                fatalities=fatalities,
-                home_pages=parts.records.home_pages,
+                fatal_requests=fatalities,
+                home_pages=subsystems.records.home_pages,
             ),
-            "the sites' tables": Unready(
+            "the sites' tables": ReadinessProbe(
                 clock,
                 store,
-                parts.records.traffic,
-                parts.controller,
+                subsystems.records.traffic,
+                subsystems.controller,
                 problems,
-                masked=parts.state.masking.masked,
+                mask_secrets=subsystems.state.masker.masked,
             ),
-            "the apps' variables": UnsafeVariables(
-                store, parts.runtime.analyzer.of, parts.controller.machines.leads
+            "the apps' variables": UnsafeVariableSource(
+                store, subsystems.runtime.analyzer.of, subsystems.controller.machines.leads
             ),
-            "the sites' health": Health(clock, store, asker, problems),
-            "the workers' event loops": partial(spinning, programs),
-            "redirects": parts.network.loops,
-            "deployments": parts.control.interruptions,
+            "the sites' health": HealthPathProbe(clock, store, asker, problems),
+            "the workers' event loops": partial(stuck_worker_troubles, programs),
+            "redirects": subsystems.network.loops,
+            "deployments": subsystems.control.interruptions,
             "the database servers": servers,
             "the disks": self._disks,
-            "the memory": Memory(clock, programs, problems, self._is_working, parts.runtime.memory),
+            "the memory": MemoryProbe(
+                clock, programs, problems, self._is_working, subsystems.runtime.memory
+            ),
             "the processors": self._processors,
             "Python": interpreter_probe(clock),
         }
 
     def _program(self, name: str) -> NodeApp | None:
-        app = self._parts.runtime.monitor.apps.get(name)
+        app = self._subsystems.runtime.monitor.apps.get(name)
         return app if isinstance(app, NodeApp) else None
 
     def _is_working(self) -> bool:
-        return self._parts.controller.deployments.busy or self._parts.backups.is_busy
+        return self._subsystems.controller.deployments.busy or self._subsystems.backups.is_busy
 
     def usage(self) -> MachineUsage:
         return MachineUsage(

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from ood.common.rights import Right
+from ood.common.rights import ClusterLock
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.model.status import Remark
@@ -27,14 +27,14 @@ class RemoteRequest:
 class Placement(Protocol):
     """Decides which machine of a cluster executes a command for a site."""
 
-    def of_site(self, name: str) -> str | None:
+    def of_app(self, name: str) -> str | None:
         """Return a machine that runs an app; None if this one does.
 
         :raises UnavailableError: none of them responds.
         """
 
     def of_data(self, name: str) -> str | None:
-        """Like :meth:`of_site`, for the machine on which a site has to be deployed."""
+        """Like :meth:`of_app`, for the machine on which a site has to be deployed."""
 
     def check_here(self, name: str) -> None:
         """:raises OodError: an app doesn't run on this machine; names those that run it."""
@@ -43,7 +43,7 @@ class Placement(Protocol):
         """Whether this is the one machine that updates an app automatically."""
 
 
-class Relocation(Protocol):
+class RelocationChecks(Protocol):
     """Checks changes of the setting ``machines``."""
 
     def check_names(self, before: Sequence[str], after: Sequence[str]) -> None:
@@ -52,7 +52,7 @@ class Relocation(Protocol):
     async def check(self, name: str, before: App, after: App, *, overwrite: bool) -> list[str]:
         """Return warnings about the data that stays behind.
 
-        :raises UnsafeError: the app would start on a machine without its data.
+        :raises DataLossRiskError: the app would start on a machine without its data.
         """
 
     async def files_elsewhere(self, name: str, app: App) -> Mapping[str, Sequence[str]]:
@@ -72,17 +72,17 @@ class DeletedApps(Protocol):
     def machines(self, name: str) -> Sequence[str]: ...
 
 
-class Cluster(Protocol):
+class ClusterOperations(Protocol):
     """Performs the operations of ``Machines`` on all reachable machines of a cluster."""
 
     @property
     def placement(self) -> Placement: ...
     @property
-    def relocation(self) -> Relocation: ...
+    def relocation(self) -> RelocationChecks: ...
     @property
     def deleted(self) -> DeletedApps: ...
 
-    async def lock(self, name: str) -> Right:
+    async def lock(self, name: str) -> ClusterLock:
         """Acquire the right to change an app's releases and data."""
 
     async def until_member(self) -> None:

@@ -11,29 +11,29 @@ from collections.abc import Callable
 from zope.interface import implementer
 
 from ood.common.background import InThread
-from ood.common.home import Home
-from ood.control.apps.configuration import Configuration
-from ood.control.apps.creation import Creation
-from ood.control.apps.deletion import Deletion
+from ood.common.home import StateDirectory
+from ood.control.apps.configuration import ConfigCommands
+from ood.control.apps.creation import AppCreator
+from ood.control.apps.deletion import AppDeleter
 from ood.control.apps.lifecycle import AppLifecycle
 from ood.control.apps.releases import ReleaseCommands
-from ood.control.apps.serving import Serving
+from ood.control.apps.serving import ProxyCommands
 from ood.control.apps.statuses import AppStatuses
 from ood.control.apps.workers import WorkerCommands
-from ood.control.clones.copying import Copier
-from ood.control.databases.health import Verdicts
-from ood.control.dependencies import Parts
+from ood.control.clones.copying import Cloner
+from ood.control.databases.health import ReadinessChecker
+from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
-from ood.control.housekeeping.disk_cleanup import Freeing
-from ood.control.housekeeping.nodejs_versions import NodejsVersions
+from ood.control.housekeeping.disk_cleanup import DiskCleanup
+from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.housekeeping.service_upgrade import upgrade_if_idle
-from ood.control.housekeeping.snapshots import SnapshotAdmin
+from ood.control.housekeeping.snapshots import SnapshotCommands
 from ood.control.housekeeping.storage import StorageReports
 from ood.control.logs.reading import LogReader
 from ood.control.machines import Machines
 from ood.control.notifications import NotificationChannels
 from ood.interfaces import IController
-from ood.interfaces.data import IDatabases, ISiteData
+from ood.interfaces.data import IAppArchives, IDatabases
 from ood.model.data.backups import BackupStatus
 from ood.system.runner import Runner
 
@@ -47,32 +47,32 @@ class Controller:
     :ivar locked: excludes deployments of an app during a block.
     """
 
-    def __init__(self, parts: Parts) -> None:
-        self._parts = parts
-        self.machines = machines = Machines(parts)
-        self.is_switching = parts.sites.is_switching
-        self.deployments = deployments = Deployments(parts, machines)
+    def __init__(self, deps: Dependencies) -> None:
+        self._deps = deps
+        self.machines = machines = Machines(deps)
+        self.is_switching = deps.snapshots.is_switching
+        self.deployments = deployments = Deployments(deps, machines)
         self.locked, self.is_locked = deployments.locked, deployments.is_locked
-        self.snapshots = SnapshotAdmin(parts, machines, deployments)
-        self.nodes = nodes = NodejsVersions(parts, machines, deployments)
-        self.verdicts = verdicts = Verdicts(parts, machines)
-        self.settings = Configuration(parts, machines, deployments)
-        self._statuses = statuses = AppStatuses(parts, machines, verdicts)
+        self.snapshots = SnapshotCommands(deps, machines, deployments)
+        self.nodes = nodes = NodejsCommands(deps, machines, deployments)
+        self.readiness = readiness = ReadinessChecker(deps, machines)
+        self.settings = ConfigCommands(deps, machines, deployments)
+        self._statuses = statuses = AppStatuses(deps, machines, readiness)
         self._lifecycle = AppLifecycle(
-            parts, machines, deployments, nodes=nodes, verdicts=verdicts, statuses=statuses
+            deps, machines, deployments, nodes=nodes, readiness=readiness, statuses=statuses
         )
-        self.workers = WorkerCommands(parts, machines, deployments, nodes=nodes, statuses=statuses)
-        self.deletion = Deletion(
-            parts, machines, deployments, nodes=nodes, lifecycle=self._lifecycle
+        self.workers = WorkerCommands(deps, machines, deployments, nodes=nodes, statuses=statuses)
+        self.deletion = AppDeleter(
+            deps, machines, deployments, nodes=nodes, lifecycle=self._lifecycle
         )
         self.release_commands = ReleaseCommands(
-            parts,
+            deps,
             machines,
             deployments,
             nodes=nodes,
-            verdicts=verdicts,
+            readiness=readiness,
             statuses=statuses,
-            creation=Creation(parts, machines, deployments, self.settings),
+            creation=AppCreator(deps, machines, deployments, self.settings),
         )
         self._bind_app_commands()
         self._bind_release_commands()
@@ -80,7 +80,7 @@ class Controller:
         self._bind_service_commands()
 
     def _bind_app_commands(self) -> None:
-        serving = Serving(self._parts, self.machines, self._statuses)
+        commands = ProxyCommands(self._deps, self.machines, self._statuses)
         self.init = self.settings.add
         self.configure = self.settings.change
         self.delete = self.deletion.delete
@@ -90,21 +90,21 @@ class Controller:
         self.scale = self.workers.scale
         self.send_signal = self.workers.send_signal
         self.run_job = self.workers.run_job
-        self.maintenance = serving.maintenance
-        self.clear_cache = serving.clear_cache
+        self.maintenance = commands.set_maintenance
+        self.clear_cache = commands.clear_cache
 
     def _bind_release_commands(self) -> None:
         commands = self.release_commands
         self.init_from = commands.init_from
         self.deploy = commands.deploy
         self.plan = commands.plan
-        self.preview = commands.preview
+        self.preview = commands.dry_run_plans
         self.rollback = commands.rollback
         self.push_hook = commands.push_hook
         self.audit = commands.security.audit
 
     def _bind_queries(self) -> None:
-        logs = LogReader(self._parts)
+        logs = LogReader(self._deps)
         self.configuration = self.settings.show
         self.releases = self.deployments.listed
         self.copies = self.snapshots.listed
@@ -116,11 +116,11 @@ class Controller:
         self.follow = logs.follow
 
     def _bind_service_commands(self) -> None:
-        channels = NotificationChannels(self._parts)
+        channels = NotificationChannels(self._deps)
         self.reload = self.settings.reload
-        self.renew = lambda: upgrade_if_idle(self._parts, self.deployments)
-        self.obstacle = self._parts.obstacle
-        self.confinement = self._parts.confinement
+        self.renew = lambda: upgrade_if_idle(self._deps, self.deployments)
+        self.obstacle = self._deps.obstacle
+        self.confinement = self._deps.sandbox_status
         self.node_versions = self.nodes.listed
         self.update_node = self.nodes.update
         self.notify_targets = channels.listed
@@ -128,21 +128,25 @@ class Controller:
         self.remove_notify_target = channels.remove
         self.test_notifications = channels.test
 
-    def freeing(self, home: Home, runner: Runner, in_thread: InThread) -> Freeing:
-        return Freeing(
-            home, self._parts, self.deployments, self.nodes, runner=runner, in_thread=in_thread
+    def make_disk_cleanup(
+        self, home: StateDirectory, runner: Runner, in_thread: InThread
+    ) -> DiskCleanup:
+        return DiskCleanup(
+            home, self._deps, self.deployments, self.nodes, runner=runner, in_thread=in_thread
         )
 
-    def storage(
-        self, home: Home, runner: Runner, backups: Callable[[], BackupStatus]
+    def make_storage_reports(
+        self, home: StateDirectory, runner: Runner, backups: Callable[[], BackupStatus]
     ) -> StorageReports:
-        return StorageReports(home, self._parts, runner, is_locked=self.is_locked, backups=backups)
+        return StorageReports(home, self._deps, runner, is_locked=self.is_locked, backups=backups)
 
-    def copier(self, home: Home, sites: ISiteData, databases: IDatabases) -> Copier:
-        return Copier(
+    def make_cloner(
+        self, home: StateDirectory, archives: IAppArchives, databases: IDatabases
+    ) -> Cloner:
+        return Cloner(
             apps=home.apps,
-            parts=self._parts,
-            sites=sites,
+            deps=self._deps,
+            archives=archives,
             databases=databases,
             machines=self.machines,
             deployments=self.deployments,

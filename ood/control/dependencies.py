@@ -13,10 +13,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import InThread
-from ood.control.records.builds import Builds
-from ood.control.records.interruptions import Interruptions
-from ood.control.verification.first_start import FirstStart
-from ood.data.contents.guard.watch import Watch
+from ood.control.records.builds import BuildRecorder
+from ood.control.records.interruptions import InterruptedDeployments
+from ood.control.verification.first_start import FirstStartCheck
+from ood.data.contents.guard.watch import LossWatch
 from ood.detect.facts import Facts
 from ood.events import EventBus
 from ood.interfaces import (
@@ -24,27 +24,27 @@ from ood.interfaces import (
     IApps,
     IAudits,
     ICaches,
-    ICommands,
     ILogs,
     INodeVersions,
     INotifier,
     IReleases,
+    IRunningCommands,
     IStore,
 )
-from ood.interfaces.data import IDatabases, ISiteCopies
+from ood.interfaces.data import IAppSnapshots, IDatabases
 from ood.model.deployment.pushes import PushSecret
 from ood.model.document import App, Document
 from ood.model.monitoring.problems import Problem
-from ood.model.security.findings import Finding
-from ood.model.security.sandbox import ConfinementStatus
+from ood.model.security.findings import SecurityFinding
+from ood.model.security.sandbox import SandboxStatus
 from ood.model.status import AppCertificate
 
 
 @dataclass(frozen=True, kw_only=True)
-class Parts:
+class Dependencies:
     """The dependencies of commands. None has a default, which could turn a safeguard off.
 
-    :ivar access: the access logs.
+    :ivar access_logs: the access logs.
     :ivar nodes: provides versions of Node.
     :ivar clock: measures the duration of deployments.
     :ivar overrides: the service's options, which replace stored settings.
@@ -56,16 +56,16 @@ class Parts:
     :ivar certificate: returns an app's HTTPS state.
     :ivar caches: apps' stored responses.
     :ivar push_secret: returns the secrets of an app's webhook.
-    :ivar renew: replaces the service by the installed version of ood.
-    :ivar confinement: returns the sandbox features in effect.
+    :ivar upgrade: replaces the service by the installed version of ood.
+    :ivar sandbox_status: returns the sandbox features in effect.
     :ivar isolation_fault: returns why this server can't refuse outgoing connections.
-    :ivar sites: takes and restores snapshots.
+    :ivar snapshots: takes and restores snapshots.
     :ivar store_evidence: returns why several workers of an app would lose data.
     :ivar overlap_objection: returns why an app's use of files makes restarts stop it first.
     :ivar findings: each returns security findings about an app, from memory.
     :ivar problems: returns the problems that affect an app.
     :ivar facts: returns the result of an app's source analysis.
-    :ivar watch: begins to watch an app's tables; with exact counts if its flag is set.
+    :ivar watch_tables: begins to watch an app's tables; with exact counts if its flag is set.
     :ivar interruptions: records deployments while they run.
     :ivar building: surrounds an app's build, and notes the executables that stay among its data.
     """
@@ -73,7 +73,7 @@ class Parts:
     store: IStore
     apps: IApps
     logs: ILogs
-    access: ILogs
+    access_logs: ILogs
     releases: IReleases
     nodes: INodeVersions
     data: IAppData
@@ -85,33 +85,33 @@ class Parts:
     obstacle: Callable[[], str]
     events: EventBus
     notifier: INotifier
-    first_start: FirstStart
-    builds: Builds
+    first_start: FirstStartCheck
+    builds: BuildRecorder
     databases: IDatabases
     certificate: Callable[[str], AppCertificate | None]
     caches: ICaches
     push_secret: Callable[[str], PushSecret]
-    renew: Callable[[], Deferred[None]]
-    confinement: Callable[[], ConfinementStatus]
+    upgrade: Callable[[], Deferred[None]]
+    sandbox_status: Callable[[], SandboxStatus]
     isolation_fault: Callable[[], str]
-    sites: ISiteCopies
-    commands: ICommands
+    snapshots: IAppSnapshots
+    commands: IRunningCommands
     run_job: Callable[[str, str], Awaitable[None]]
     store_evidence: Callable[[str], str]
     overlap_objection: Callable[[str, App], str]
     audits: IAudits
-    findings: Sequence[Callable[[str], Iterable[Finding]]]
+    findings: Sequence[Callable[[str], Iterable[SecurityFinding]]]
     problems: Callable[[str], tuple[Problem, ...]]
     facts: Callable[[str, App], Awaitable[Facts]]
-    watch: Callable[[str, App, bool], Awaitable[Watch]]
-    interruptions: Interruptions
+    watch_tables: Callable[[str, App, bool], Awaitable[LossWatch]]
+    interruptions: InterruptedDeployments
     building: Callable[[str, Callable[[str], None]], AbstractAsyncContextManager[None]]
 
     async def change_app(self, name: str, *, must_last: bool = True, **values: Any) -> None:
         """Commit new values for attributes of an app; see :meth:`IStore.update`."""
-        await self.store.update(partial(changed, name=name, **values), must_last=must_last)
+        await self.store.update(partial(with_app_values, name=name, **values), must_last=must_last)
 
 
-def changed(document: Document, name: str, **values: Any) -> Document:
+def with_app_values(document: Document, name: str, **values: Any) -> Document:
     """Return ``document`` with new values for attributes of an app."""
     return document.with_app(name, msgspec.structs.replace(document.app(name), **values))

@@ -11,7 +11,7 @@ from functools import partial
 
 from twisted.logger import Logger
 
-from ood.api.tls import ClientsWithCertificates
+from ood.api.tls import MutualTlsOptions
 from ood.api.types import LOOPBACK
 from ood.errors import StartupError
 from ood.model.document import Settings
@@ -36,7 +36,7 @@ class ListeningSockets:
     http: list[socket.socket]
     https: list[socket.socket]
     api: socket.socket
-    api_tls: tuple[socket.socket, ClientsWithCertificates] | None
+    api_tls: tuple[socket.socket, MutualTlsOptions] | None
     api_tls_fault: str
 
 
@@ -89,9 +89,9 @@ def _bind_api(port: int) -> socket.socket:
         return sock
 
 
-def _bind_api_tls(settings: Settings) -> tuple[socket.socket, ClientsWithCertificates] | None:
+def _bind_api_tls(settings: Settings) -> tuple[socket.socket, MutualTlsOptions] | None:
     wanted = settings.api_tls
     if wanted is None:
         return None
-    context = ClientsWithCertificates(wanted)
+    context = MutualTlsOptions(wanted)
     return bind(wanted.host, wanted.port, what="the API (apiTls)"), context

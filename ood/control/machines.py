@@ -10,11 +10,11 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from ood.common.rights import check_rights, holding
-from ood.control.cluster import Cluster, RemoteRequest
-from ood.control.dependencies import Parts, changed
+from ood.common.rights import check_locks_held, hold_lock
+from ood.control.cluster import ClusterOperations, RemoteRequest
+from ood.control.dependencies import Dependencies, with_app_values
 from ood.errors import OodError
-from ood.model.copies import Gap
+from ood.model.copies import DataGap
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.model.status import Remark, WorkerStatus
@@ -23,7 +23,7 @@ from ood.model.values.node_versions import SYSTEM, NodeChoice
 T = TypeVar("T")
 
 
-def keeps_node(app: App) -> bool:
+def keeps_node_version(app: App) -> bool:
     """Whether an app runs a release on the Node that ood downloaded for it.
 
     Choosing again would change the major version under its native modules on the day that support
@@ -42,11 +42,11 @@ class Machines:
     :ivar fault: why this machine can't take part in its cluster; normally empty.
     """
 
-    def __init__(self, parts: Parts) -> None:
-        self._store, self._apps = parts.store, parts.apps
-        self._releases, self._data, self._nodes = parts.releases, parts.data, parts.nodes
-        self._caches = parts.caches
-        self.cluster: Cluster | None = None
+    def __init__(self, deps: Dependencies) -> None:
+        self._store, self._apps = deps.store, deps.apps
+        self._releases, self._data, self._nodes = deps.releases, deps.data, deps.nodes
+        self._caches = deps.caches
+        self.cluster: ClusterOperations | None = None
         self.fault = ""
 
     # -- on all machines
@@ -78,7 +78,7 @@ class Machines:
             await self.restart_here(name, candidate, verification)
         else:
             if candidate not in (None, self._store.document.apps.get(name)):
-                check_rights()
+                check_locks_held()
             await self.cluster.restart(name, candidate, verification)
             app = self._store.document.apps.get(name)
             if candidate is None and app is not None and app.cache:
@@ -96,7 +96,9 @@ class Machines:
             verification = Verification.COMPARE if verify else Verification.SKIP
             await self.restart(name, candidate, verification)
         if is_new:
-            await self._store.update(lambda document: changed(document, name, node_choice=node))
+            await self._store.update(
+                lambda document: with_app_values(document, name, node_choice=node)
+            )
 
     async def send_signal(self, name: str, signal: str) -> None:
         """Send a signal to the app's program in each worker.
@@ -122,19 +124,19 @@ class Machines:
         """
         return () if self.cluster is None else await self.cluster.prepare(name, app, warn)
 
-    async def agree(self, name: str) -> None:
+    async def wait_for_peers(self, name: str) -> None:
         """Wait until other machines have the document that describes what they run."""
         if self.cluster is not None:
             with suppress(OodError):  # a machine that can't start the app now ran it a moment ago
                 await self.cluster.settled(name, again=False, now=False)
 
     @asynccontextmanager
-    async def alone(self, name: str) -> AsyncIterator[None]:
+    async def cluster_lock(self, name: str) -> AsyncIterator[None]:
         """Lock an app's releases on other machines; see :mod:`ood.common.rights`.
 
         :raises ConflictError: another machine already holds the lock.
         """
-        with nullcontext() if self.cluster is None else holding(await self.cluster.lock(name)):
+        with nullcontext() if self.cluster is None else hold_lock(await self.cluster.lock(name)):
             yield
 
     async def until_member(self) -> None:
@@ -161,7 +163,7 @@ class Machines:
         """Return the machines that run ood 0.1, beside which no later setting can be stored."""
         return () if self.cluster is None else self.cluster.outdated()
 
-    def missed(self, name: str) -> Sequence[str | Remark]:
+    def unreached(self, name: str) -> Sequence[str | Remark]:
         """Return the machines that a command didn't reach."""
         return () if self.cluster is None else self.cluster.missed(name)
 
@@ -179,7 +181,7 @@ class Machines:
     async def provide_node(self, name: str, app: App) -> NodeChoice | None:
         """Like :meth:`choose_node`, but a release keeps its Node if that is still installed."""
         version = app.node_version()
-        if not keeps_node(app) or version not in self._nodes.present():
+        if not keeps_node_version(app) or version not in self._nodes.present():
             return await self.choose_node(name, app)
         await self.choose_node(name, msgspec.structs.replace(app, node=version))  # checks nodeArgs
         return app.node_choice
@@ -253,11 +255,11 @@ class Machines:
             keeps_data = app.is_program and not purge
             await self.cluster.deleted.record(name, app.machines if keeps_data else ())
 
-    def of_deleted(self, name: str) -> Sequence[str]:
+    def of_deleted_app(self, name: str) -> Sequence[str]:
         """Return the machines to which a deleted app was pinned, and which may have its data."""
         return () if self.cluster is None else self.cluster.deleted.machines(name)
 
-    def spreads(self, app: App) -> bool:
+    def may_run_on_several(self, app: App) -> bool:
         """Whether an app may run on several machines."""
         return self.cluster is not None and len(app.machines) != 1
 
@@ -280,13 +282,13 @@ class Machines:
     ) -> T:
         """Execute one app's share of a command for several, which may run on different machines.
 
-        Commands for a single app arrive on its machine; see :class:`~ood.api.operation.Place`.
+        Commands for a single app arrive on its machine; see :class:`~ood.api.operation.RunsOn`.
 
         :param here: executes it locally.
         :param request: the equivalent request to another machine.
         :param response_type: the type of that machine's response.
         """
-        machine = None if self.cluster is None else self.cluster.placement.of_site(name)
+        machine = None if self.cluster is None else self.cluster.placement.of_app(name)
         if machine is None:
             return await here()
         return msgspec.convert(await self.ask(machine, request), response_type)
@@ -304,7 +306,7 @@ class Machines:
         if self.cluster is not None:
             self.cluster.placement.check_here(name)
 
-    def of_data(self, name: str) -> str | None:
+    def deployment_machine(self, name: str) -> str | None:
         """Return the machine on which a site has to be deployed; None for this one."""
         return None if self.cluster is None else self.cluster.placement.of_data(name)
 
@@ -333,14 +335,14 @@ class Machines:
         """Whether this is the one machine that updates an app automatically."""
         return self.cluster is None or self.cluster.placement.updates_here(name)
 
-    async def files_elsewhere(self, name: str) -> list[Gap]:
+    async def files_elsewhere(self, name: str) -> list[DataGap]:
         """Return an app's files on other machines, which replacing its data here doesn't reach."""
         app = self._store.document.apps.get(name)
         if self.cluster is None or app is None:
             return []
         found = await self.cluster.relocation.files_elsewhere(name, app)
         return [
-            Gap(
+            DataGap(
                 app=name,
                 text=f"its files on {machine} ({', '.join(paths)}), which stay as they are",
                 hint=f"to run it on one server: ood config -a {quote(name)} -s machines NAME",

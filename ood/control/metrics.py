@@ -12,9 +12,9 @@ from ood.model.data.backups import TROUBLES, BackupStatus
 from ood.model.monitoring.problems import Problem
 from ood.model.security.findings import FINDING_KINDS
 from ood.model.status import AppStatus, CacheStatus, JobStatus, UpstreamStatus, WorkerStatus
-from ood.proxy.ipc.messages import Totals
+from ood.proxy.ipc.messages import ProxyTotals
 from ood.traffic.histogram import BOUNDS_MS
-from ood.traffic.traffic import HANDED, RequestCounts, Traffic
+from ood.traffic.traffic import HANDOFF, RequestCounts, Traffic
 
 
 def app_metrics(statuses: Iterable[AppStatus]) -> list[Metric]:
@@ -126,7 +126,7 @@ def _one_per_instance(workers: Iterable[WorkerStatus]) -> list[WorkerStatus]:
     return list(chosen.values())
 
 
-def proxy_metrics(counters: Totals) -> list[Metric]:
+def proxy_metrics(counters: ProxyTotals) -> list[Metric]:
     totals = {
         "connections": ("Client connections accepted.", counters.connections),
         "handed_off": ("Connections handed off to workers.", counters.handed_off),
@@ -153,7 +153,7 @@ def proxy_metrics(counters: Totals) -> list[Metric]:
     return metrics
 
 
-def tls_metrics(counters: Totals) -> list[Metric]:
+def tls_metrics(counters: ProxyTotals) -> list[Metric]:
     metrics = [
         Metric("ood_tls_handshakes", "Complete handshakes.", count, {"version": word}, total=True)
         for word, count in sorted(counters.handshakes.items())
@@ -224,12 +224,12 @@ def problem_metrics(problems: Sequence[Problem]) -> list[Metric]:
 def traffic_metrics(traffic: Traffic) -> list[Metric | Histogram]:
     """Return metrics of all apps' requests, by how they were transferred."""
     metrics: list[Metric | Histogram] = []
-    for entry in traffic.every():
+    for entry in traffic.all_apps():
         proxied = {"app": entry.app, "via": "proxied"}
         metrics.append(Metric(IN_FLIGHT, IN_FLIGHT_DOC, entry.in_flight, proxied))
         for via, tally in sorted(entry.tallies.items()):
             labels = {"app": entry.app, "via": via}
-            if via == HANDED:
+            if via == HANDOFF:
                 metrics.append(Metric(IN_FLIGHT, IN_FLIGHT_DOC, tally.in_flight, labels))
             metrics += _tally_metrics(tally, labels)
     metrics += [
@@ -240,7 +240,7 @@ def traffic_metrics(traffic: Traffic) -> list[Metric | Histogram]:
             {"app": one.app},
             total=True,
         )
-        for one in traffic.every()
+        for one in traffic.all_apps()
         if one.log is not None and one.log.lost
     ]
     return metrics

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
 from ood.common.background import deferred
-from ood.control.dependencies import Parts
+from ood.control.dependencies import Dependencies
 from ood.errors import (
     Fault,
     InvalidError,
@@ -18,10 +18,10 @@ from ood.errors import (
     NotFoundError,
     OodError,
 )
-from ood.interfaces import Notified
+from ood.interfaces import NotificationResult
 from ood.model.document import Document
 from ood.model.monitoring.mail import SMTP
-from ood.model.monitoring.notify import ATTENTION, NotifyTarget, TargetStatus, status_of
+from ood.model.monitoring.notify import ATTENTION, NotifyTarget, TargetStatus, target_status
 from ood.model.schema import changed_settings
 from ood.notify.senders import has_apprise
 
@@ -49,13 +49,13 @@ def _check_mail_server(values: Mapping[str, Any]) -> None:
 
 
 class NotificationChannels:
-    def __init__(self, parts: Parts) -> None:
-        self._store, self._notifier = parts.store, parts.notifier
+    def __init__(self, deps: Dependencies) -> None:
+        self._store, self._notifier = deps.store, deps.notifier
 
     def listed(self) -> list[TargetStatus]:
         return self._notifier.statuses()
 
-    def test(self) -> Deferred[list[Notified]]:
+    def test(self) -> Deferred[list[NotificationResult]]:
         return self._notifier.test()
 
     @deferred
@@ -76,7 +76,7 @@ class NotificationChannels:
         if reason := (await self._notifier.test_target(target)).error:
             raise UndeliveredError(f"the test failed, so {target.shown} was not added: {reason}")
         await self._store.update(lambda current: _with_target(current, target))
-        return status_of(target)
+        return target_status(target)
 
     @deferred
     async def remove(self, id_: str) -> None:

@@ -23,7 +23,7 @@ from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
 from ood.interfaces import IStore
 from ood.model.deployment.previews import BranchEvent, branch_events
 from ood.model.deployment.pushes import Push, PushHook, PushSecret, is_signed, may_be_git, read_push
-from ood.model.deployment.release import HELD_BACK, OnStep, Order, PushOrder, Step
+from ood.model.deployment.release import HELD_BACK, DeployOrder, OnStep, PushOrder, Step
 from ood.model.document import App
 from ood.model.monitoring.actions import PUSH, Actor
 from ood.model.status import AppStatus
@@ -33,10 +33,10 @@ BUSY_SECONDS = 5.0
 BUSY_TRIES_MAX = 720
 """Enough retries for an hour: no deployment takes longer."""
 
-Deploy = Callable[[str, Order, OnStep], "Deferred[AppStatus]"]
+Deploy = Callable[[str, DeployOrder, OnStep], "Deferred[AppStatus]"]
 
 
-class OtherMachines(Protocol):
+class ClusterWebhooks(Protocol):
     """The webhooks of a cluster."""
 
     def secrets(self, app: str) -> Sequence[PushSecret]:
@@ -63,7 +63,7 @@ class PushHooks(Service):
     :ivar others: None if there is only this machine.
     """
 
-    others: OtherMachines | None = None
+    others: ClusterWebhooks | None = None
 
     def __init__(
         self,
@@ -103,7 +103,7 @@ class PushHooks(Service):
             if app.has_webhook
         }
 
-    async def renewed(self, app: str) -> None:
+    async def announce_rotation(self, app: str) -> None:
         """Tell other machines of a webhook's new secret."""
         if self.others is not None:
             await self.others.renewed(app)
@@ -130,7 +130,7 @@ class PushHooks(Service):
             return HTTPStatus.OK, "This is not a push to a branch with a preview: nothing to do."
         if not push.refs:
             return HTTPStatus.OK, "This is not a push to a branch or tag: nothing to do."
-        moved = push.moving(found.ref)
+        moved = push.followed_refs(found.ref)
         if not moved:
             followed = found.ref or push.default or "the default branch"
             return HTTPStatus.OK, f"{app} runs {followed}: nothing to do."
@@ -230,7 +230,7 @@ def _accepted(app: str) -> tuple[int, str]:
     return HTTPStatus.ACCEPTED, f"{text} To wait for the result, see: ood help ci"
 
 
-def push_hook(secret: PushSecret, name: str, app: App, urls: Sequence[str]) -> PushHook:
+def webhook_config(secret: PushSecret, name: str, app: App, urls: Sequence[str]) -> PushHook:
     """Return the configuration for the webhook of an app's repository.
 
     :param urls: the app's addresses.

@@ -16,23 +16,23 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 
 from ood.common.paths import APPS_DIRECTORY, TOKEN_FILE
-from ood.control.settings.provenance import with_tight_guards
-from ood.control.settings.users import with_users
+from ood.control.settings.provenance import tighten_access_rules
+from ood.control.settings.users import with_default_users
 from ood.data.appdata.users import home_of
-from ood.data.core.usernames import choose
+from ood.data.core.usernames import choose_username
 from ood.errors import OodError
 from ood.model.conflicts import check_listeners
 from ood.model.deployment.release import data_directory
 from ood.model.document import Document, Settings
 from ood.model.schema import changed_settings
-from ood.store.file import FileStore, WorkingDocument
+from ood.store.file import FileStore, LastGoodDocument
 
 log = Logger()
 T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class Started(Generic[T]):
+class StartupResult(Generic[T]):
     """Result of the start.
 
     :ivar settings: the effective settings.
@@ -46,25 +46,25 @@ class Started(Generic[T]):
 
 def start_with_document(
     home: Path, overrides: Mapping[str, int], listen: Callable[[Settings], T]
-) -> Started[T]:
+) -> StartupResult[T]:
     """Open the store of ``home`` and bind its ports.
 
     :param overrides: command line options that replace settings, by their key.
     :param listen: binds every port of the settings, or raises and keeps none.
     :raises OodError: neither the file's document nor an earlier one works.
     """
-    working = WorkingDocument(home).read()
+    working = LastGoodDocument(home).read()
     is_new = working is None and not (home / TOKEN_FILE).exists()
     apps = str((home / APPS_DIRECTORY).resolve())
 
     def complete(before: Document, document: Document) -> Document:
-        return with_users(
+        return with_default_users(
             before,
-            with_tight_guards(document),
-            lambda name: choose(name, data_directory(apps, name), home_of)[0],
+            tighten_access_rules(document),
+            lambda name: choose_username(name, data_directory(apps, name), home_of)[0],
         )
 
-    def start(instead: Document | None) -> Started[T]:
+    def start(instead: Document | None) -> StartupResult[T]:
         store = FileStore(
             home,
             deferToThread,
@@ -74,7 +74,7 @@ def start_with_document(
         )
         settings = changed_settings(store.document.settings, overrides)
         check_listeners(settings, root=os.geteuid() == 0)
-        return Started(store, settings, listen(settings))
+        return StartupResult(store, settings, listen(settings))
 
     try:
         return start(None)

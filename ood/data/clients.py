@@ -13,10 +13,10 @@ from typing import Any, BinaryIO
 from twisted.internet.interfaces import IReactorTime
 from zope.interface import Interface
 
-from ood.common.clock import watched
-from ood.common.descriptors import file_with
-from ood.common.progress import metered
-from ood.common.reporting import added_to
+from ood.common.clock import run_with_checks
+from ood.common.descriptors import create_memfd
+from ood.common.progress import track_progress
+from ood.common.reporting import append_error_to
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.common.waiting import Waiters
 from ood.errors import ConflictError, NotFoundError, OodError, WorkerError
@@ -45,7 +45,7 @@ UNPRIVILEGED = "nobody"
 """User for clients of a site that runs as root, and of temporary databases."""
 
 
-def unprivileged() -> struct_passwd | None:
+def unprivileged_user() -> struct_passwd | None:
     """Return the user for unprivileged programs; None if this process isn't privileged."""
     return getpwnam(UNPRIVILEGED) if os.geteuid() == 0 else None
 
@@ -54,29 +54,29 @@ def client_user(login: Login) -> struct_passwd | None:
     """Return the user that runs a database's client programs; None if ood isn't root."""
     if os.geteuid() == 0 and login.system_user:
         with suppress(WorkerError):  # the user has been removed
-            account = accounts.find(login.system_user, None)
+            account = accounts.find_account(login.system_user, None)
             if account.uid != 0:
                 return getpwnam(account.name)
-    return unprivileged()
+    return unprivileged_user()
 
 
 def account_of(user: struct_passwd | None) -> accounts.SystemUser:
     """Return the account of a client's user; None means the service's."""
-    return accounts.find(None if user is None else user.pw_name, None)
+    return accounts.find_account(None if user is None else user.pw_name, None)
 
 
 @asynccontextmanager
-async def undoing(undo: Callable[[], Awaitable[None]], failure: str) -> AsyncIterator[None]:
+async def undo_on_failure(undo: Callable[[], Awaitable[None]], failure: str) -> AsyncIterator[None]:
     """Call ``undo`` if the block fails. If that fails too, add ``failure`` to the block's error."""
     try:
         yield
     except BaseException as error:
-        with added_to(error, failure):
+        with append_error_to(error, failure):
             await undo()
         raise
 
 
-class Clients:
+class ClientRunner:
     """:param clock: for timeouts; None means the reactor."""
 
     def __init__(self, reactor: Any, clock: IReactorTime | None = None) -> None:
@@ -113,7 +113,7 @@ class Clients:
         process.output = received
         account = account_of(user)
         if user is not None and user.pw_gid != account.gid:
-            account = accounts.find(user.pw_name, str(user.pw_gid))
+            account = accounts.find_account(user.pw_name, str(user.pw_gid))
         command = ResolvedCommand((*_pdeathsig(), *program.arguments), "/", account)
         env = {**SYSTEM_ENVIRONMENT, **program.env}
         with ExitStack() as stack:
@@ -176,7 +176,7 @@ class Clients:
         self, program: ClientProgram, path: Path, *, user: struct_passwd | None = None
     ) -> None:
         """Like :meth:`dump`, into a new file."""
-        with new_dump(path) as output:
+        with create_dump_file(path) as output:
             await self.dump(program, output, user, lambda: os.fstat(output).st_size)
 
     async def dump(
@@ -188,9 +188,9 @@ class Clients:
     ) -> None:
         """Run a program that writes to a descriptor, for as long as ``written()`` grows.
 
-        :param user: user of the program; None means :func:`unprivileged`.
+        :param user: user of the program; None means :func:`unprivileged_user`.
         """
-        work = self.run(program, user=user or unprivileged(), stdout=output)
+        work = self.run(program, user=user or unprivileged_user(), stdout=output)
         await self._unless_stalled(program, work, STALLED_SECONDS, written)
 
     async def _unless_stalled(
@@ -216,7 +216,7 @@ class Clients:
                     "check that the server responds, and that no transaction keeps a table locked",
                 )
 
-        return await watched(self.clock, seconds, check, work)
+        return await run_with_checks(self.clock, seconds, check, work)
 
 
 async def _wait(process: RootProcess) -> None:
@@ -250,7 +250,7 @@ def _failure(name: str, process: RootProcess, stderr: bytearray) -> DatabaseErro
 @contextmanager
 def _private_file(content: str, user: struct_passwd | None) -> Iterator[int]:
     """Open an unnamed file that only ``user`` can read."""
-    descriptor = file_with(content.encode())
+    descriptor = create_memfd(content.encode())
     try:
         os.fchmod(descriptor, 0o600)
         if user is not None:
@@ -260,7 +260,7 @@ def _private_file(content: str, user: struct_passwd | None) -> Iterator[int]:
         os.close(descriptor)
 
 
-class IInspectingEngine(Interface):
+class IDumpCommandEngine(Interface):
     """An engine whose dump's command depends on what a database has."""
 
     def dump_command(login: Login) -> Awaitable[ClientProgram]:
@@ -274,22 +274,22 @@ class IEmptyingEngine(Interface):
         """Remove all that a load would replace."""
 
 
-class IIdentifyingEngine(Interface):
+class IServerIdentityEngine(Interface):
     """An engine that can tell servers apart that have the same address on different machines."""
 
     def server(login: Login) -> Awaitable[str]:
         """Return what identifies the server of a database."""
 
 
-async def server_of(engine: object, login: Login) -> str:
+async def server_identity(engine: object, login: Login) -> str:
     """Return what identifies the server of a database; empty if it doesn't tell."""
-    if IIdentifyingEngine.providedBy(engine):
+    if IServerIdentityEngine.providedBy(engine):
         with suppress(DatabaseError):
-            return await IIdentifyingEngine(engine).server(login)
+            return await IServerIdentityEngine(engine).server(login)
     return ""
 
 
-class IProbingEngine(Interface):
+class IPrivilegeCheckEngine(Interface):
     """An engine that empties an external database before it can tell whether a load works."""
 
     def check_privileges(login: Login) -> Awaitable[None]:
@@ -309,11 +309,11 @@ class DatabaseError(OodError):
     ended: CommandResult | None = None
 
 
-class UncertainError(DatabaseError):
+class InterruptedLoadError(DatabaseError):
     """A load was cut off, and its transaction may have been committed."""
 
 
-class TakenError(ConflictError):
+class DatabaseExistsError(ConflictError):
     """A database or user with this name exists already."""
 
 
@@ -322,7 +322,7 @@ class NotLoadableError(ConflictError):
 
 
 @contextmanager
-def new_dump(path: Path) -> Iterator[int]:
+def create_dump_file(path: Path) -> Iterator[int]:
     """Create a file that only ood's user can read."""
     file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
@@ -344,5 +344,5 @@ def open_dump(path: Path, task: str = "reading the dump") -> Iterator[BinaryIO]:
     except OSError as error:
         raise NotFoundError(f"can't read {path}: {error.strerror}") from None
     size = os.fstat(file.fileno()).st_size
-    with file, metered(task, total_bytes=size, poll=file.raw.tell):
+    with file, track_progress(task, total_bytes=size, poll=file.raw.tell):
         yield file

@@ -20,12 +20,19 @@ from zope.interface import implementer
 
 from ood.common.atomic import replace_file
 from ood.common.background import Background, deferred
-from ood.data.clients import TakenError, undoing
-from ood.data.core.external_data import uses
-from ood.data.instances import Engines, Makers, generation
-from ood.data.logins import PASSWORD_BYTES, includes, may_be_same, namesake, url_of, with_saved_name
+from ood.data.clients import DatabaseExistsError, undo_on_failure
+from ood.data.core.external_data import uses_database
+from ood.data.instances import EngineFactories, EngineRegistry, clone_generation
+from ood.data.logins import (
+    PASSWORD_BYTES,
+    conflicting_name,
+    includes_database,
+    may_be_same_database,
+    url_of,
+    with_saved_name,
+)
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
-from ood.interfaces.data import IDatabaseEngine, IDatabases, IRenewingEngine
+from ood.interfaces.data import IDatabaseEngine, IDatabases, IPasswordRotationEngine
 from ood.model.document import App
 from ood.model.logins import Login
 
@@ -33,7 +40,7 @@ SCRATCH = "ood-check"
 """Prefix of the names of temporary databases."""
 SCRATCH_RANDOM_BYTES = 4
 """Makes their names unique, even in a server that several installations of ood share."""
-DUMPING = {"postgres": "sudo -u postgres pg_dump", "mariadb": "sudo mariadb-dump --routines"}
+DUMP_COMMANDS = {"postgres": "sudo -u postgres pg_dump", "mariadb": "sudo mariadb-dump --routines"}
 """Commands with which an administrator dumps any database of Debian's servers."""
 
 
@@ -82,7 +89,7 @@ class RemoteDatabases(Protocol):
 @implementer(IDatabases)
 class Databases(Service):
     """:param path: file with all logins.
-    :param servers: as for :class:`~ood.data.instances.Engines`, as is ``find_engines``.
+    :param servers: as for :class:`~ood.data.instances.EngineRegistry`, as is ``find_engines``.
     :param apps: returns the sites' settings.
     :raises StartupError: the file can't be read.
     :ivar others: None if there is only this machine.
@@ -94,14 +101,14 @@ class Databases(Service):
         self,
         path: Path,
         servers: Path,
-        find_engines: Callable[[], Makers],
+        find_engines: Callable[[], EngineFactories],
         apps: Callable[[], Mapping[str, App]] = dict,
     ) -> None:
         self._apps = apps
         self._in_use: set[Login] = set()
         self._successors: dict[str, Login] = {}
         self._path = path
-        self._engines = Engines(servers, find_engines, lambda: self.changed())  # noqa: PLW0108 - set later
+        self._engines = EngineRegistry(servers, find_engines, lambda: self.changed())  # noqa: PLW0108 - set later
         self._lock = DeferredLock()
         self._background = Background()
         self._known = _Record()
@@ -168,7 +175,7 @@ class Databases(Service):
 
         :raises OodError: its server isn't running.
         """
-        if any(may_be_same(login, other) for other in self._needed()):
+        if any(may_be_same_database(login, other) for other in self._needed()):
             return False
         if login in self._known.temporary:
             return True
@@ -186,14 +193,14 @@ class Databases(Service):
     def of(self, app: str) -> Sequence[Login]:
         remote = {one.login.engine for one in self.remote(app)}
         logins = (login for login in self.stored(app) if login.engine not in remote)
-        return [self.for_site(app, login) for login in logins]
+        return [self.with_app_user(app, login) for login in logins]
 
-    def for_site(self, app: str, login: Login) -> Login:
+    def with_app_user(self, app: str, login: Login) -> Login:
         """Return a login whose client programs run as a site's user."""
-        site = self._apps().get(app)
-        if site is None or not site.user:
+        settings = self._apps().get(app)
+        if settings is None or not settings.user:
             return login
-        return replace(login, system_user=site.user)
+        return replace(login, system_user=settings.user)
 
     def stored(self, app: str) -> Sequence[Login]:
         """Like :meth:`of`, but include databases that another machine has just replaced."""
@@ -227,20 +234,20 @@ class Databases(Service):
                 await self._create(login, temporary=False)
                 self._finish(login, app)
             await self._announce(app, engine)
-            return self.for_site(app, login)
+            return self.with_app_user(app, login)
 
     def remarks(self, app: str, login: Login) -> Sequence[str]:
-        taken = "" if login.external or login.instance else namesake(app, login.database)
+        taken = "" if login.external or login.instance else conflicting_name(app, login.database)
         if not taken or any(
             (other.engine, other.database) == (login.engine, taken) for other in self._all()
         ):
             return ()
         title = self.engine(login.engine).title
         text = f"{title} already has a database or user {taken}, which ood doesn't manage"
-        if login.engine not in DUMPING:
+        if login.engine not in DUMP_COMMANDS:
             return (text,)
         loading = f"ood database load {quote(app)} - --engine {quote(login.engine)} --yes"
-        return (f"{text}; to copy its content: {DUMPING[login.engine]} {taken} | {loading}",)
+        return (f"{text}; to copy its content: {DUMP_COMMANDS[login.engine]} {taken} | {loading}",)
 
     async def _announce(self, app: str, engine: str) -> None:
         if self.others is not None:
@@ -278,8 +285,12 @@ class Databases(Service):
         if not (clone_of and self._engines.is_shared(engine)):
             return await self.engine(engine).login(wanted)
         original = next((login for login in self.of(clone_of) if login.engine == engine), None)
-        async with undoing(self._drop_unfinished, "can't stop the database server for clones"):
-            name = await self._engines.prepare(engine, original, generation(self._apps(), clone_of))
+        async with undo_on_failure(
+            self._drop_unfinished, "can't stop the database server for clones"
+        ):
+            name = await self._engines.prepare(
+                engine, original, clone_generation(self._apps(), clone_of)
+            )
             login = await self._engines.instance(engine, name).login(wanted)
         return replace(login, instance=name)
 
@@ -291,7 +302,7 @@ class Databases(Service):
             self._write(replace(known, unfinished=(*known.unfinished, login)))
         try:
             await self.engine_of(login).create(login)
-        except TakenError:
+        except DatabaseExistsError:
             self._finish(login)
             raise
         except OodError:
@@ -323,7 +334,7 @@ class Databases(Service):
         own = filter(None, (*logins, self._successors.get(app)))
         return {port for login in own if not login.external for port in self._engines.ports(login)}
 
-    def kinds(self) -> list[str]:
+    def engine_names(self) -> list[str]:
         """Return the names of all engines."""
         return sorted(self._engines.makers)
 
@@ -338,7 +349,7 @@ class Databases(Service):
     def withheld_passwords(self, original: str) -> set[str]:
         apps, names = self._apps(), [original]
         for name in names:  # it grows meanwhile
-            related = {part for part in apps if apps[part].part_of == name}
+            related = {component for component in apps if apps[component].part_of == name}
             if name in apps:
                 related.update(filter(None, (apps[name].clone_of, apps[name].part_of)))
             names += related - {*names}
@@ -351,8 +362,8 @@ class Databases(Service):
 
     def movable(self, app: str) -> list[Login]:
         """Return an app's databases whose engines have separate instances for clones."""
-        site = self._apps().get(app)
-        own = self.of(app) if site and site.is_program else ()
+        settings = self._apps().get(app)
+        own = self.of(app) if settings and settings.is_program else ()
         return [one for one in own if not one.external and self._engines.is_shared(one.engine)]
 
     def misplaced(self, app: str) -> Sequence[Login]:
@@ -377,7 +388,7 @@ class Databases(Service):
         try:
             self._successors[app] = new
             self.changed()
-            yield self.for_site(app, new) if moves else None
+            yield self.with_app_user(app, new) if moves else None
         finally:
             del self._successors[app]
             await self.discard(new)
@@ -392,9 +403,10 @@ class Databases(Service):
     def sharing(self, app: str, login: Login) -> list[str]:
         return [
             name
-            for name, site in sorted(self._apps().items())
+            for name, settings in sorted(self._apps().items())
             if name != app
-            if uses(site.env, login) or any(includes(login, other) for other in self.stored(name))
+            if uses_database(settings.env, login)
+            or any(includes_database(login, other) for other in self.stored(name))
         ]
 
     async def remove(self, app: str, engine: str | None = None) -> None:
@@ -431,7 +443,7 @@ class Databases(Service):
         others = {name: v for name, v in self._known.apps.items() if name != app}
         return {**others, app: remaining} if remaining else others
 
-    async def renew_password(self, app: str, name: str) -> str:
+    async def rotate_password(self, app: str, name: str) -> str:
         """Give a site's own database a new password, also for sites that share it; return that.
 
         :raises OodError: it has the previous one, unless its server failed meanwhile.
@@ -439,21 +451,24 @@ class Databases(Service):
         async with self._lock:
             old = self._known.apps[app][name]
             engine = self.engine_of(old)
-            if not IRenewingEngine.providedBy(engine):
+            if not IPasswordRotationEngine.providedBy(engine):
                 raise ConflictError(f"ood can't change passwords in {engine.title}")
-            server, password = IRenewingEngine(engine), secrets.token_urlsafe(PASSWORD_BYTES)
+            server, password = (
+                IPasswordRotationEngine(engine),
+                secrets.token_urlsafe(PASSWORD_BYTES),
+            )
 
-            def renewed(login: Login) -> Login:
+            def rotated(login: Login) -> Login:
                 is_old = login.password == old.password
                 return replace(login, password=password) if is_old else login
 
             failure = f"can't restore the previous {engine.title} password of {app}"
-            async with undoing(lambda: server.set_password(old), failure):
-                await server.set_password(renewed(old))
-                await engine.check(self.for_site(app, renewed(old)))
+            async with undo_on_failure(lambda: server.set_password(old), failure):
+                await server.set_password(rotated(old))
+                await engine.check(self.with_app_user(app, rotated(old)))
                 apps = {
-                    site: {kind: renewed(login) for kind, login in logins.items()}
-                    for site, logins in self._known.apps.items()
+                    owner: {kind: rotated(login) for kind, login in logins.items()}
+                    for owner, logins in self._known.apps.items()
                 }
                 self._write(replace(self._known, apps=apps))
             with suppress(UnavailableError):  # other machines are notified later

@@ -15,7 +15,7 @@ ErrorType = Callable[[str, str], Exception]
 """Creates an error from a message and a hint."""
 
 
-def standard_input(error: ErrorType) -> IO[bytes]:
+def decompressed_stdin(error: ErrorType) -> IO[bytes]:
     """Return the plain dump on the standard input.
 
     :param error: raised by a read if a compressed dump is damaged or cut off.

@@ -12,7 +12,7 @@ from pwd import struct_passwd
 from twisted.internet.defer import CancelledError, Deferred
 from zope.interface import Interface
 
-from ood.data.clients import Clients, DatabaseError, new_dump
+from ood.data.clients import ClientRunner, DatabaseError, create_dump_file
 from ood.data.relayprogram import COUNT_BYTES, PROGRAM, RelayRequest
 from ood.model.data.dumps import COMPRESSED, DumpOptions
 from ood.model.logins import ClientProgram, Login
@@ -23,7 +23,7 @@ from ood.system.subprograms import memory_file
 PipeEnd = Callable[[int], Awaitable[None]]
 
 
-class IPipingEngine(Interface):
+class IDumpStreamingEngine(Interface):
     """An engine that supports :class:`DumpOptions`, and loads compressed dumps."""
 
     def dump_into(login: Login, output: DumpOutput) -> Awaitable[Sequence[str]]:
@@ -58,7 +58,7 @@ class DumpOutput:
 
     async def write(
         self,
-        clients: Clients,
+        clients: ClientRunner,
         program: ClientProgram,
         user: struct_passwd | None,
         *,
@@ -74,18 +74,18 @@ class DumpOutput:
         if streams and self.options.sink is not None:
             await _piped(relay, partial(self.options.sink, file))
         elif self.options.compressed:
-            with new_dump(file) as target:
+            with create_dump_file(file) as target:
                 await relay(target)
         else:
             await clients.dump_to(program, file, user=user)
 
     async def _relay(
-        self, clients: Clients, program: ClientProgram, user: struct_passwd | None, target: int
+        self, clients: ClientRunner, program: ClientProgram, user: struct_passwd | None, target: int
     ) -> None:
         async def read(pipe: int) -> None:
             request, account = (
                 RelayRequest(shared, self.options.compressed),
-                accounts.find(None, None),
+                accounts.find_account(None, None),
             )
             try:
                 await clients.call(

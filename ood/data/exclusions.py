@@ -9,7 +9,7 @@ from ood.data.core.written import SQLITE_SIDECARS
 from ood.model.values.placeholders import DATA
 
 
-def resolve(
+def resolve_excluded_paths(
     entries: Iterable[str], trees: Mapping[str, str], home: str, data: str, *, is_release: bool
 ) -> dict[str, tuple[str, ...]]:
     """Return the paths that entries lead to, by tree and relative to it; blocks on the disk.

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from twisted.internet.threads import deferToThread
 
-from ood.common.background import completed
+from ood.common.background import wait_shielded
 from ood.errors import NotFoundError
-from ood.interfaces.data import IDatabaseEngine, IInstance, ISharedEngine, ITrialEngine
+from ood.interfaces.data import ICloneEngine, IDatabaseEngine, ISharedEngine, ITrialEngine
 from ood.model.document import App
 from ood.model.logins import Login
 
@@ -20,10 +20,10 @@ CLONES = "clones"
 REMOVED = ".removed"
 """The name of an instance's directory while it is deleted, so that half of it never starts."""
 
-Makers = Mapping[str, Callable[[], IDatabaseEngine]]
+EngineFactories = Mapping[str, Callable[[], IDatabaseEngine]]
 
 
-def generation(apps: Mapping[str, App], original: str) -> int:
+def clone_generation(apps: Mapping[str, App], original: str) -> int:
     """Return 1 for a clone of production, 2 for a clone of such a clone, and so on."""
     seen, name = set[str](), original
     while name and name not in seen:
@@ -32,7 +32,7 @@ def generation(apps: Mapping[str, App], original: str) -> int:
     return len(seen)
 
 
-class Engines:
+class EngineRegistry:
     """:param servers: directory of the servers that ood runs itself.
     :param find: returns the engines' factories by name. It imports some MB of code, so it is only
         called if an app has a database, or may get one.
@@ -40,14 +40,14 @@ class Engines:
     """
 
     def __init__(
-        self, servers: Path, find: Callable[[], Makers], changed: Callable[[], None]
+        self, servers: Path, find: Callable[[], EngineFactories], changed: Callable[[], None]
     ) -> None:
         self.servers, self._find, self._changed = servers, find, changed
         self._engines: dict[str, IDatabaseEngine] = {}
-        self._instances: dict[str, IInstance] = {}
+        self._instances: dict[str, ICloneEngine] = {}
 
     @cached_property
-    def makers(self) -> Makers:
+    def makers(self) -> EngineFactories:
         return self._find()
 
     def __iter__(self) -> Iterator[IDatabaseEngine]:
@@ -71,7 +71,7 @@ class Engines:
             return self.instance(login.engine, login.instance)
         return self.named(login.engine)
 
-    def instance(self, engine: str, name: str) -> IInstance:
+    def instance(self, engine: str, name: str) -> ICloneEngine:
         if name not in self._instances:
             self._instances[name] = ISharedEngine(self.named(engine)).instance(self.servers / name)
         return self._instances[name]
@@ -115,7 +115,7 @@ class Engines:
         """Stop an instance, and delete it with all its databases."""
         await self.instance(engine, name).end()
         del self._instances[name]
-        await completed(deferToThread(_remove, self.servers / name))
+        await wait_shielded(deferToThread(_remove, self.servers / name))
 
 
 def _remove(directory: Path) -> None:

@@ -19,30 +19,30 @@ from shlex import quote
 from ood.common import userfiles
 from ood.data import exclusions
 from ood.data.core.external_data import (
-    diverted,
+    database_references,
     is_system_path,
     is_within,
-    path_in,
-    references,
-    uses,
+    path_in_value,
+    unsaved_database_references,
+    uses_database,
     with_addresses,
 )
-from ood.data.logins import includes
+from ood.data.logins import includes_database
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.scripts import start_command
-from ood.detect.databases.diagnosis import other_mongodb
+from ood.detect.databases.diagnosis import diagnose_mongodb_name
 from ood.detect.databases.drivers import DRIVERS
 from ood.detect.databases.facts import DatabaseFacts
-from ood.detect.directory import Directory
+from ood.detect.directory import DiskFiles
 from ood.detect.variables.facts import ENV_FILES
-from ood.model.copies import Gap
+from ood.model.copies import DataGap
 from ood.model.data.engines import MONGODB, SQL, TITLES
 from ood.model.data.persistent_files import PACKAGES, UNWATCHED
-from ood.model.deployment.release import data_directory, placed, release_directory
+from ood.model.deployment.release import data_directory, release_directory, resolve_app
 from ood.model.document import App, Settings
 from ood.model.logins import Login
-from ood.model.sitefile import escapes
-from ood.system.mounts import unmounted_in
+from ood.model.sitefile import escapes_release
+from ood.system.mounts import missing_mounts
 from ood.text.dotenv import parse_dotenv
 
 TREES = RELEASE, CWD, DATA = "release", "cwd", "data"
@@ -80,7 +80,7 @@ class Inventory:
     trees: Mapping[str, str]
     databases: Sequence[Login]
     files: Sequence[str] = ()
-    gaps: Sequence[Gap] = ()
+    gaps: Sequence[DataGap] = ()
     borrowed: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     lenders: tuple[str, ...] = ()
     sharers: tuple[str, ...] = ()
@@ -88,7 +88,7 @@ class Inventory:
     exclusions: tuple[str, ...] = ()
 
 
-def site_trees(apps: Path, name: str, app: App) -> dict[str, str]:
+def app_trees(apps: Path, name: str, app: App) -> dict[str, str]:
     """Return the paths of a site's directory trees by name."""
     found = {}
     if app.release is not None:
@@ -102,9 +102,11 @@ def excluded_paths(
     apps: Path, name: str, app: App, entries: Iterable[str]
 ) -> dict[str, tuple[str, ...]]:
     """Return where entries of ``backupExclude`` lead, by tree and relative to it; blocks."""
-    trees = site_trees(apps, name, app)
+    trees = app_trees(apps, name, app)
     home = f"{trees[RELEASE]}/{app.directory}" if RELEASE in trees else trees.get(CWD, "")
-    return exclusions.resolve(entries, trees, home, trees[DATA], is_release=RELEASE in trees)
+    return exclusions.resolve_excluded_paths(
+        entries, trees, home, trees[DATA], is_release=RELEASE in trees
+    )
 
 
 def take_inventory(
@@ -124,7 +126,7 @@ def take_inventory(
     :param known: the databases that are saved with it, its site and parts, or on another machine.
     :param others: the databases of all other apps, each with its app.
     """
-    trees, running = site_trees(apps, name, app), placed(str(apps), name, app)
+    trees, running = app_trees(apps, name, app), resolve_app(str(apps), name, app)
     inside = [os.path.realpath(path) for path in trees.values()]
 
     def is_outside(path: str) -> bool:
@@ -133,15 +135,15 @@ def take_inventory(
 
     named = (os.path.normpath(os.path.join(running.cwd or "/", path)) for path in _named(app))
     files = [path for path in named if is_outside(path)]
-    gaps: list[Gap] = []
+    gaps: list[DataGap] = []
     borrowed: dict[str, tuple[str, ...]] = {}
     lenders: list[str] = []
     if CWD in trees and not userfiles.is_directory(app.cwd):
-        gaps.append(Gap(app=name, text=f"its directory {app.cwd} is missing or can't be read"))
+        gaps.append(DataGap(app=name, text=f"its directory {app.cwd} is missing or can't be read"))
     gaps += [
-        Gap(app=name, text=f"the disk at {point} isn't mounted", hint=f"mount {quote(point)}")
+        DataGap(app=name, text=f"the disk at {point} isn't mounted", hint=f"mount {quote(point)}")
         for tree in inside
-        for point in unmounted_in(tree)
+        for point in missing_mounts(tree)
     ]
     if app.is_program:
         loaded = _loaded_env_files(_project(running), facts)
@@ -150,12 +152,14 @@ def take_inventory(
             name, running.cwd, facts, env, known, others=[login for _, login in others]
         )
         for other, login in others:
-            if uses(env, login) and not any(includes(login, own) for own in databases):
+            if uses_database(env, login) and not any(
+                includes_database(login, own) for own in databases
+            ):
                 title = f"{login.database} in {TITLES.get(login.engine, login.engine)}"
                 borrowed[title] = (*borrowed.get(title, ()), other)
                 lenders += [other] if has_login(env, login) else []
         gaps += [
-            path_gap(name, f"{where} points to", path, trees[DATA])
+            outside_path_gap(name, f"{where} points to", path, trees[DATA])
             for path, where in reversed(_named_paths(running, env, loaded).items())
             if path not in files and is_outside(path) and _may_be_data(path)
         ]
@@ -186,11 +190,11 @@ def _named_paths(
     words += (("its start command", word) for word in command if "/bin/" not in word)
     words += (("its code", file) for file in loaded)
     cwd = os.path.realpath(running.cwd)
-    return {path: where for where, word in reversed(words) if (path := path_in(word, cwd))}
+    return {path: where for where, word in reversed(words) if (path := path_in_value(word, cwd))}
 
 
 def _project(running: App) -> Project:
-    return Project(Directory(Path(running.cwd)))  # a shared file is a link out of it
+    return Project(DiskFiles(Path(running.cwd)))  # a shared file is a link out of it
 
 
 def _start(project: Project, running: App) -> str:
@@ -220,15 +224,15 @@ def used_paths(apps: Path, name: str, app: App) -> set[str]:
 
     Blocks on the disk.
     """
-    running = placed(str(apps), name, app)
-    named = _named_paths(running, variables(apps, name, app))
+    running = resolve_app(str(apps), name, app)
+    named = _named_paths(running, read_app_variables(apps, name, app))
     links = (*_links(running.cwd), *_links(data_directory(str(apps), name)))
     return {os.path.realpath(path) for path in (*named, *links) if os.path.exists(path)}
 
 
-def outside_data(apps: Path, name: str, app: App) -> list[str]:
+def outside_data_paths(apps: Path, name: str, app: App) -> list[str]:
     """Return what a program uses outside its directories, which ood never copies; blocks."""
-    trees = (str(apps / name), *site_trees(apps, name, app).values())
+    trees = (str(apps / name), *app_trees(apps, name, app).values())
     own = [os.path.realpath(path) for path in trees]
     used = (path for path in used_paths(apps, name, app) if _may_be_data(path))
     return sorted(path for path in used if not any(is_within(path, tree) for tree in own))
@@ -250,12 +254,12 @@ def _links(top: str) -> Iterator[str]:
 def has_login(env: Mapping[str, str], login: Login) -> bool:
     """Whether variables have the password that ood has made for a database, and lead there."""
     has_password = any(login.password in value for value in env.values())
-    return not login.external and has_password and uses(env, login)
+    return not login.external and has_password and uses_database(env, login)
 
 
-def variables(apps: Path, name: str, app: App) -> dict[str, str]:
+def read_app_variables(apps: Path, name: str, app: App) -> dict[str, str]:
     """Return the variables in a program's settings and any env file that it may load; blocks."""
-    running = placed(str(apps), name, app)
+    running = resolve_app(str(apps), name, app)
     project = _project(running)
     paths = (*project.names(), *(f"config/{file}" for file in project.names("config")))
     own = (path for path in paths if not _NOT_FOR_PRODUCTION.search(path))
@@ -270,18 +274,20 @@ def _variables(running: App, loaded: Sequence[str]) -> dict[str, str]:
     found: dict[str, str] = {}
     named = _ENV_FILE.findall(" ".join(commands))
     if running.access_id:  # its developers must not choose what root reads
-        named = [file for file in named if not escapes(os.path.join(running.directory, file))]
+        named = [
+            file for file in named if not escapes_release(os.path.join(running.directory, file))
+        ]
     for file in (*loaded, *ENV_FILES, *named):
         found |= parse_dotenv(project.text(file))
     return {**found, **running.env}
 
 
-def borrowed_gaps(
+def borrowed_database_gaps(
     name: str, borrowed: Mapping[str, Sequence[str]], included: Collection[str]
-) -> list[Gap]:
+) -> list[DataGap]:
     """Describe a site's databases that are saved only with apps other than the ``included``."""
     return [
-        Gap(
+        DataGap(
             app=name,
             text=f"its environment variables point to the database {database}, which is saved "
             "only with " + ", ".join(owners),
@@ -291,14 +297,14 @@ def borrowed_gaps(
     ]
 
 
-def path_gap(name: str, source: str, path: str, data: str) -> Gap:
+def outside_path_gap(name: str, source: str, path: str, data: str) -> DataGap:
     """Describe files of a site that are outside its directories.
 
     :param source: what leads there, with a verb.
     :param data: the site's data directory.
     """
     hint = f"move it into {data}, or keep a copy of it yourself"
-    return Gap(app=name, text=f"{source} {path}, which is outside its directories", hint=hint)
+    return DataGap(app=name, text=f"{source} {path}, which is outside its directories", hint=hint)
 
 
 def service_files(settings: Settings) -> list[str]:
@@ -340,13 +346,13 @@ def _database_gaps(
     known: Iterable[Login],
     *,
     others: Sequence[Login],
-) -> list[Gap]:
+) -> list[DataGap]:
     """Describe the databases that a site uses and ood doesn't know.
 
     :param others: those of other apps, which count only if a variable leads to them.
     """
     logins = list(known)
-    found = list(references(with_addresses(env, logins)))
+    found = list(database_references(with_addresses(env, logins)))
     unknown = {
         reference.name or reference[1:]: reference
         for reference in reversed(found)
@@ -355,7 +361,10 @@ def _database_gaps(
     saved = {login.database for login in (*logins, *others)}
     for login in logins:
         given = facts.access(login.engine).possible_env
-        unknown |= {reference.name: reference for reference in diverted(env, given, login, saved)}
+        unknown |= {
+            reference.name: reference
+            for reference in unsaved_database_references(env, given, login, saved)
+        }
     taken = {login.engine for login in logins}
     gaps = [
         _database_gap(
@@ -366,8 +375,8 @@ def _database_gaps(
         )
         for reference in reversed(unknown.values())
     ]
-    named = filter(None, (other_mongodb(facts, login) for login in logins))
-    gaps += [Gap(app=name, text=cause, hint=remedy) for cause, remedy in named]
+    named = filter(None, (diagnose_mongodb_name(facts, login) for login in logins))
+    gaps += [DataGap(app=name, text=cause, hint=remedy) for cause, remedy in named]
     engines = {*taken, *(reference.engine for reference in found)}
     if engines.isdisjoint({*SQL, MONGODB, ""}):
         gaps += [
@@ -386,7 +395,7 @@ def _linked_engines(cwd: str) -> Iterator[str]:
     """
     directories = [Path(os.path.realpath(cwd))]
     for directory in islice(directories, WORKSPACE_PACKAGES_MAX):  # it grows meanwhile
-        project = Project(Directory(directory))
+        project = Project(DiskFiles(directory))
         with suppress(BrokenPackageError):
             linked = project.dependencies if directory != directories[0] else ()
             yield from (engine for engine in DRIVERS if not DRIVERS[engine].isdisjoint(linked))
@@ -397,11 +406,11 @@ def _linked_engines(cwd: str) -> Iterator[str]:
                     directories.append(Path(real))
 
 
-def _database_gap(name: str, engine: str, source: str, taken: Collection[str] = ()) -> Gap:
+def _database_gap(name: str, engine: str, source: str, taken: Collection[str] = ()) -> DataGap:
     """:param taken: the engines in which the site has a database; it can have one in each."""
     title = TITLES.get(engine, engine)
     text = f"{source} a database{f' in {title}' if title else ''} that ood doesn't save"
     hint = f"put its URL into a file, and run: ood database add {quote(name)} --url-file FILE"
     if engine in taken or (engine and engine not in TITLES):
         hint = "back it up with its own tools"
-    return Gap(app=name, text=text, hint=hint)
+    return DataGap(app=name, text=text, hint=hint)

@@ -44,7 +44,7 @@ def with_saved_name(login: Login, name: str) -> Login:
     return replace(login, database=name) if keeps else login
 
 
-def database_name(wanted: str, taken: Container[str], longest: int) -> str:
+def unused_database_name(wanted: str, taken: Container[str], longest: int) -> str:
     """Return an unused name like ``wanted`` that needs no quoting, such as ``wiki_example``."""
     plain = re.sub(r"[^a-z0-9]+", "_", wanted.lower()).strip("_") or "site"
     if plain[0].isdigit():
@@ -53,9 +53,9 @@ def database_name(wanted: str, taken: Container[str], longest: int) -> str:
     return next(name for name in candidates if name not in taken)
 
 
-def namesake(wanted: str, name: str) -> str:
-    """Return the name that was taken if :func:`database_name` had to number ``name``, or ""."""
-    plain = database_name(wanted, (), len(wanted) + len("db_site"))
+def conflicting_name(wanted: str, name: str) -> str:
+    """Return the name that was taken if :func:`unused_database_name` had to number ``name``, or ""."""
+    plain = unused_database_name(wanted, (), len(wanted) + len("db_site"))
     first, _, number = name.rpartition("_")
     return first if number.isdecimal() and first.endswith(plain) else ""
 
@@ -65,7 +65,7 @@ def _numbered(plain: str, number: int, longest: int) -> str:
     return plain[: longest - len(end)].rstrip("_") + end
 
 
-def may_be_same(login: Login, other: Login) -> bool:
+def may_be_same_database(login: Login, other: Login) -> bool:
     """Whether two logins may lead to one database; a host has many names.
 
     The numbered databases of a Redis server count as one: they are dumped and replaced together.
@@ -75,15 +75,15 @@ def may_be_same(login: Login, other: Login) -> bool:
     return login.engine == "redis" or login.database == other.database
 
 
-def is_same(login: Login, other: Login) -> bool:
-    return may_be_same(login, other) and _host(login) == _host(other)
+def is_same_database(login: Login, other: Login) -> bool:
+    return may_be_same_database(login, other) and _host(login) == _host(other)
 
 
-def includes(whole: Login, login: Login) -> bool:
+def includes_database(whole: Login, login: Login) -> bool:
     """Whether replacing or removing the first database does the same to the second."""
     if whole.engine == MONGODB and not whole.external:  # it has all databases of its server
         login = replace(login, database=whole.database)
-    return is_same(whole, login)
+    return is_same_database(whole, login)
 
 
 def _host(login: Login) -> str:

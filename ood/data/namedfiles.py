@@ -14,7 +14,7 @@ from shlex import quote
 
 from ood.common import userfiles
 from ood.common.atomic import write_file
-from ood.model.copies import Gap
+from ood.model.copies import DataGap
 
 DIRECTORY = "files"
 """Directory of a saved site that has each file below its original path."""
@@ -22,7 +22,7 @@ BYTES_MAX = 64 << 20
 """Largest file to save; pages, tables, keys and scripts are far smaller."""
 
 
-def save(app: str, paths: Iterable[str], saved: Path) -> Iterator[Gap]:
+def save(app: str, paths: Iterable[str], saved: Path) -> Iterator[DataGap]:
     """Copy files into a saved site; yield those that can't be saved."""
     for path in dict.fromkeys(paths):
         try:
@@ -30,11 +30,11 @@ def save(app: str, paths: Iterable[str], saved: Path) -> Iterator[Gap]:
                 status, content = os.fstat(file.fileno()), file.read(BYTES_MAX + 1)
         except OSError as error:
             text = f"its settings refer to {path}, which can't be read: {error.strerror}"
-            yield Gap(app=app, text=text, hint="put the file back, or change the setting")
+            yield DataGap(app=app, text=text, hint="put the file back, or change the setting")
             continue
         if len(content) > BYTES_MAX:
             text = f"its settings refer to {path}, which is larger than {BYTES_MAX >> 20} MiB"
-            yield Gap(app=app, text=text, hint="keep a copy of it yourself")
+            yield DataGap(app=app, text=text, hint="keep a copy of it yourself")
             continue
         target = saved / DIRECTORY / path.lstrip("/")
         target.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -97,7 +97,7 @@ def missing_directories(path: str) -> list[str]:
 def make_directories(path: str) -> None:
     """Create a directory and its parents, with the rights of whoever can change that path."""
     for missing in missing_directories(os.path.normpath(path)):
-        with userfiles.entry(missing, follow=False) as (parent, name):
+        with userfiles.open_parent(missing, follow=False) as (parent, name):
             os.mkdir(name, dir_fd=parent)
             created = os.open(name, userfiles.DIRECTORY_FLAGS, dir_fd=parent)
             try:

@@ -12,11 +12,11 @@ from shlex import quote
 import msgspec
 
 from ood.common.atomic import replace_file
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.deploy.core.releases import GitSource, is_ssh, parse_source
 from ood.deploy.releases.deploykeys import key_path
 from ood.errors import StoreError
-from ood.model.deployment.pushes import PushSecret, derived_secret
+from ood.model.deployment.pushes import PushSecret, derive_push_secret
 from ood.model.document import App
 
 DIRECTORY = "secrets"
@@ -24,12 +24,12 @@ DIRECTORY = "secrets"
 PUSH, DEPLOY_KEY = "push.json", "deploy-key"
 KEY_FILES = ("", ".pub")
 """Suffixes of a key's files."""
-RENEWED, UNFINISHED = "renewed", "unfinished"
+ROTATED, UNFINISHED = "renewed", "unfinished"
 """Directory with each site's previous variables, and the mark of a renewal in progress."""
 PUSH_SECRET_BYTES = 20
 
 
-class SiteSecrets:
+class AppSecrets:
     """:param directory: holds the keys; only ood's user can read it.
     :param key: this machine's key, from which webhooks' secrets are derived.
     :param identity: returns the name that a site keeps through renames.
@@ -40,16 +40,16 @@ class SiteSecrets:
         self._identity = identity
         self._directory = directory
         self._key = key
-        marks = directory.glob(f"{RENEWED}/*/{UNFINISHED}")
+        marks = directory.glob(f"{ROTATED}/*/{UNFINISHED}")
         self.interrupted = {mark.parent.name: mark.read_text("ascii") for mark in marks}
 
-    def push(self, name: str) -> PushSecret:
+    def webhook_secret(self, name: str) -> PushSecret:
         """Return the secrets of a site's webhook; a restored site keeps those that it had."""
-        return _read(self._push_file(name)) or derived_secret(self._key, self._identity(name))
+        return _read(self._push_file(name)) or derive_push_secret(self._key, self._identity(name))
 
-    def keep_push(self, name: str, push: PushSecret) -> None:
+    def set_webhook_secret(self, name: str, push: PushSecret) -> None:
         """Give a site's webhook these secrets."""
-        if push != self.push(name):
+        if push != self.webhook_secret(name):
             self._directory.mkdir(mode=0o700, exist_ok=True)
             replace_file(self._push_file(name), msgspec.json.encode(push))
 
@@ -67,7 +67,7 @@ class SiteSecrets:
         """Copy the secrets into a saved site."""
         target, key = saved / DIRECTORY, self._deploy_key(app)
         target.mkdir(mode=0o700)
-        replace_file(target / PUSH, msgspec.json.encode(self.push(name)), durable=False)
+        replace_file(target / PUSH, msgspec.json.encode(self.webhook_secret(name)), durable=False)
         for suffix in KEY_FILES if key is not None else ():
             with suppress(FileNotFoundError):
                 content = Path(f"{key}{suffix}").read_bytes()
@@ -84,7 +84,7 @@ class SiteSecrets:
                 f"server; to show them: ood deploy {quote(name)} --on-push"
             )
         elif push is not None:
-            self.keep_push(name, push)
+            self.set_webhook_secret(name, push)
         if key is None:
             return
         saved_key = source / DEPLOY_KEY
@@ -102,44 +102,48 @@ class SiteSecrets:
                 f"denied, this command shows the key: ood update {quote(name)}"
             )
 
-    def renew_push(self, name: str) -> None:
+    def rotate_webhook_secret(self, name: str) -> None:
         """Give a site's webhook a new secret; its URL stays."""
         secret = secrets.token_hex(PUSH_SECRET_BYTES)
-        self.keep_push(name, PushSecret(self.push(name).address, secret))
+        self.set_webhook_secret(name, PushSecret(self.webhook_secret(name).address, secret))
 
-    def begin_renewal(self, name: str) -> None:
+    def begin_rotation(self, name: str) -> None:
         """Record that a site's secrets are being renewed.
 
         :raises StoreError: that failed.
         """
-        directory = self._directory / RENEWED / name
+        directory = self._directory / ROTATED / name
         try:
             self._directory.mkdir(mode=0o700, exist_ok=True)
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            replace_file(directory / UNFINISHED, stamp(wall_time()).encode())
+            replace_file(directory / UNFINISHED, to_rfc3339(wall_time()).encode())
         except OSError as error:
             reason = f"can't write to {directory}: {error.strerror}"
             raise StoreError(reason, "is the disk full?").with_details(
                 "nothing was changed"
             ) from None
 
-    def end_renewal(self, name: str) -> None:
-        (self._directory / RENEWED / name / UNFINISHED).unlink(missing_ok=True)
+    def end_rotation(self, name: str) -> None:
+        (self._directory / ROTATED / name / UNFINISHED).unlink(missing_ok=True)
         self.interrupted.pop(name, None)
 
     def keep_previous(self, name: str, variables: Mapping[str, str]) -> Path:
         """Save variables before they are renewed, because data may be encrypted with them."""
-        file = self._directory / RENEWED / name / "previous.env"
+        file = self._directory / ROTATED / name / "previous.env"
         file.parent.mkdir(mode=0o700, exist_ok=True)  # a renewal begins only for a part's site
         earlier = file.read_bytes() if file.exists() else b""
-        lines = (f"# until {stamp(wall_time())}", *(f"{k}={v}" for k, v in variables.items()), "")
+        lines = (
+            f"# until {to_rfc3339(wall_time())}",
+            *(f"{k}={v}" for k, v in variables.items()),
+            "",
+        )
         replace_file(file, earlier + "\n".join(lines).encode())
         return file
 
     def forget(self, name: str) -> None:
         """Remove what belongs to a purged site; a deploy key may serve others."""
         self._push_file(name).unlink(missing_ok=True)
-        shutil.rmtree(self._directory / RENEWED / name, ignore_errors=True)
+        shutil.rmtree(self._directory / ROTATED / name, ignore_errors=True)
         self.interrupted.pop(name, None)
 
 

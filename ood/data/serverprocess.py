@@ -19,8 +19,8 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.common.background import Background
-from ood.common.daemons import RunningProcess, running_in, start_program
-from ood.common.ports import first_port
+from ood.common.daemons import RunningProcess, find_daemon, start_daemon
+from ood.common.ports import first_port_to_try
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.common.userfiles import user_exists
 from ood.data.logins import LOOPBACK
@@ -119,7 +119,7 @@ class ServerProcess:
         """:param kill: False leaves a server that refuses to stop to the next run of ood."""
         await self._background.stop()
         self._problem = ""
-        process = self._process or running_in(self._reactor, self._directory)
+        process = self._process or find_daemon(self._reactor, self._directory)
         if process is not None:
             await process.end(self._clock, self._stop, STOP_SECONDS, kill=kill)
             if process.running and not kill:
@@ -134,7 +134,7 @@ class ServerProcess:
             began = self._clock.seconds()
             try:
                 earlier, lines = self._log_bytes(), list[str]()
-                self._process = running_in(self._reactor, self._directory) or self._spawn()
+                self._process = find_daemon(self._reactor, self._directory) or self._spawn()
                 while self._process.running:
                     with suppress(TimeoutError):
                         await self._process.ended().addTimeout(LOG_SECONDS, self._clock)
@@ -176,7 +176,7 @@ class ServerProcess:
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
         output = os.open(log, flags, 0o600)
         try:
-            process = start_program(
+            process = start_daemon(
                 self._reactor,
                 self._command(),
                 SYSTEM_ENVIRONMENT,
@@ -186,11 +186,11 @@ class ServerProcess:
             )
         finally:
             os.close(output)
-        process.note(self._directory)
+        process.write_pid_file(self._directory)
         return process
 
 
-def account(name: str, title: str, packages: tuple[str, ...]) -> pwd.struct_passwd:
+def package_user(name: str, title: str, packages: tuple[str, ...]) -> pwd.struct_passwd:
     """Return the user that a package creates.
 
     :raises MissingPackagesError: the package isn't installed.
@@ -200,7 +200,7 @@ def account(name: str, title: str, packages: tuple[str, ...]) -> pwd.struct_pass
     return pwd.getpwnam(name)
 
 
-def make_data(directory: Path, user: pwd.struct_passwd | None) -> None:
+def create_server_directory(directory: Path, user: pwd.struct_passwd | None) -> None:
     """Create a server's directory, with an empty one for its data.
 
     The server's user can write only to the data directory, because ood trusts the other files, such
@@ -216,7 +216,7 @@ def make_data(directory: Path, user: pwd.struct_passwd | None) -> None:
 
 def free_server_port(directory: Path, first: int) -> int:
     """Return a port for a new server, among others whose directories are named after theirs."""
-    ports = filter(port_is_free, range(first_port(first), 65536))
+    ports = filter(port_is_free, range(first_port_to_try(first), 65536))
     return next(port for port in ports if not (directory / str(port)).exists())
 
 

@@ -9,7 +9,7 @@ from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
 from ood.common import userfiles
-from ood.data.clients import Clients, DatabaseError, account_of, client_user
+from ood.data.clients import ClientRunner, DatabaseError, account_of, client_user
 from ood.data.core.dumpfiles import AS_MONGODB_ARCHIVE, TITLES
 from ood.errors import ConflictError, NotFoundError
 from ood.model.logins import Login
@@ -24,7 +24,7 @@ class DumpUnpacker:
     is left if ood is killed.
     """
 
-    def __init__(self, clients: Clients, directory: Path) -> None:
+    def __init__(self, clients: ClientRunner, directory: Path) -> None:
         self._clients = clients
         self._directory = directory
 

@@ -16,17 +16,17 @@ from itertools import chain
 from pathlib import PurePosixPath
 from typing import IO
 
-from ood.common.atomic import FULL_ERRORS, room_bytes
+from ood.common.atomic import FULL_ERRORS, unreserved_bytes
 from ood.data.core.dumpfiles import (
     AS_MONGODB_ARCHIVE,
     POSTGRES_CONTENTS,
-    DumpError,
-    RecodingCheck,
-    check_beginning,
-    check_marked_utf8,
+    DumpFormatError,
+    GarbledTextCheck,
+    check_declared_encoding,
+    check_dump_header,
 )
 from ood.deploy.archives import formats
-from ood.deploy.archives.entry import ArchiveError, Entry
+from ood.deploy.archives.entry import ArchiveEntry, ArchiveError
 from ood.system.program_protocol import HelperProgramError
 from ood.text.encoding import encoding_of
 
@@ -41,9 +41,9 @@ _CLUTTER = frozenset({"__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini"})
 def main(request: str) -> None:
     """Unpack a dump for the engine that ``request`` names."""
     try:
-        with formats.reporting_damage():
+        with formats.translate_archive_errors():
             unpack(sys.stdin.buffer, sys.stdout.buffer, request)
-    except (ArchiveError, DumpError) as error:
+    except (ArchiveError, DumpFormatError) as error:
         raise HelperProgramError(str(error), error.hint) from None
     except OSError as error:
         if error.errno in FULL_ERRORS:
@@ -55,9 +55,9 @@ def main(request: str) -> None:
 def unpack(file: IO[bytes], target: IO[bytes], engine: str) -> None:
     """Write the plain dump in ``file`` to ``target``, unless it is plain already."""
     if formats.is_zip(file):
-        _unpack_only_file(formats.entries(file), target, engine)
+        _unpack_only_file(formats.read_entries(file), target, engine)
         return
-    content, head = formats.uncompressed(file)
+    content, head = formats.open_uncompressed(file)
     if _is_foreign_tar(head):
         entries = formats.tar_entries(content, compressed=content is not file)
         _unpack_only_file(entries, target, engine)
@@ -72,9 +72,9 @@ def _is_foreign_tar(head: bytes) -> bool:
     return formats.is_tar(head) and not head.startswith(POSTGRES_CONTENTS.encode() + b"\0")
 
 
-def _unpack_only_file(entries: Iterable[Entry], target: IO[bytes], engine: str) -> None:
+def _unpack_only_file(entries: Iterable[ArchiveEntry], target: IO[bytes], engine: str) -> None:
     names: list[str] = []
-    refusal: DumpError | None = DumpError("the archive contains no files")
+    refusal: DumpFormatError | None = DumpFormatError("the archive contains no files")
     for entry in entries:
         path = PurePosixPath(entry.name)
         if entry.content is None or path.name.startswith("._") or _CLUTTER & {*path.parts}:
@@ -82,16 +82,16 @@ def _unpack_only_file(entries: Iterable[Entry], target: IO[bytes], engine: str) 
         names.append(path.name)
         if path.name == POSTGRES_CONTENTS or path.name.endswith(".dat.gz"):
             hint = "unpack it, run pg_restore --file dump.sql DIRECTORY, and load dump.sql"
-            raise DumpError("it is a dump in PostgreSQL's directory format", hint)
+            raise DumpFormatError("it is a dump in PostgreSQL's directory format", hint)
         if path.name.removesuffix(".gz").endswith((".bson", ".metadata.json")):
-            raise DumpError("it is a mongodump directory, not an archive", AS_MONGODB_ARCHIVE)
+            raise DumpFormatError("it is a mongodump directory, not an archive", AS_MONGODB_ARCHIVE)
         if len(names) > 1:
             problem = f"the archive has several files, such as {' and '.join(names)}"
-            raise DumpError(problem, "unpack it, and load the dump")
+            raise DumpFormatError(problem, "unpack it, and load the dump")
         try:
-            _write(formats.uncompressed(entry.content, on_disk=False)[0], target, engine)
+            _write(formats.open_uncompressed(entry.content, on_disk=False)[0], target, engine)
             refusal = None
-        except DumpError as error:  # a second file would be the better explanation
+        except DumpFormatError as error:  # a second file would be the better explanation
             refusal = error
     if refusal is not None:
         raise refusal
@@ -102,18 +102,20 @@ def _write(content: IO[bytes], target: IO[bytes], engine: str) -> None:
     first = next(pieces, b"")
     _check(first, engine)
     for piece in chain([first], pieces):
-        if room_bytes(os.fstatvfs(target.fileno())) < len(piece):
+        if unreserved_bytes(os.fstatvfs(target.fileno())) < len(piece):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         target.write(piece)
     target.flush()
 
 
 def _check(head: bytes, engine: str) -> None:
-    if kind := formats.foreign_kind(head):
-        raise DumpError(f"it is {kind}", "unpack it first" if kind.endswith("archive") else "")
+    if kind := formats.unsupported_format(head):
+        raise DumpFormatError(
+            f"it is {kind}", "unpack it first" if kind.endswith("archive") else ""
+        )
     if head.startswith(b"PK\3\4") or (any(head) and _is_foreign_tar(head[: formats.HEAD_BYTES])):
-        raise DumpError("it is an archive within an archive", "unpack it, and load the dump")
-    check_beginning(head, engine)
+        raise DumpFormatError("it is an archive within an archive", "unpack it, and load the dump")
+    check_dump_header(head, engine)
 
 
 def _encoding(head: bytes) -> tuple[str, int] | None:
@@ -128,7 +130,7 @@ def _as_utf8(content: IO[bytes]) -> Iterator[bytes]:
     encoding, skip = _encoding(first) or ("", 0)
     pieces = chain([first[skip:]], iter(partial(content.read, PIECE_BYTES), b""))
     if first.startswith(codecs.BOM_UTF8):
-        check_marked_utf8(first[skip:])
+        check_declared_encoding(first[skip:])
     if encoding not in WIDE_ENCODINGS:
         yield from pieces
         return
@@ -136,13 +138,13 @@ def _as_utf8(content: IO[bytes]) -> Iterator[bytes]:
         yield from _recoded(codecs.iterdecode(pieces, encoding))
     except UnicodeDecodeError:
         problem = f"it begins as {encoding.upper()}, but is cut off or damaged"
-        raise DumpError(problem, "create it again") from None
+        raise DumpFormatError(problem, "create it again") from None
 
 
 def _recoded(texts: Iterator[str]) -> Iterator[bytes]:
     """Undo what Windows did to a program's output: the encoding, and the CR before each LF."""
     first = next(texts, "")
-    check, held = RecodingCheck(first), ""
+    check, held = GarbledTextCheck(first), ""
     has_crlf = first.count("\r\n") == first.count("\n")
     for text in chain([first], texts):
         check.feed(text)

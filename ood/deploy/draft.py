@@ -17,64 +17,64 @@ from msgspec import structs
 from zope.interface import implementer
 
 from ood.common import userfiles
-from ood.common.background import completed
-from ood.common.clock import stamp, wall_time
+from ood.common.background import wait_shielded
+from ood.common.clock import to_rfc3339, wall_time
 from ood.deploy.core import releases
-from ood.deploy.planning.orms import explaining_failed_migration
+from ood.deploy.planning.orms import explain_failed_migration
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.archive import digest_of
 from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
-from ood.deploy.releases.fetch import SourceFetch
-from ood.deploy.releases.fixes import Fixing
-from ood.deploy.releases.inherited_state import Successor, build_settings
-from ood.deploy.releases.npm import LOCK, is_open, lock, unpack_project
-from ood.deploy.releases.rowcounts import with_outcome
-from ood.deploy.releases.steps import Steps
-from ood.deploy.releases.tools import Tools
-from ood.deploy.stages.build import Build, sources_request
-from ood.deploy.stages.databases import Databases
-from ood.deploy.stages.migration import Migration
-from ood.deploy.stages.node import Node
-from ood.deploy.stages.variables import Variables
+from ood.deploy.releases.fetch import SourceFetcher
+from ood.deploy.releases.fixes import SecurityFixer
+from ood.deploy.releases.inherited_state import InheritedState, build_settings_digest
+from ood.deploy.releases.npm import LOCK, lacks_lock_file, unpack_project, write_lock_file
+from ood.deploy.releases.rowcounts import with_table_check
+from ood.deploy.releases.steps import StepRunner
+from ood.deploy.releases.tools import BuildDependencies
+from ood.deploy.stages.build import BuildStage, sources_request
+from ood.deploy.stages.databases import DatabaseStage
+from ood.deploy.stages.migration import MigrationStage
+from ood.deploy.stages.node import NodeStage
+from ood.deploy.stages.variables import VariableStage
 from ood.detect.building.facts import STAYS
-from ood.detect.directory import Directory
+from ood.detect.directory import DiskFiles
 from ood.detect.facts import Facts
-from ood.detect.request import Start
-from ood.errors import ReleaseError, without_logins
-from ood.interfaces import IDraft
+from ood.detect.request import StartScript
+from ood.errors import ReleaseError, mask_credentials
+from ood.interfaces import IReleaseDraft
 from ood.model.apps.types import STATIC
-from ood.model.deployment.build_variables import built_in_digest
-from ood.model.deployment.release import (
-    HELD_BACK,
-    PLANNING,
-    NothingNewError,
-    Order,
-    Release,
-)
+from ood.model.deployment.build_variables import build_variables_digest
+from ood.model.deployment.release import HELD_BACK, PLANNING, DeployOrder, NothingNewError, Release
 from ood.model.document import App, to_plain
-from ood.model.plan import Plan, Suggestion, merged
-from ood.model.sitefile import OWN_FILE, SiteFile, read_site_file
-from ood.system.redaction import blank_env_file, edit_text, entries, is_env_file, redacted
+from ood.model.plan import Plan, Suggestion, merge_plans
+from ood.model.sitefile import OWN_FILE, ProjectConfig, read_project_config
+from ood.system.redaction import (
+    blank_env_file,
+    edit_text,
+    is_env_file,
+    redact_passwords,
+    source_paths,
+)
 
 
-@implementer(IDraft)
+@implementer(IReleaseDraft)
 class Draft:
     """:param situation: as far as it is known without the sources."""
 
     def __init__(
         self,
-        tools: Tools,
+        deps: BuildDependencies,
         situation: Situation,
-        successor: Successor,
+        inherited: InheritedState,
         source: releases.Source,
-        steps: Steps,
+        steps: StepRunner,
     ) -> None:
-        self._tools, self._situation, self._successor = tools, situation, successor
+        self._deps, self._situation, self._inherited = deps, situation, inherited
         self._source, self._steps = source, steps
         self._target = Path(steps.context.target)
-        keys = tools.files.apps.parent / KEYS_DIRECTORY
-        self._fetch = SourceFetch(steps, situation.app.directory, keys)
-        self._node = Node(tools, situation.app, steps)
+        keys = deps.files.apps.parent / KEYS_DIRECTORY
+        self._fetch = SourceFetcher(steps, situation.app.directory, keys)
+        self._node = NodeStage(deps, situation.app, steps)
         self._added: set[str] = set()  # files that aren't the project's own
         self.build_migrates = self.migrates = False
         self.digest = ""
@@ -91,28 +91,28 @@ class Draft:
         self._migration.record_losses()
 
     async def fetch(self) -> None:
-        situation, steps, successor = self._situation, self._steps, self._successor
-        name, app, databases = situation.name, situation.app, self._tools.databases
+        situation, steps, inherited = self._situation, self._steps, self._inherited
+        name, app, databases = situation.name, situation.app, self._deps.databases
         with steps.fetching(*releases.local_paths(self._source)):
             await self._fetch.fetch(self._source)
             self._commit = await self._fetch.commit()
-        if successor.undoes_rollback(self._commit, situation.records):
+        if inherited.undoes_rollback(self._commit, situation.records):
             steps.begin(HELD_BACK)
             raise NothingNewError
-        site = SiteFile()
+        project = ProjectConfig()
         if not await self._is_dependency():
-            site = _site_file(name, Directory(self._target, confined=True))
-        self.digest = await self._tools.in_thread(digest_of, self._target)
-        if databases is not None and successor.current is not None and app.running:
-            successor.current = await with_outcome(databases, name, successor.current)
+            project = _read_config(name, DiskFiles(self._target, inside_only=True))
+        self.digest = await self._deps.in_thread(digest_of, self._target)
+        if databases is not None and inherited.current is not None and app.running:
+            inherited.current = await with_table_check(databases, name, inherited.current)
         engines = databases.engines(name) if databases and app.is_program else ()
-        successor.check_sources(self._source, self.digest, engines)
+        inherited.check_sources(self._source, self.digest, engines)
         if app.clone_of and not app.cloned_secrets and databases is not None:
             await self._redact(databases.withheld_passwords(app.clone_of))
-        app, order = _with_site_file(app, _in_same_package(successor), site)
-        current = successor.current or next((one for one in situation.records if one.current), None)
+        app, order = _with_project_config(app, _in_same_package(inherited), project)
+        current = inherited.current or next((one for one in situation.records if one.current), None)
         self._situation = replace(
-            situation, app=app, order=order, site=site, current=current, engines=engines
+            situation, app=app, order=order, site=project, current=current, engines=engines
         )
 
     async def _redact(self, passwords: Collection[str]) -> None:
@@ -128,13 +128,13 @@ class Draft:
 
         def work() -> None:
             with userfiles.acting_as(self._steps.context.account.identity):
-                for path in entries(self._target):
+                for path in source_paths(self._target):
                     if blanks and is_env_file(path.name):
                         blank_env_file(self._target, path)
-                    edit_text(path, partial(redacted, passwords=passwords))
+                    edit_text(path, partial(redact_passwords, passwords=passwords))
 
         try:
-            await completed(self._tools.in_thread(work))
+            await wait_shielded(self._deps.in_thread(work))
         except OSError as error:
             reason = f"can't remove the original's passwords from the source code: {error}"
             raise ReleaseError(reason, "is the disk full?") from None
@@ -146,23 +146,23 @@ class Draft:
         runtime = await self._node.provision()
         if await unpack_project(self._source, self._steps, runtime):
             return False
-        await lock(self._steps, runtime)
+        await write_lock_file(self._steps, runtime)
         self._added.add(LOCK)
         return True
 
     async def plan(self) -> Plan:
-        tools, steps = self._tools, self._steps
+        deps, steps = self._deps, self._steps
         steps.begin(PLANNING)
         request = structs.replace(
             sources_request(self._situation, steps), hidden=tuple(self._added)
         )
-        facts = await tools.analyzer.analyse(request, steps.context.account)
+        facts = await deps.analyzer.analyse(request, steps.context.account)
         situation = replace(self._situation, facts=facts, current_facts=await self._current_facts())
         self._situation = situation
-        self._build = Build(tools, situation, steps)
-        self._variables = Variables(tools, situation, steps)
-        self._databases = Databases(tools, situation, steps)
-        self._migration = Migration(tools, situation, steps)
+        self._build = BuildStage(deps, situation, steps)
+        self._variables = VariableStage(deps, situation, steps)
+        self._databases = DatabaseStage(deps, situation, steps)
+        self._migration = MigrationStage(deps, situation, steps)
         await self._node.decide(facts.build.directory)
         await self._databases.decide()
         await self._migration.decide(self._databases.provided)
@@ -172,17 +172,17 @@ class Draft:
     async def _current_facts(self) -> Facts | None:
         name, app, current = self._situation.name, self._situation.app, self._situation.current
         if current is None or not userfiles.is_directory(
-            self._tools.files.directory(name, current.name)
+            self._deps.files.directory(name, current.name)
         ):
             return None
         settings = {**current.found, **current.config, **to_plain(app)}
         keys = settings.keys() & {"script", "interpreter", "directory"}
         running = structs.replace(app, **{key: settings[key] for key in keys})
-        return await self._tools.analyzer.of(name, running)
+        return await self._deps.analyzer.of(name, running)
 
     def _plan(self) -> Plan:
         """Return the plan as far as it is known by now."""
-        parts = [
+        plans = [
             self._node.plan,
             self._build.plan,
             self._databases.plan,
@@ -191,8 +191,8 @@ class Draft:
         ]
         if failure := self._build.facts.failure:
             text = f"ood uses only what the project declares, because {failure}."
-            parts.insert(0, Plan(suggestions=(Suggestion(text=text, warning=True),)))
-        return merged(*parts)
+            plans.insert(0, Plan(suggestions=(Suggestion(text=text, warning=True),)))
+        return merge_plans(*plans)
 
     async def provision(self) -> None:
         await self._build.edit()
@@ -209,29 +209,31 @@ class Draft:
         orms = self._situation.facts.orms
         required = frozenset(name.value for orm in orms for name in orm.required_variables)
         steps.context = replace(steps.context, stand_in_names=required)
-        chooses = self._tools.nodes is not None and app.node is None
+        chooses = self._deps.nodes is not None and app.node is None
         if (
             chooses
             and "installCommand" not in self._situation.commands
-            and is_open(self._target / place.base)
+            and lacks_lock_file(self._target / place.base)
         ):
             self._added.add(os.path.join(place.base, LOCK))
             with suppress(ReleaseError):  # installing reports the error
-                await lock(steps, await self._node.provision(place.directory), place.base)
+                await write_lock_file(
+                    steps, await self._node.provision(place.directory), place.base
+                )
         self._runtime = await self._node.provision(place.directory)
         if self._node.choice is not None:
             steps.progress(f"using {self._node.choice}", "")
-        fixing = Fixing(
-            steps, self._runtime, place.base, self._tools.in_thread, own_lock=bool(self._added)
+        fixer = SecurityFixer(
+            steps, self._runtime, place.base, self._deps.in_thread, own_lock=bool(self._added)
         )
-        self._added.update((await self._successor.fix(fixing)).own_files)
+        self._added.update((await self._inherited.fix(fixer)).own_files)
         steps.reuse.sources = f"{self.digest} {app.release}"
 
     def _env(self) -> dict[str, str]:
         return {**self._variables.env, **self._databases.provided.env}
 
     async def build(self) -> Release:
-        with explaining_failed_migration(self._situation):
+        with explain_failed_migration(self._situation):
             await self._build.run(self._runtime, self._added, self._migration)
         return self._record()
 
@@ -240,52 +242,60 @@ class Draft:
         self.migrates = self._migration.is_due
 
     async def migrate(self) -> None:
-        with explaining_failed_migration(self._situation):
+        with explain_failed_migration(self._situation):
             await self._migration.run()
 
     async def finish(self) -> Release:
-        tools, steps, name = self._tools, self._steps, self._situation.name
+        deps, steps, name = self._deps, self._steps, self._situation.name
         if not self._migration.keeps_tools:
             await self._build.prune()
         await steps.reuse.conclude()
-        if steps.reuse.seals:
+        if steps.reuse.read_only:
             steps.begin("making the release read-only")
             static = self._build.found.get("type") == STATIC
-            seal = partial(tools.files.seal, static=static, packages=steps.reuse.package_trees)
-            await completed(tools.in_thread(seal, name, self._target.name, steps.context.account))
-        await self._fetch.settle()
+            make_read_only = partial(
+                deps.files.make_read_only, static=static, packages=steps.reuse.package_trees
+            )
+            await wait_shielded(
+                deps.in_thread(make_read_only, name, self._target.name, steps.context.account)
+            )
+        await self._fetch.sync_to_disk()
         record, facts = self._record(), self._build.facts
-        tools.analyzer.store(name, record.name, facts.serving.start or Start(), facts)
-        tools.files.write(name, record)
+        deps.analyzer.store(name, record.name, facts.serving.start or StartScript(), facts)
+        deps.files.write(name, record)
         return record
 
     def _record(self) -> Release:
-        app, site, provided = self._situation.app, self._situation.site, self._databases.provided
+        app, project, provided = (
+            self._situation.app,
+            self._situation.project,
+            self._databases.provided,
+        )
         record = Release(
             name=self._target.name,
-            time=stamp(wall_time()),
+            time=to_rfc3339(wall_time()),
             source=_shown(self._source),
             script=self._situation.order.script or app.script,
             found=_with_variables(self._build.found, self._env()),
-            config=site.config,
-            config_file=site.name,
+            config=project.config,
+            config_file=project.name,
             notes=(
                 *self._build.notes,
                 *self._databases.notes,
                 *self._migration.notes,
-                *site.notes,
+                *project.notes,
             ),
             digest=self.digest,
-            built_in=built_in_digest(app.env),
+            built_in=build_variables_digest(app.env),
             node=self._node.choice,
             commit=self._commit,
             tables=self._migration.record,
             missing_databases=provided.missing,
             unused_databases=provided.unused,
             plan=self._plan(),
-            build_settings=build_settings(app),
+            build_settings=build_settings_digest(app),
         )
-        return self._successor.recorded(record)
+        return self._inherited.recorded(record)
 
 
 def _with_variables(found: Mapping[str, Any], env: Mapping[str, str]) -> Mapping[str, Any]:
@@ -295,27 +305,29 @@ def _with_variables(found: Mapping[str, Any], env: Mapping[str, str]) -> Mapping
     return {**found, "env": {**env, **found.get("env", {})}}
 
 
-def _site_file(name: str, files: Directory) -> SiteFile:
+def _read_config(name: str, files: DiskFiles) -> ProjectConfig:
     """Read the site's own file. It may hold guards, so an unreadable one doesn't count as none."""
     if files.text(OWN_FILE) is None and OWN_FILE in files.names(""):
         raise ReleaseError(
             f"{OWN_FILE} is not a readable file of the project",
             "if it is a symbolic link, replace it with the file itself",
         )
-    return read_site_file(name, files.text)
+    return read_project_config(name, files.text)
 
 
-def _with_site_file(app: App, order: Order, site: SiteFile) -> tuple[App, Order]:
+def _with_project_config(
+    app: App, order: DeployOrder, project: ProjectConfig
+) -> tuple[App, DeployOrder]:
     """Return app and order with the build settings of the site's own file."""
-    answers = {key: site.config[key] for key in ("directory", "script") if key in site.config}
-    if site.config.get("type") == STATIC:
+    answers = {key: project.config[key] for key in ("directory", "script") if key in project.config}
+    if project.config.get("type") == STATIC:
         app = structs.replace(app, type=STATIC)
     return app, structs.replace(order, answers={**answers, **order.answers})
 
 
-def _in_same_package(successor: Successor) -> Order:
+def _in_same_package(inherited: InheritedState) -> DeployOrder:
     """Keep a site that is made from the top of its sources from turning into a server below."""
-    order, current = successor.order, successor.current
+    order, current = inherited.order, inherited.current
     if current is None or current.found.get("directory"):
         return order
     return structs.replace(order, answers={**order.answers, STAYS: "yes"})
@@ -323,8 +335,8 @@ def _in_same_package(successor: Successor) -> Order:
 
 def _shown(source: releases.Source) -> str:
     if isinstance(source, releases.GitSource):
-        url = without_logins(source.url)
+        url = mask_credentials(source.url)
         return f"{url} {source.ref}" if source.ref else url
     if isinstance(source, releases.NpmSource):
         return f"npm:{source.name}" + (f"@{source.version}" if source.version else "")
-    return without_logins(source.path)
+    return mask_credentials(source.path)

@@ -27,44 +27,39 @@ from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
 from ood.analyzer.service import Analyzer
-from ood.common.background import InThread, TaskService, to_the_end
-from ood.common.clock import Periodic, wall_time
+from ood.common.background import InThread, TaskService, run_shielded
+from ood.common.clock import PeriodicCall, wall_time
 from ood.deploy.core import releases
 from ood.deploy.draft import Draft
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.planning.migrationplan import UndecidedMigrationError
 from ood.deploy.planning.situation import Situation
-from ood.deploy.releases.failed_build_cache import UnfinishedBuilds
+from ood.deploy.releases.failed_build_cache import FailedBuildCache
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
-from ood.deploy.releases.inherited_state import Successor
+from ood.deploy.releases.inherited_state import InheritedState
 from ood.deploy.releases.installing import use_node
 from ood.deploy.releases.manager_links import repair_manager_links
 from ood.deploy.releases.managers import fetch_manager
-from ood.deploy.releases.reuse import Reuse
-from ood.deploy.releases.steps import BuildContext, Progress, Steps
-from ood.deploy.releases.tools import Tools
+from ood.deploy.releases.reuse import BuildReuse
+from ood.deploy.releases.steps import BuildContext, Progress, StepRunner
+from ood.deploy.releases.tools import BuildDependencies
 from ood.detect.core.plan import PackageManager
 from ood.errors import OodError, ReleaseError, Remedy
-from ood.interfaces import IDraft, IReleases
+from ood.interfaces import IReleaseDraft, IReleases
 from ood.interfaces.data import IDatabases
 from ood.model.deployment.public_url import PublicUrl, public_url
-from ood.model.deployment.release import (
-    Order,
-    Release,
-    cache_directory,
-    placed,
-)
+from ood.model.deployment.release import DeployOrder, Release, cache_directory, resolve_app
 from ood.model.document import App, Settings
 from ood.model.plan import Plan
 from ood.model.values.kinds import DURATION_MS_MAX
 from ood.system import environment
-from ood.system.accounts import SystemUser, find
+from ood.system.accounts import SystemUser, find_account
 from ood.system.command import NodeRuntime
-from ood.system.confinement.confiner import Confiner
-from ood.system.memoryguard import MemoryGuard
+from ood.system.confinement.confiner import Sandboxer
+from ood.system.memoryguard import OomKiller
 from ood.system.runner import Runner
-from ood.system.sealing import can_seal
-from ood.system.usertree import Tree
+from ood.system.sealing import can_make_read_only
+from ood.system.usertree import UserTree
 
 T = TypeVar("T")
 
@@ -77,7 +72,7 @@ class _ReuseFailedError(Exception):
     """A build has failed with parts of an earlier one, and can be repeated."""
 
 
-class OtherCopies(Protocol):
+class PeerReleases(Protocol):
     """The releases on the other machines of a cluster."""
 
     def listed(self, name: str) -> Iterable[Release]:
@@ -107,7 +102,7 @@ class ReleaseStore(TaskService):
     :ivar others: releases on other machines; None without a cluster.
     """
 
-    others: OtherCopies | None = None
+    others: PeerReleases | None = None
 
     def __init__(
         self,
@@ -118,9 +113,9 @@ class ReleaseStore(TaskService):
         *,
         runtime: NodeRuntime | None = None,
         nodes: NodeVersions | None = None,
-        confiner: Confiner | None = None,
+        sandboxer: Sandboxer | None = None,
         analyzer: Analyzer | None = None,
-        memory: MemoryGuard | None = None,
+        memory: OomKiller | None = None,
         inherited: Mapping[str, str] | None = None,
         in_thread: InThread = maybeDeferred,
         run: str = "",
@@ -131,11 +126,11 @@ class ReleaseStore(TaskService):
         super().__init__()
         self._settings = settings
         self._runner = Runner(reactor, clock)
-        self._memory = memory or MemoryGuard(clock)
+        self._memory = memory or OomKiller(clock)
         self._apps = apps
         self._rescue = rescue
         self._files = ReleaseFiles(apps)
-        self._tools = Tools(
+        self._deps = BuildDependencies(
             files=self._files,
             analyzer=analyzer or Analyzer(self._runner, apps),
             runtime=runtime or NodeRuntime(),
@@ -145,11 +140,11 @@ class ReleaseStore(TaskService):
             url=url,
         )
         self._inherited = os.environ if inherited is None else inherited
-        self._confiner = confiner or Confiner(apps, inherited=self._inherited)
+        self._sandboxer = sandboxer or Sandboxer(apps, inherited=self._inherited)
         self._in_thread = in_thread
         self._run = run
-        self._unfinished = UnfinishedBuilds(apps, self._runner, in_thread)
-        self._timer = Periodic(clock, TIDY_SECONDS, self._tidy)
+        self._unfinished = FailedBuildCache(apps, self._runner, in_thread)
+        self._timer = PeriodicCall(clock, TIDY_SECONDS, self._tidy)
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -166,15 +161,15 @@ class ReleaseStore(TaskService):
 
     def placed(self, name: str, app: App) -> App:
         """Return ``app`` with its real working directory as ``cwd``."""
-        return placed(str(self._apps), name, app, self._tools.url)
+        return resolve_app(str(self._apps), name, app, self._deps.url)
 
     def with_draft(
         self,
         name: str,
         app: App,
-        order: Order,
+        order: DeployOrder,
         progress: Progress,
-        stages: Callable[[IDraft], Awaitable[T]],
+        stages: Callable[[IReleaseDraft], Awaitable[T]],
     ) -> Deferred[T]:
         async def work() -> T:
             with suppress(_ReuseFailedError):
@@ -187,8 +182,8 @@ class ReleaseStore(TaskService):
 
         return self.tracked(work)
 
-    def build(self, name: str, app: App, order: Order, progress: Progress) -> Deferred[str]:
-        async def stages(draft: IDraft) -> str:
+    def build(self, name: str, app: App, order: DeployOrder, progress: Progress) -> Deferred[str]:
+        async def stages(draft: IReleaseDraft) -> str:
             await draft.fetch()
             await draft.plan()
             await draft.provision()
@@ -239,21 +234,21 @@ class ReleaseStore(TaskService):
     async def _repair(self, name: str, app: App) -> None:
         if app.release is None or not app.is_program:
             return
-        account = find(app.user, app.group)
+        account = find_account(app.user, app.group)
         cache = Path(cache_directory(str(self._apps), name, account.uid))
 
         async def fetch(manager: PackageManager) -> str:
             context = await self._build_context(name, app, account, cache)
             context = context.with_variables({"npm_config_fetch_retries": "0"})  # visitors wait
-            reuse = Reuse(cache, account, self._in_thread, seals=False, fresh=True)
-            steps = Steps(self._runner, context, lambda *_: None, reuse, self._memory)
-            runtime = self._tools.runtime.for_app(app)
+            reuse = BuildReuse(cache, account, self._in_thread, read_only=False, fresh=True)
+            steps = StepRunner(self._runner, context, lambda *_: None, reuse, self._memory)
+            runtime = self._deps.runtime.for_app(app)
             use_node(steps, runtime)
-            with self._confiner.ports.occupied(self._confiner.occupant(name, app)):
+            with self._sandboxer.ports.applied_to(self._sandboxer.firewall_subject(name, app)):
                 return await fetch_manager(manager, steps, runtime)
 
         try:
-            with Tree(self._files.directory(name, app.release), account) as release:
+            with UserTree(self._files.directory(name, app.release), account) as release:
                 await repair_manager_links(release, app.directory, cache, fetch)
         except (OodError, OSError) as error:
             cause = error if isinstance(error, OodError) else OodError(str(error))
@@ -266,36 +261,36 @@ class ReleaseStore(TaskService):
 
     @asynccontextmanager
     async def _draft(
-        self, name: str, app: App, order: Order, progress: Progress
+        self, name: str, app: App, order: DeployOrder, progress: Progress
     ) -> AsyncIterator[Draft]:
-        account, records = find(app.user, app.group), self.listed(name, app.release)
-        successor = Successor(name, app, order, self._files)
-        source = successor.source(account)
+        account, records = find_account(app.user, app.group), self.listed(name, app.release)
+        inherited = InheritedState(name, app, order, self._files)
+        source = inherited.source(account)
         names = {*self._local(name), *(record.name for record in records)}
         release = releases.release_id(wall_time(), names)
         target = self._files.make(name, release, account)
         context = await self._build_context(name, app, account, target)
-        seals = app.confine and can_seal(account)
-        reuse = Reuse(
-            Path(context.target), account, self._in_thread, seals=seals, fresh=order.fresh
+        read_only = app.confine and can_make_read_only(account)
+        reuse = BuildReuse(
+            Path(context.target), account, self._in_thread, read_only=read_only, fresh=order.fresh
         )
-        steps = Steps(self._runner, context, progress, reuse, self._memory)
-        situation = Situation(name=name, app=app, order=successor.order, records=records)
-        draft = Draft(self._tools, situation, successor, source, steps)
+        steps = StepRunner(self._runner, context, progress, reuse, self._memory)
+        situation = Situation(name=name, app=app, order=inherited.order, records=records)
+        draft = Draft(self._deps, situation, inherited, source, steps)
         try:
-            with self._confiner.ports.occupied(self._confiner.occupant(name, app)):
+            with self._sandboxer.ports.applied_to(self._sandboxer.firewall_subject(name, app)):
                 yield draft
             record = self._files.read(name, release)
             if record is not None and self.others is not None:
                 await self.others.publish(name, app, record, progress)
         except BaseException as error:
             with suppress(OodError):  # the rest is incomplete, and removed with the next one
-                await to_the_end(self._remove(name, release))
+                await run_shielded(self._remove(name, release))
             if isinstance(error, ReleaseError):
                 await _after_failure(steps, error)
             raise
         if record is None:
-            await to_the_end(self._remove(name, release))
+            await run_shielded(self._remove(name, release))
         else:
             _ = self.tracked(lambda: self._unfinished.discard(name))
 
@@ -323,15 +318,15 @@ class ReleaseStore(TaskService):
         )
         if not app.confine:
             return context
-        stages = self._confiner.for_build(name, app, account, target=str(target), cache=str(cache))
+        stages = self._sandboxer.for_build(name, app, account, target=str(target), cache=str(cache))
         names = frozenset(app.install_env)
         return replace(context.with_variables(stages.env), confinement=stages, install_names=names)
 
     def _environment(self, name: str, app: App, account: SystemUser, cache: Path) -> dict[str, str]:
-        env = environment.defaults(
+        env = environment.default_variables(
             self._inherited, account.name, account.home, instance=0, port=app.port
         )
-        env |= self._tools.resolved(name, app, app.env)
+        env |= self._deps.resolve_env(name, app, app.env)
         env.update(OOD_APP=name, OOD_RUN=self._run)
         return releases.build_environment(env, str(cache))
 
@@ -359,12 +354,12 @@ class ReleaseStore(TaskService):
     async def _prune(self, name: str, current: str | None, spared: Collection[str]) -> None:
         complete = [record.name for record in self.listed(name, current)]
         unfinished = {*self._local(name)} - {*complete, current}
-        oldest = (old for old in releases.superfluous(complete, current) if old not in spared)
+        oldest = (old for old in releases.releases_to_prune(complete, current) if old not in spared)
         for release in (*oldest, *sorted(unfinished)):
             await self._remove(name, release)
 
 
-async def _after_failure(steps: Steps, error: ReleaseError) -> None:
+async def _after_failure(steps: StepRunner, error: ReleaseError) -> None:
     """Have a build repeated if reused parts may be to blame.
 
     :raises _ReuseFailedError: it is to be repeated. A migration never is.

@@ -10,20 +10,20 @@ from ood.detect.core.project import Files, Project
 from ood.detect.databases.analysis import analyse_databases
 from ood.detect.facts import Facts
 from ood.detect.orms.analysis import find_orms
-from ood.detect.request import BUILT, SOURCES, Request
+from ood.detect.request import BUILT, SOURCES, AnalysisRequest
 from ood.detect.runtime.analysis import analyse_runtime
 from ood.detect.schema.analysis import analyse_schema, analyse_startup
-from ood.detect.source.index import reading
+from ood.detect.source.index import index_mode
 from ood.detect.variables.analysis import analyse_variables
 
 
-def analyse(files: Files, request: Request) -> Facts:
+def analyse_project(files: Files, request: AnalysisRequest) -> Facts:
     """:raises BrokenPackageError: a package.json can't be read."""
-    with reading(code=request.reads_code):
+    with index_mode(code=request.reads_code):
         return _analyse(files, request)
 
 
-def _analyse(files: Files, request: Request) -> Facts:
+def _analyse(files: Files, request: AnalysisRequest) -> Facts:
     facts = Facts()
     if request.stage == SOURCES:
         files, build = analyse_build(files, request)

@@ -33,7 +33,7 @@ def detectors() -> tuple[IDetector, ...]:
     return tuple(sorted(found.values(), key=lambda one: (one.rank, one.name)))
 
 
-def plan(
+def plan_build(
     files: Files, answers: Mapping[str, str] | None = None, programs: Collection[str] = ()
 ) -> BuildPlan:
     """Return how to install and build sources.
@@ -45,7 +45,7 @@ def plan(
     return planning.plan(files, detectors(), answers or {}, programs)
 
 
-def result(
+def detect_serving(
     files: Files,
     directory: str,
     answers: Mapping[str, str] | None = None,
@@ -60,14 +60,14 @@ def result(
     project = Project(files, directory)
     script = (answers or {}).get(SCRIPT)
     if script:
-        return serving.chosen(project, script, detectors())
-    found = serving.results(project, detectors(), conventions=CONVENTIONS in (answers or {}))
+        return serving.result_for_script(project, script, detectors())
+    found = serving.find_results(project, detectors(), conventions=CONVENTIONS in (answers or {}))
     if only_files:
         return next((one for one in found if isinstance(one.serving, Site)), None)
     return (
         next(found, None)
-        or serving.by_program(project, detectors())
-        or startquestion.which_start(files, directory)
+        or serving.result_for_bin(project, detectors())
+        or startquestion.start_question(files, directory)
     )
 
 

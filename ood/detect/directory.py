@@ -15,18 +15,20 @@ NAMES_MAX = 2_000
 """Maximum directory entries to examine: projects have a few dozen."""
 
 
-class Directory:
+class DiskFiles:
     """A tree of files on disk.
 
     :param path: its root.
-    :param confined: ignore files outside the root, as for a release, which must be self-contained.
+    :param inside_only: ignore files outside the root, as for a release, which must be self-contained.
     :param hidden: names of files to ignore.
     """
 
-    def __init__(self, path: Path, *, confined: bool = False, hidden: Collection[str] = ()) -> None:
+    def __init__(
+        self, path: Path, *, inside_only: bool = False, hidden: Collection[str] = ()
+    ) -> None:
         self._hidden = hidden
         self._path = path
-        self._within = os.path.realpath(path) if confined else None
+        self._within = os.path.realpath(path) if inside_only else None
 
     def text(self, name: str) -> str | None:
         """Return the content of a file; None if there is none."""

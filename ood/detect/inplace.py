@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
-from ood.detect.building.nodecall import node_call
+from ood.detect.building.nodecall import parse_node_call
 from ood.detect.core.plan import Server
 from ood.detect.core.project import ENDINGS, PACKAGE, BrokenPackageError, Files, Project
 from ood.errors import NotFoundError, Remedy
@@ -19,7 +19,7 @@ _ASSIGNMENT = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)=(.*)")
 
 
 @dataclass(frozen=True)
-class Found:
+class DetectedStart:
     """How to run an app.
 
     :ivar why: where the start command was found.
@@ -39,7 +39,7 @@ class Found:
         return self.server.command()
 
 
-def detect(files: Files) -> Found:
+def detect_start(files: Files) -> DetectedStart:
     """:raises NotFoundError: nothing was found, or it can't run."""
     project = Project(files)
     try:
@@ -56,7 +56,7 @@ def detect(files: Files) -> Found:
             "specify the file with --script FILE, or the directory with --cwd DIR",
         )
     server, why = found
-    return Found(server, why, missing and not project.has_directory("node_modules"))
+    return DetectedStart(server, why, missing and not project.has_directory("node_modules"))
 
 
 def _from_start(project: Project) -> tuple[Server, str] | None:
@@ -71,7 +71,7 @@ def _from_start(project: Project) -> tuple[Server, str] | None:
     while words and (match := _ASSIGNMENT.fullmatch(words[0])):
         env[match[1]] = match[2]
         words = words[1:]
-    call = node_call(words[1:]) if words[:1] == ["node"] else None
+    call = parse_node_call(words[1:]) if words[:1] == ["node"] else None
     if call is None:
         return through_npm
     options, file, args = call

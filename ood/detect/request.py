@@ -14,14 +14,14 @@ RUNNING = "running"
 """An app without stored facts, whose settings say how it starts."""
 
 
-class Start(msgspec.Struct, frozen=True):
+class StartScript(msgspec.Struct, frozen=True):
     """An app's ``script`` and ``interpreter``."""
 
     script: str = ""
     interpreter: str = "node"
 
 
-class Request(msgspec.Struct, frozen=True, kw_only=True):
+class AnalysisRequest(msgspec.Struct, frozen=True, kw_only=True):
     """It has no secrets.
 
     :ivar root: the path of the sources.
@@ -52,7 +52,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     programs: tuple[str, ...] = ()
     commands: Mapping[str, str] = {}
     skipped: tuple[str, ...] = ()
-    start: Start | None = None
+    start: StartScript | None = None
     current_directory: str | None = None
     extra_packages: tuple[str, ...] = ()
     only_files: bool = False

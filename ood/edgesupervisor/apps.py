@@ -20,7 +20,7 @@ from ood.interfaces import IApp
 from ood.model.apps.types import PROXY, STATIC
 from ood.model.death import DeathList
 from ood.model.deployment.verification import Verification
-from ood.model.document import App, Document, urls
+from ood.model.document import App, Document, app_urls
 from ood.model.status import AppStatus, UpstreamStatus
 from ood.traffic.traffic import Traffic
 
@@ -38,7 +38,7 @@ class _AppWithoutProgram:
 
     def converge(self, document: Document) -> None:
         self._app = document.apps[self._name]
-        self._urls = urls(self._name, document, os.getuid() == 0)
+        self._urls = app_urls(self._name, document, os.getuid() == 0)
 
     def retry(self) -> None:
         """Do nothing."""
@@ -73,7 +73,7 @@ class _AppWithoutProgram:
 
 
 @implementer(IApp)
-class ProxyApp(_AppWithoutProgram):
+class UpstreamApp(_AppWithoutProgram):
     """An app with external servers, whose status comes from the edges' reports."""
 
     def __init__(self, name: str, document: Document, settled: Settled, traffic: Traffic) -> None:
@@ -96,7 +96,7 @@ class ProxyApp(_AppWithoutProgram):
 
     def status(self) -> AppStatus:
         """Return the status as the first edge sees it, with request counts from all edges."""
-        reports = [self.reports[edge] for edge in sorted(self.reports)]
+        reports = [self.reports[proxy_number] for proxy_number in sorted(self.reports)]
         if not reports:
             return self._status("launching")
         return self._status(
@@ -122,7 +122,7 @@ def _summed(reports: list[AppStatus]) -> tuple[UpstreamStatus, ...]:
     )
 
 
-class ProxyApps:
+class UpstreamApps:
     """All apps of type proxy.
 
     :ivar apps: by name.
@@ -131,25 +131,25 @@ class ProxyApps:
     def __init__(self, settled: Settled, traffic: Traffic) -> None:
         self._settled = settled
         self._traffic = traffic
-        self.apps: Mapping[str, ProxyApp] = {}
+        self.apps: Mapping[str, UpstreamApp] = {}
 
     def converge(self, document: Document) -> None:
         before, apps = self.apps, {}
         for name, app in document.apps.items():
             if app.type == PROXY:
                 known = before.get(name)
-                apps[name] = known or ProxyApp(name, document, self._settled, self._traffic)
+                apps[name] = known or UpstreamApp(name, document, self._settled, self._traffic)
                 apps[name].converge(document)
         self.apps = apps
 
-    def record(self, edge: int, status: AppStatus) -> None:
+    def record(self, proxy_number: int, status: AppStatus) -> None:
         """Process an edge's report about an app's servers."""
         if status.name in self.apps:
-            self.apps[status.name].reports[edge] = status
+            self.apps[status.name].reports[proxy_number] = status
 
-    def gone(self, edge: int) -> None:
+    def gone(self, proxy_number: int) -> None:
         for app in self.apps.values():
-            app.reports.pop(edge, None)
+            app.reports.pop(proxy_number, None)
 
 
 @implementer(IApp)
@@ -188,7 +188,7 @@ class StaticApps:
 
 def _unreadable(app: App) -> tuple[str, ...]:
     try:
-        with userfiles.directory(app.cwd) as directory, suppress(OSError):
+        with userfiles.open_directory(app.cwd) as directory, suppress(OSError):
             mode = os.stat(app.index or ".", dir_fd=directory, follow_symlinks=False).st_mode
             if os.geteuid() == 0 and stat.S_ISREG(mode) and not mode & stat.S_IROTH:
                 return (

@@ -10,7 +10,7 @@ from urllib.parse import quote
 from twisted.internet.defer import DeferredList
 from zope.interface import implementer
 
-from ood.edgesupervisor.processes import EdgeProcess
+from ood.edgesupervisor.processes import ProxyProcess
 from ood.interfaces import ICaches
 from ood.model.monitoring.notify import Event
 from ood.model.status import CacheStatus
@@ -18,21 +18,21 @@ from ood.proxy.ipc import messages as m
 
 
 @implementer(ICaches)
-class EdgeCaches:
-    """:param edges: returns the edges."""
+class ProxyCaches:
+    """:param processes: returns the edges."""
 
-    def __init__(self, edges: Callable[[], Iterable[EdgeProcess]]) -> None:
-        self._edges = edges
+    def __init__(self, processes: Callable[[], Iterable[ProxyProcess]]) -> None:
+        self._processes = processes
         self._uses: defaultdict[str, dict[int, m.CacheUse]] = defaultdict(dict)
         self._ended: defaultdict[str, tuple[int, int]] = defaultdict(lambda: (0, 0))
 
-    def record(self, edge: int, use: m.CacheUse) -> None:
-        self._uses[use.app][edge] = use
+    def record(self, proxy_number: int, use: m.CacheUse) -> None:
+        self._uses[use.app][proxy_number] = use
 
-    def gone(self, edge: int) -> None:
+    def gone(self, proxy_number: int) -> None:
         """Remove an edge that has exited, but keep its counts."""
         for app, uses in self._uses.items():
-            use = uses.pop(edge, None)
+            use = uses.pop(proxy_number, None)
             if use is not None:
                 hits, misses = self._ended[app]
                 self._ended[app] = hits + use.hits, misses + use.misses
@@ -60,11 +60,11 @@ class EdgeCaches:
         :param path: only remove responses at or below this path.
         """
         sent = quote(path, safe=punctuation).rstrip("/")  # as browsers send it
-        asked = [edge.ask(m.ClearCache, app, sent) for edge in self._edges()]
+        asked = [process.ask(m.ClearCache, app, sent) for process in self._processes()]
         await DeferredList(asked, consumeErrors=True)  # an edge that has exited has no cache
 
     def follow(self, event: Event) -> None:
         """Clear an app's responses after a restart or a deployment."""
         if event.kind == "restart" and event.data.get("phase") == "ended":
-            for edge in self._edges():
-                _ = edge.ask(m.ClearCache, event.app, "").addErrback(lambda _: None)
+            for process in self._processes():
+                _ = process.ask(m.ClearCache, event.app, "").addErrback(lambda _: None)

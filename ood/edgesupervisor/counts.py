@@ -10,10 +10,10 @@ import msgspec
 
 from ood.proxy.ipc import messages as m
 from ood.traffic.access import AccessLogs
-from ood.traffic.traffic import AppTraffic, RequestCounts, Traffic
+from ood.traffic.traffic import AppRequestStats, RequestCounts, Traffic
 
 
-class EdgeCounts:
+class TrafficAggregator:
     """Aggregates the edges' request counts.
 
     :ivar traffic: where all requests are counted.
@@ -23,26 +23,28 @@ class EdgeCounts:
     def __init__(self, traffic: Traffic, access: AccessLogs) -> None:
         self.traffic = traffic
         self._access = access
-        self._ended = m.Totals()
-        self._totals: dict[int, m.Totals] = {}
-        self._in_flight: dict[tuple[int, AppTraffic], int] = {}  # not by name: it may be reused
+        self._ended = m.ProxyTotals()
+        self._totals: dict[int, m.ProxyTotals] = {}
+        self._in_flight: dict[
+            tuple[int, AppRequestStats], int
+        ] = {}  # not by name: it may be reused
 
-    def add_counts(self, edge: int, counted: m.Counted) -> None:
+    def add_counts(self, proxy_number: int, counted: m.Counted) -> None:
         """Add the difference since an edge's last report."""
-        self._totals[edge] = counted.totals
+        self._totals[proxy_number] = counted.totals
         for app in counted.apps:
             entry = self.traffic.of(app.app)
-            entry.in_flight += app.in_flight - self._in_flight.pop((edge, entry), 0)
+            entry.in_flight += app.in_flight - self._in_flight.pop((proxy_number, entry), 0)
             if app.in_flight:
-                self._in_flight[edge, entry] = app.in_flight
+                self._in_flight[proxy_number, entry] = app.in_flight
             for way, counts in app.by_via.items():
                 self._add(entry.tally(way), counts)
             for instance, counts in app.workers.items():
                 self._add(entry.worker(instance), counts)
             for path, status, times in app.failing:
-                entry.note(path.encode(), status, times)
+                entry.count_notable(path.encode(), status, times)
 
-    def _add(self, tally: RequestCounts, counts: m.Counts) -> None:
+    def _add(self, tally: RequestCounts, counts: m.ResponseCounts) -> None:
         tally.add(
             self.traffic.now(),
             counts.classes,
@@ -57,20 +59,20 @@ class EdgeCounts:
         for instance, line in message.lines:
             log.add(line, instance)
 
-    def gone(self, edge: int) -> None:
+    def gone(self, proxy_number: int) -> None:
         """Remove an edge that has exited, with its open requests."""
-        for number, entry in [key for key in self._in_flight if key[0] == edge]:
+        for number, entry in [key for key in self._in_flight if key[0] == proxy_number]:
             entry.in_flight -= self._in_flight.pop((number, entry))
-        last = self._totals.pop(edge, None)
+        last = self._totals.pop(proxy_number, None)
         if last is not None:
             self._ended = _sum(self._ended, msgspec.structs.replace(last, in_flight=0))
 
-    def totals(self) -> m.Totals:
+    def totals(self) -> m.ProxyTotals:
         """Return the counts since the start of the service."""
         return reduce(_sum, self._totals.values(), self._ended)
 
 
-def _sum(one: m.Totals, other: m.Totals) -> m.Totals:
+def _sum(one: m.ProxyTotals, other: m.ProxyTotals) -> m.ProxyTotals:
     pairs = zip(msgspec.structs.astuple(one), msgspec.structs.astuple(other), strict=True)
     sums: list[Any] = [a + b if isinstance(a, int) else Counter(a) + Counter(b) for a, b in pairs]
-    return m.Totals(*sums)
+    return m.ProxyTotals(*sums)

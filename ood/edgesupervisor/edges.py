@@ -15,44 +15,44 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger, LogLevel
 from zope.interface import implementer
 
-from ood.certs.part import CertificatesPart
+from ood.certs.part import CertificateService
 from ood.common.background import Background
 from ood.deploy.releases.files import ReleaseFiles
-from ood.edgesupervisor.apps import ProxyApps
-from ood.edgesupervisor.assets.sites import NO_ASSETS, SitesAssets
-from ood.edgesupervisor.caches import EdgeCaches
-from ood.edgesupervisor.counts import EdgeCounts
+from ood.edgesupervisor.apps import UpstreamApps
+from ood.edgesupervisor.assets.sites import NO_ASSETS, AssetTracker
+from ood.edgesupervisor.caches import ProxyCaches
+from ood.edgesupervisor.counts import TrafficAggregator
 from ood.edgesupervisor.helper import ForkServer
 from ood.edgesupervisor.openable import AllowedFiles
 from ood.edgesupervisor.ports import AppPorts
-from ood.edgesupervisor.probes import EdgeProbes
-from ood.edgesupervisor.processes import EdgeProcess, EdgeProcesses
-from ood.edgesupervisor.sitefiles import SiteFilesWatch
-from ood.edgesupervisor.sync import EdgeSync
+from ood.edgesupervisor.probes import ProxyProbes
+from ood.edgesupervisor.processes import ProxyProcess, ProxyProcesses
+from ood.edgesupervisor.sitefiles import RuleFilesWatch
+from ood.edgesupervisor.sync import ProxyStateSync
 from ood.edgesupervisor.workers import WorkerSync
-from ood.interfaces import Backend, IEdge, ReservedRequests
+from ood.interfaces import Backend, IProxy, ReservedRequests
 from ood.model.apps.types import NODE
 from ood.model.document import App, Document, Settings
 from ood.model.settings.key import fields_where
-from ood.net.closing import held
+from ood.net.closing import as_untrusted
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.proxy import limits
 from ood.proxy.httpspolicy import HttpsPolicy
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.certificates import EdgeCertificates
-from ood.proxy.ipc.state import MACHINES, SIGNED, ClusterState, EdgeState, Update
+from ood.proxy.ipc.certificates import ProxyCertificates
+from ood.proxy.ipc.state import MACHINES, SIGNED, ClusterState, ProxyState, Update
 
 SETTLE_SLACK_SECONDS = 1.0
 """Additional time for an edge to report that it has settled, after its own limit."""
 END_SLACK_SECONDS = 5.0
 """Grace period for an edge to exit, beyond its own limit."""
-SETTINGS_FIELDS = fields_where(Settings, lambda key: key.for_edges)
-APP_FIELDS = fields_where(App, lambda key: key.for_edges)
+SETTINGS_FIELDS = fields_where(Settings, lambda key: key.for_proxy)
+APP_FIELDS = fields_where(App, lambda key: key.for_proxy)
 
 S = TypeVar("S", App, Settings)
 
 
-class Parts(msgspec.Struct, frozen=True):
+class SupervisorDependencies(msgspec.Struct, frozen=True):
     """Sources of the edges' state, and receivers of their reports.
 
     :ivar endpoints: returns the endpoints of an app's workers; None if it has no program.
@@ -66,8 +66,8 @@ class Parts(msgspec.Struct, frozen=True):
     """
 
     endpoints: Callable[[str], EndpointPool | None]
-    certificates: CertificatesPart
-    counts: EdgeCounts
+    certificates: CertificateService
+    counts: TrafficAggregator
     remark: Callable[[str, str], None]
     publish: Callable[[str, str, str], Any]
     pushes: Callable[[], dict[str, tuple[bytes, ...]]]
@@ -79,8 +79,8 @@ class Parts(msgspec.Struct, frozen=True):
     looped: Callable[[str, str], None] = lambda _app, _proxy: None
 
 
-@implementer(IEdge)
-class Edges(Service):
+@implementer(IProxy)
+class ProxySupervisor(Service):
     """Manages all edges.
 
     :param launch: starts an edge.
@@ -101,7 +101,7 @@ class Edges(Service):
         reactor: Any,
         clock: IReactorTime,
         launch: ForkServer,
-        parts: Parts,
+        deps: SupervisorDependencies,
         *,
         http: list[socket.socket],
         https: list[socket.socket],
@@ -109,43 +109,43 @@ class Edges(Service):
         kept: dict[int, str],
     ) -> None:
         self._clock = clock
-        self._parts = parts
+        self._deps = deps
         self._public = [*http, *https]
         self._machines: socket.socket | None = None
         self._signer = 0
-        self._sites = RedactedSites()
+        self._redactor = DocumentRedactor()
         self._document = self._served = Document()
         self._count: int | None = None
         self._retired = False
         self.kept = kept
-        self.totals = parts.counts.totals
+        self.totals = deps.counts.totals
         self._background = Background()
-        self._edges = EdgeProcesses(reactor, clock, launch, begin, self)
-        self._probes = EdgeProbes(
-            clock, self._background, self._edges.accepting, self._edges.replace
+        self._processes = ProxyProcesses(reactor, clock, launch, begin, self)
+        self._probes = ProxyProbes(
+            clock, self._background, self._processes.accepting, self._processes.replace
         )
-        self._sync = EdgeSync(lambda: self._edges)
-        self.caches = EdgeCaches(lambda: self._edges)
-        self._certificates = EdgeCertificates(self._sync.state, lambda _: None)
+        self._sync = ProxyStateSync(lambda: self._processes)
+        self.caches = ProxyCaches(lambda: self._processes)
+        self._certificates = ProxyCertificates(self._sync.state, lambda _: None)
         self._https_policy = HttpsPolicy(self._certificates, *begin.ports)
-        self._workers = WorkerSync(reactor, clock, parts.endpoints, self._sync)
-        self._files = SiteFilesWatch(
+        self._workers = WorkerSync(reactor, clock, deps.endpoints, self._sync)
+        self._files = RuleFilesWatch(
             clock, self._background, lambda files: self._sync.replace(files=files)
         )
         self._openable = AllowedFiles(clock, launch.allow)
-        self.assets = SitesAssets(
+        self.assets = AssetTracker(
             reactor,
             clock,
             self._background,
-            directory=parts.surveys,
-            releases=parts.releases,
-            endpoints=parts.endpoints,
+            directory=deps.surveys,
+            releases=deps.releases,
+            endpoints=deps.endpoints,
             changed=self._send_assets,
         )
         self._asset_paths: dict[str, tuple[str, ...]] = {}
-        self._ports = AppPorts(clock, self._sync.listen, self._sync.unlisten, parts.remark)
-        parts.certificates.subscribe(self._certificates_changed, self._send_challenges)
-        self.servers = ProxyApps(self._servers_settled, parts.counts.traffic)
+        self._ports = AppPorts(clock, self._sync.listen, self._sync.unlisten, deps.remark)
+        deps.certificates.subscribe(self._certificates_changed, self._send_challenges)
+        self.servers = UpstreamApps(self._servers_settled, deps.counts.traffic)
         for scheme, sockets in (("http", http), ("https", https)):
             for sock in sockets:
                 self._sync.listen(sock, scheme=scheme)
@@ -156,7 +156,7 @@ class Edges(Service):
         super().startService()  # type: ignore[no-untyped-call]
         self._workers.start()
         self._workers.send()
-        self._edges.scale_to(self._count)
+        self._processes.scale_to(self._count)
         self._probes.start()
         kept, self.kept = self.kept, {}
         for descriptor, app in kept.items():
@@ -173,7 +173,9 @@ class Edges(Service):
         self._public = []
         self._ports.close()
         seconds = limits.SETTLE_SECONDS + SETTLE_SLACK_SECONDS
-        asked = [edge.ask(m.Settle).addTimeout(seconds, self._clock) for edge in self._edges]
+        asked = [
+            process.ask(m.Settle).addTimeout(seconds, self._clock) for process in self._processes
+        ]
         await DeferredList(asked, consumeErrors=True)
 
     def stopService(self) -> Deferred[None]:
@@ -186,7 +188,7 @@ class Edges(Service):
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:
-        await self._edges.stop(limits.DRAIN_SECONDS + END_SLACK_SECONDS)
+        await self._processes.stop(limits.DRAIN_SECONDS + END_SLACK_SECONDS)
         self._workers.stop()
         await self._background.stop()
 
@@ -195,14 +197,14 @@ class Edges(Service):
         self._ports.close()
         self._probes.stop()
         self._retired = True
-        self._edges.retire()
+        self._processes.retire()
 
     def listening(self) -> tuple[int, ...]:
         """Return the public listening sockets."""
         return tuple(sock.fileno() for sock in self._public)
 
     async def close(self) -> None:
-        self._edges.close()
+        self._processes.close()
 
     # -- desired state
 
@@ -217,14 +219,14 @@ class Edges(Service):
         self.caches.keep(document.apps)
         self._https_policy.converge(document)
         self.assets.converge(document)
-        self._send_sites()
+        self._send_apps()
         self._send_certificates()
         self._ports.converge(document)
         if self.running:
-            self._edges.scale_to(self._count)
+            self._processes.scale_to(self._count)
 
-    def _send_sites(self) -> None:
-        redacted = self._sites.redacted(self._served)
+    def _send_apps(self) -> None:
+        redacted = self._redactor.redact(self._served)
         servers = {
             (name, one.address) for name, app in redacted.apps.items() for one in app.upstreams
         }
@@ -232,7 +234,7 @@ class Edges(Service):
         self._sync.replace(
             settings=redacted.settings,
             sites=redacted.apps,
-            pushes=self._parts.pushes(),
+            pushes=self._deps.pushes(),
             health={server: one for server, one in known.items() if server in servers},
         )
 
@@ -242,34 +244,34 @@ class Edges(Service):
         if assets == NO_ASSETS:
             self._sync.send(Update(removed={"assets": (app,)}))
         else:
-            self._sync.send(Update(EdgeState(assets={app: assets})))
+            self._sync.send(Update(ProxyState(assets={app: assets})))
         if assets.prefixes != self._asset_paths.get(app, ()):
             self._asset_paths[app] = assets.prefixes
             self._background.run("sending assets to workers", self._reserve())
 
     async def _reserve(self) -> None:
         await deferLater(self._clock, 0)  # the process monitor may be the caller
-        self._parts.reserved_changed()
+        self._deps.reserved_changed()
 
     def _send_certificates(self) -> None:
-        if self._sync.replace(**served(self._parts.certificates), signer=self._signer):
+        if self._sync.replace(**certificate_sections(self._deps.certificates), signer=self._signer):
             self._certificates.changed()
-            self._parts.reserved_changed()
+            self._deps.reserved_changed()
 
-    def greet(self, edge: EdgeProcess) -> None:
+    def greet(self, process: ProxyProcess) -> None:
         """Send a new edge the whole state, its listening sockets last."""
         self._elect_health_checker()
-        self._sync.greet(edge)
-        self._workers.greet(edge)
-        self._sync.open_ports(edge)
+        self._sync.greet(process)
+        self._workers.greet(process)
+        self._sync.open_ports(process)
 
     def trouble(self, app: str) -> tuple[str, ...]:
         """Return why visitors can't reach an app, and the errors in its rules."""
-        return (*self._edges.trouble(), *self._ports.trouble(app), *self._files.trouble(app))
+        return (*self._processes.trouble(), *self._ports.trouble(app), *self._files.trouble(app))
 
     def obstacle(self) -> str:
         """Return why no visitor can be served now; empty if all can."""
-        return self._edges.obstacle()
+        return self._processes.obstacle()
 
     # -- other machines
 
@@ -285,18 +287,18 @@ class Edges(Service):
         if sock is not None and self._machines is None:
             self._machines = sock
             self._sync.listen(sock, scheme=MACHINES)
-        if self._sites.absent != absent:
-            self._sites.absent = frozenset(absent)
-            self._send_sites()
+        if self._redactor.absent != absent:
+            self._redactor.absent = frozenset(absent)
+            self._send_apps()
 
     def pushes_changed(self) -> None:
         """Tell the edges of the webhooks' paths, which other machines have changed."""
-        self._sync.replace(pushes=self._parts.pushes())
+        self._sync.replace(pushes=self._deps.pushes())
 
     @property
     def cookie_secret(self) -> bytes:
         """The key for the cookies that keep clients with this machine's workers."""
-        return self._edges.begin.secret
+        return self._processes.begin.secret
 
     def available(self) -> dict[str, int]:
         """Return the programs that can take requests, each with the number of its workers."""
@@ -315,7 +317,7 @@ class Edges(Service):
         self._send_challenges()
 
     def _send_challenges(self) -> None:
-        tokens, challenges = self._parts.certificates.validations()
+        tokens, challenges = self._deps.certificates.validations()
         self._sync.replace(tokens=dict(tokens), challenges=dict(challenges))
 
     # -- IEdge
@@ -340,36 +342,36 @@ class Edges(Service):
         """Pass a stream of requests for other hosts, which a worker of ``app`` got, to an edge."""
         self._send_socket(m.MisroutedRequests(app), sock)
 
-    def _send_socket(self, message: m.ToEdge, sock: socket.socket) -> None:
-        edge = self._edges.next()
-        if edge is None and self._retired:
+    def _send_socket(self, message: m.ToProxy, sock: socket.socket) -> None:
+        process = self._processes.next()
+        if process is None and self._retired:
             self.kept[sock.detach()] = (
                 message.app if isinstance(message, m.MisroutedRequests) else ""
             )
             return
-        if edge is not None:
-            edge.send(message, sock.fileno())
-        held(sock).close()
+        if process is not None:
+            process.send(message, sock.fileno())
+        as_untrusted(sock).close()
 
     # -- messages from edges
 
     def _servers_settled(self, app: str) -> Deferred[None]:
-        edge = self._edges.first()
-        return succeed(None) if edge is None else edge.ask(m.AwaitServers, app)
+        process = self._processes.first()
+        return succeed(None) if process is None else process.ask(m.AwaitServers, app)
 
-    def gone(self, edge: EdgeProcess) -> None:
-        for part in (self._workers, self._parts.counts, self.servers, self.caches):
-            part.gone(edge.number)
+    def gone(self, process: ProxyProcess) -> None:
+        for tracker in (self._workers, self._deps.counts, self.servers, self.caches):
+            tracker.gone(process.number)
         self._elect_health_checker()
 
     def _elect_health_checker(self) -> None:
         """Elect the edge that runs the tasks needed only once."""
-        first = self._edges.first()
+        first = self._processes.first()
         if first is not None:
             first.send(m.RunHealthChecks())
 
-    def received(self, edge: EdgeProcess, message: m.FromEdge) -> None:
-        parts, number, known = self._parts, edge.number, self._document.apps
+    def received(self, process: ProxyProcess, message: m.FromProxy) -> None:
+        deps, number, known = self._deps, process.number, self._document.apps
         match message:
             case m.AccessLines() | m.AppLogLine() | m.ServerHealth() | m.CacheUse() if (
                 message.app not in known
@@ -377,29 +379,29 @@ class Edges(Service):
                 pass  # deleted app; also keeps made-up names out of paths
             case m.Counted():
                 apps = tuple(one for one in message.apps if not one.app or one.app in known)
-                parts.counts.add_counts(number, msgspec.structs.replace(message, apps=apps))
+                deps.counts.add_counts(number, msgspec.structs.replace(message, apps=apps))
             case m.AccessLines():
-                parts.counts.add_lines(message)
+                deps.counts.add_lines(message)
             case m.Use() | m.Drained() | m.OutOfDescriptors() | m.Misbehaved():
                 self._workers.record(number, message)
             case m.Wake(app=app):
-                parts.wake(app)
+                deps.wake(app)
             case m.RedirectLoop(app=app, proxy=proxy) if app in known:
-                parts.looped(app, proxy)
+                deps.looped(app, proxy)
             case m.CacheUse():
                 self.caches.record(number, message)
             case m.Servers(status=status):
                 self.servers.record(number, status)
             case m.ServerHealth(app=app, address=address, health=health):
-                self._sync.send(Update(EdgeState(health={(app, address): health})), but=edge)
+                self._sync.send(Update(ProxyState(health={(app, address): health})), but=process)
             case m.AppLogLine():
-                self._remark(edge, message)
+                self._remark(process, message)
             case m.Log():
                 self._log(number, message)
             case m.Sign(name=name):
-                edge.send(m.Signed(name, parts.certificates.sign(name)))
+                process.send(m.Signed(name, deps.certificates.sign(name)))
             case m.Push(number=request, app=app, fields=fields, body=body):
-                edge.send(m.Answered(request, *parts.push(app, fields, body)))
+                process.send(m.Answered(request, *deps.push(app, fields, body)))
             case _:
                 pass
 
@@ -410,17 +412,17 @@ class Edges(Service):
             level, "proxy process {number}: {text}", number=number, text=message.text, source=source
         )
 
-    def _remark(self, edge: EdgeProcess, remark: m.AppLogLine) -> None:
-        if remark.kind and edge is not self._edges.first():
+    def _remark(self, process: ProxyProcess, remark: m.AppLogLine) -> None:
+        if remark.kind and process is not self._processes.first():
             return  # every edge detects it; one reports it
-        self._parts.remark(remark.app, remark.text)
+        self._deps.remark(remark.app, remark.text)
         if remark.kind:
-            self._parts.publish(remark.kind, f"{remark.app}: {remark.text}", remark.app)
+            self._deps.publish(remark.kind, f"{remark.app}: {remark.text}", remark.app)
 
 
-def served(part: CertificatesPart) -> dict[str, dict[str, Any]]:
+def certificate_sections(service: CertificateService) -> dict[str, dict[str, Any]]:
     """Return the state sections for certificates, with each certificate included once."""
-    served, local = part.served()
+    served, local = service.served()
     names = {name: one.fingerprint for name, one in served.items()}
     return {
         "certificates": {one.fingerprint: one for one in served.values()},
@@ -428,7 +430,7 @@ def served(part: CertificatesPart) -> dict[str, dict[str, Any]]:
     }
 
 
-class RedactedSites:
+class DocumentRedactor:
     """Documents for edges, without secrets of apps or the service.
 
     :ivar absent: apps whose files this machine doesn't have. Edges see them as programs without
@@ -439,13 +441,13 @@ class RedactedSites:
         self._known: Mapping[str, tuple[App, App]] = {}
         self.absent: frozenset[str] = frozenset()
 
-    def redacted(self, document: Document) -> Document:
+    def redact(self, document: Document) -> Document:
         """Return the edges' part of a document; an unchanged app stays the same object."""
         before, known = self._known, {}
         for name, app in document.apps.items():
             entry = before.get(name)
             if entry is None or entry[0] is not app:
-                entry = (app, _for_edges(app))
+                entry = (app, _for_proxy(app))
             known[name] = entry
         self._known = known
         settings = _only(document.settings, SETTINGS_FIELDS)
@@ -455,7 +457,7 @@ class RedactedSites:
         return Document(settings=settings, apps=apps)
 
 
-def _for_edges(app: App) -> App:
+def _for_proxy(app: App) -> App:
     """Edges also have to tell the administrator's rate limits from the project's."""
     keys = ("rateLimit", *(f"rules.{path}" for path in app.rules))
     origins = {key: app.origins[key] for key in keys if key in app.origins}

@@ -26,14 +26,14 @@ from pathlib import Path
 import msgspec
 from setproctitle import setproctitle
 
-from ood.common.descriptors import close_others
+from ood.common.descriptors import close_other_descriptors
 from ood.edgesupervisor.opener.server import OpenerServer
 from ood.errors import StartupError
-from ood.procmon.fdstore.process import StoreProcess
+from ood.procmon.fdstore.process import FdStoreProcess
 from ood.procmon.fdstore.store import FdStore
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.opener import Openable
-from ood.proxy.process.main import run
+from ood.proxy.ipc.opener import Allowlist
+from ood.proxy.process.main import run_proxy_process
 
 ANSWER_SECONDS = 10.0
 """Timeout of the helper's answer when it forks; it has nothing else to do."""
@@ -53,7 +53,7 @@ PRELOADED = (
 
 _decode = m.TO_FORK_SERVER.decode
 _encode = msgspec.msgpack.Encoder().encode
-_decode_openable = msgspec.msgpack.Decoder(Openable).decode
+_decode_openable = msgspec.msgpack.Decoder(Allowlist).decode
 
 
 def start_helper() -> tuple[ForkServer, FdStore]:
@@ -116,7 +116,7 @@ class ForkServer:
         self._unanswered = False
         return int(answer or b"0")
 
-    def allow(self, openable: Openable) -> None:
+    def allow(self, openable: Allowlist) -> None:
         """Set the files that may be opened for edges."""
         if os.geteuid() != 0:
             return  # the edge has the service's rights
@@ -151,11 +151,11 @@ class _Killer:
 def _serve(launching: socket.socket, keeping: socket.socket) -> None:
     """Run the helper, until there are no edges, and no descriptors to keep."""
     setproctitle("ood helper")
-    close_others(launching.fileno(), keeping.fileno())  # systemd may have passed sockets
+    close_other_descriptors(launching.fileno(), keeping.fileno())  # systemd may have passed sockets
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)  # only the service stops it and the edges
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # edges needn't be reaped
-    forking, store = _ForkLoop(launching), StoreProcess()
+    forking, store = _ForkLoop(launching), FdStoreProcess()
     keeping.setblocking(False)
     with keeping:
         while store.receive_all(keeping):
@@ -185,8 +185,8 @@ class _ForkLoop:
         requests = self._opener.wait(other, *control)
         while self._receive():
             pass  # before the answer, because the service may then rely on it
-        for edge, request in requests:
-            self._opener.answer(edge, request)
+        for client, request in requests:
+            self._opener.answer(client, request)
 
     def _receive(self) -> bool:
         """Handle the service's next request; return False if there is none."""
@@ -220,20 +220,20 @@ class _ForkLoop:
         with sock, opener or nullcontext():
             pid = os.fork()
             if pid == 0:
-                self._become_edge(sock, begin, opener)
+                self._become_proxy(sock, begin, opener)
         return pid
 
-    def _become_edge(
+    def _become_proxy(
         self, sock: socket.socket, begin: m.Begin, opener: socket.socket | None
     ) -> None:
         status = 1
         try:
-            close_others(*(one.fileno() for one in (sock, opener) if one is not None))
+            close_other_descriptors(*(one.fileno() for one in (sock, opener) if one is not None))
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             with suppress(OSError):  # some containers can't write there
                 OOM_SCORE.write_text(self._oom_score, "utf-8")
             setproctitle(f"ood edge {begin.number}")
-            run(sock, begin, opener)
+            run_proxy_process(sock, begin, opener)
             status = 0
         except Exception:
             traceback.print_exc()  # the service only sees that the edge ends

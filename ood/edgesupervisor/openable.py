@@ -8,7 +8,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from ood.model.apps.types import PROXY, STATIC
 from ood.model.document import Document
-from ood.proxy.ipc.opener import Kind, Openable
+from ood.proxy.ipc.opener import Allowlist, OpenKind
 
 GRACE_SECONDS = 10.0
 """How long a removed file stays allowed, because edges are updated later, and current requests may
@@ -16,15 +16,15 @@ still need it.
 """
 
 
-def openable(document: Document) -> Openable:
+def build_allowlist(document: Document) -> Allowlist:
     """Return the files that edges need for ``document``, whether or not they can read them."""
-    found: dict[Kind, set[str]] = {"site": set(), "socket": set(), "tls": set()}
+    found: dict[OpenKind, set[str]] = {"site": set(), "socket": set(), "tls": set()}
     for kind, path in _needed(document):
         found[kind].add(path)
     return found
 
 
-def _needed(document: Document) -> Iterator[tuple[Kind, str]]:
+def _needed(document: Document) -> Iterator[tuple[OpenKind, str]]:
     for app in document.apps.values():
         if app.running and app.frontend:
             yield "site", app.frontend
@@ -32,7 +32,7 @@ def _needed(document: Document) -> Iterator[tuple[Kind, str]]:
             yield "site", app.cwd
         elif app.running and app.type == PROXY:
             for upstream in app.upstreams:
-                path, tls = upstream.place().path, upstream.tls()
+                path, tls = upstream.parsed_address().path, upstream.tls()
                 if path:
                     yield "socket", path
                 for file in tls.named_files().values() if tls else ():
@@ -45,17 +45,17 @@ class AllowedFiles:
     :param allow: called with the new set.
     """
 
-    def __init__(self, clock: IReactorTime, allow: Callable[[Openable], None]) -> None:
+    def __init__(self, clock: IReactorTime, allow: Callable[[Allowlist], None]) -> None:
         self._clock = clock
         self._allow = allow
-        self._wanted = self._allowed = openable(Document())
+        self._wanted = self._allowed = build_allowlist(Document())
         self._timer: IDelayedCall | None = None
         self._named = self._wanted
         self._roots: Set[str] = frozenset()
 
     def converge(self, document: Document) -> None:
         """Allow the files and sockets that ``document`` needs; call before sending it to edges."""
-        self._named = openable(document)
+        self._named = build_allowlist(document)
         self._update()
 
     def keep(self, roots: Set[str]) -> None:
@@ -64,7 +64,7 @@ class AllowedFiles:
         self._update()
 
     def _update(self) -> None:
-        wanted: Openable = {**self._named, "site": self._named["site"] | self._roots}
+        wanted: Allowlist = {**self._named, "site": self._named["site"] | self._roots}
         if wanted == self._wanted:
             return
         self._wanted = wanted

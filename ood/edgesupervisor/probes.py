@@ -13,8 +13,8 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from ood.common.background import Background
-from ood.common.clock import Periodic
-from ood.edgesupervisor.processes import EdgeProcess
+from ood.common.clock import PeriodicCall
+from ood.edgesupervisor.processes import ProxyProcess
 from ood.errors import OodError
 from ood.proxy import limits
 from ood.proxy.ipc import messages as m
@@ -25,10 +25,10 @@ ANSWER_SECONDS = limits.SELF_PROBE_SECONDS + 1.0
 """Timeout of an edge's answer. A slower edge is hung, which is detected elsewhere."""
 
 
-class EdgeProbes:
+class ProxyProbes:
     """Probes the edges periodically.
 
-    :param edges: returns the edges that accept connections.
+    :param processes: returns the edges that accept connections.
     :param replace: called with an edge that has stopped serving a port.
     """
 
@@ -38,15 +38,15 @@ class EdgeProbes:
         self,
         clock: IReactorTime,
         background: Background,
-        edges: Callable[[], list[EdgeProcess]],
-        replace: Callable[[EdgeProcess], None],
+        processes: Callable[[], list[ProxyProcess]],
+        replace: Callable[[ProxyProcess], None],
     ) -> None:
         self._clock = clock
         self._background = background
-        self._edges = edges
+        self._processes = processes
         self._replace = replace
         self._probing = False
-        self._timer = Periodic(clock, PROBE_INTERVAL_SECONDS, self._begin)
+        self._timer = PeriodicCall(clock, PROBE_INTERVAL_SECONDS, self._begin)
         self.start = self._timer.start
         self.stop = self._timer.stop
 
@@ -57,36 +57,38 @@ class EdgeProbes:
     async def _probe_all(self) -> None:
         self._probing = True
         try:
-            for edge in self._edges():
-                await self._check(edge)
+            for process in self._processes():
+                await self._check(process)
         finally:
             self._probing = False
 
-    async def _check(self, edge: EdgeProcess) -> None:
+    async def _check(self, process: ProxyProcess) -> None:
         """Probe an edge, and retry once, since a busy machine may just have been slow.
 
         An edge that has never served is not replaced: its successor would do no better.
         """
-        edge.probe_error = await self._probe(edge) and await self._probe(edge)
-        if not edge.probe_error:
-            edge.served = True
-        elif edge.served and not edge.draining:
+        process.probe_error = await self._probe(process) and await self._probe(process)
+        if not process.probe_error:
+            process.served = True
+        elif process.served and not process.draining:
             self.log.error(
-                "replacing proxy process {number}: {why}", number=edge.number, why=edge.probe_error
+                "replacing proxy process {number}: {why}",
+                number=process.number,
+                why=process.probe_error,
             )
-            self._replace(edge)
+            self._replace(process)
 
-    async def _probe(self, edge: EdgeProcess) -> str:
+    async def _probe(self, process: ProxyProcess) -> str:
         """Return the probe's error; empty if the edge serves all ports, or can't be asked."""
-        others: list[EdgeProcess] = []
+        others: list[ProxyProcess] = []
         try:
             # If it hangs or has exited, nobody would accept visitors while the others pause.
-            await edge.ask(m.Ping).addTimeout(ANSWER_SECONDS, self._clock)
-            others = [one for one in self._edges() if one is not edge]
+            await process.ask(m.Ping).addTimeout(ANSWER_SECONDS, self._clock)
+            others = [one for one in self._processes() if one is not process]
             paused = [one.ask(m.Pause).addTimeout(ANSWER_SECONDS, self._clock) for one in others]
             results = await DeferredList(paused, consumeErrors=True)
             if all(success for success, _ in results):
-                await edge.ask(m.Probe).addTimeout(ANSWER_SECONDS, self._clock)
+                await process.ask(m.Probe).addTimeout(ANSWER_SECONDS, self._clock)
         except OodError as error:
             return error.message
         except TimeoutError:

@@ -14,12 +14,12 @@ from twisted.internet.defer import Deferred, DeferredList
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.edgesupervisor.helper import ForkServer
 from ood.errors import StartupError, WorkerError
-from ood.net.link import Link
+from ood.net.link import MessageLink
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.state import EdgeState, Update
+from ood.proxy.ipc.state import ProxyState, Update
 
 CHECK_SECONDS = 1.0
 """Interval between hang checks; an edge reports something each second."""
@@ -41,7 +41,7 @@ SMALL_MACHINE_BYTES = 1_000_000_000
 """A machine with less memory has one edge by default."""
 
 
-class EdgeProcess:
+class ProxyProcess:
     """The service's handle on one edge process.
 
     :ivar number: unique number, also among earlier edges.
@@ -57,7 +57,11 @@ class EdgeProcess:
     """
 
     def __init__(
-        self, number: int, link: Link[m.ToEdge, m.FromEdge], kill: Callable[[], None], now: float
+        self,
+        number: int,
+        link: MessageLink[m.ToProxy, m.FromProxy],
+        kill: Callable[[], None],
+        now: float,
     ) -> None:
         self.number = number
         self.send = link.send
@@ -70,7 +74,7 @@ class EdgeProcess:
         self._pending: dict[int, Deferred[None]] = {}
         self._numbers = itertools.count(1)
 
-    def ask(self, request: Callable[..., m.ToEdge], *more: str) -> Deferred[None]:
+    def ask(self, request: Callable[..., m.ToProxy], *more: str) -> Deferred[None]:
         """Send a request; return a Deferred for the edge's answer.
 
         :param request: makes the message from a number and ``more``.
@@ -96,17 +100,17 @@ class EdgeProcess:
         self.ended.callback(None)
 
 
-class EdgeOwner(Protocol):
-    def greet(self, edge: EdgeProcess) -> None:
+class ProxyProcessOwner(Protocol):
+    def greet(self, process: ProxyProcess) -> None:
         """Send a new edge the whole state."""
 
-    def received(self, edge: EdgeProcess, message: m.FromEdge) -> None: ...
+    def received(self, process: ProxyProcess, message: m.FromProxy) -> None: ...
 
-    def gone(self, edge: EdgeProcess) -> None:
+    def gone(self, process: ProxyProcess) -> None:
         """An edge has exited."""
 
 
-class EdgeProcesses:
+class ProxyProcesses:
     """Supervises the edge processes.
 
     :ivar begin: initial message to each edge, except its number.
@@ -120,7 +124,7 @@ class EdgeProcesses:
         clock: IReactorTime,
         launch: ForkServer,
         begin: m.Begin,
-        owner: EdgeOwner,
+        owner: ProxyProcessOwner,
     ) -> None:
         self._reactor = reactor
         self._clock = clock
@@ -129,31 +133,31 @@ class EdgeProcesses:
         self._owner = owner
         self._numbers = itertools.count(1)
         self._turns = itertools.count()
-        self._edges: dict[int, EdgeProcess] = {}
+        self._processes: dict[int, ProxyProcess] = {}
         self._wanted = 0
         self._failed = False
-        self._checks = Periodic(clock, CHECK_SECONDS, self._kill_hung)
+        self._checks = PeriodicCall(clock, CHECK_SECONDS, self._kill_hung)
         self._restart_delay: IDelayedCall | None = None
 
-    def __iter__(self) -> Iterator[EdgeProcess]:
-        return iter([*self._edges.values()])
+    def __iter__(self) -> Iterator[ProxyProcess]:
+        return iter([*self._processes.values()])
 
-    def next(self) -> EdgeProcess | None:
+    def next(self) -> ProxyProcess | None:
         """Return the next edge in round-robin order."""
-        edges = self.accepting()
-        return edges[next(self._turns) % len(edges)] if edges else None
+        processes = self.accepting()
+        return processes[next(self._turns) % len(processes)] if processes else None
 
-    def first(self) -> EdgeProcess | None:
+    def first(self) -> ProxyProcess | None:
         """Return the edge that reports events which all edges detect."""
-        return next(iter(self._edges.values()), None)
+        return next(iter(self._processes.values()), None)
 
-    def accepting(self) -> list[EdgeProcess]:
+    def accepting(self) -> list[ProxyProcess]:
         """Return the edges that accept connections."""
-        return [edge for edge in self if not edge.draining]
+        return [process for process in self if not process.draining]
 
     def obstacle(self) -> str:
         """Return why no edge takes visitors' connections; empty if one does."""
-        if any(edge.up for edge in self):
+        if any(process.up for process in self):
             return ""
         if self._failed:
             return "the proxy processes keep exiting"
@@ -162,40 +166,42 @@ class EdgeProcesses:
     def trouble(self) -> tuple[str, ...]:
         """Return the obstacle, except during the first start, and any unresponsive ports."""
         obstacle = self.obstacle() if self._failed else ""
-        errors = sorted({edge.probe_error for edge in self.accepting() if edge.probe_error})
+        errors = sorted(
+            {process.probe_error for process in self.accepting() if process.probe_error}
+        )
         return (f"not accepting connections: {obstacle}", *errors) if obstacle else tuple(errors)
 
     def scale_to(self, count: int | None) -> None:
         """Set the number of edges; by default as many as fit this machine."""
         if not self._wanted:
             self._checks.start()
-        self._wanted = count or default_count()
+        self._wanted = count or default_process_count()
         self._scale()
 
     def _scale(self) -> None:
         """Start missing edges; if there are too many, the newest ones accept no new clients."""
-        edges = self.accepting()
+        processes = self.accepting()
         if self._restart_delay is None:
             began = self._clock.seconds()
             try:
-                for _ in range(self._wanted - len(edges)):
+                for _ in range(self._wanted - len(processes)):
                     self._start()
             except StartupError as error:
                 self.log.error("{error}", error=str(error))
                 stalled = self._clock.seconds() - began
                 self._restart_later(max(RESTART_DELAY_SECONDS, STALL_DELAY_FACTOR * stalled))
-        for edge in edges[self._wanted :]:
-            self._drain(edge)
+        for process in processes[self._wanted :]:
+            self._drain(process)
 
-    def _drain(self, edge: EdgeProcess) -> None:
-        edge.draining = True
+    def _drain(self, process: ProxyProcess) -> None:
+        process.draining = True
         for other in self:
-            other.send(Update(removed={"peers": (edge.number,)}))
-        edge.send(m.Retire())
+            other.send(Update(removed={"peers": (process.number,)}))
+        process.send(m.Retire())
 
-    def replace(self, edge: EdgeProcess) -> None:
+    def replace(self, process: ProxyProcess) -> None:
         """Replace the edge; it ends once its clients have left."""
-        self._drain(edge)
+        self._drain(process)
         self._scale()
 
     def _start(self) -> None:
@@ -207,54 +213,56 @@ class EdgeProcesses:
         except StartupError:
             ours.close()
             raise
-        link: Link[m.ToEdge, m.FromEdge] = Link(
+        link: MessageLink[m.ToProxy, m.FromProxy] = MessageLink(
             self._reactor,
             self._clock,
             ours,
-            decoder=m.FROM_EDGE,
-            received=lambda message, sock: self._received(edge, message, sock),
-            lost=lambda: self._lost(edge),
+            decoder=m.FROM_PROXY,
+            received=lambda message, sock: self._received(process, message, sock),
+            lost=lambda: self._lost(process),
         )
-        edge = EdgeProcess(number, link, kill, self._clock.seconds())
-        self._edges[number] = edge
+        process = ProxyProcess(number, link, kill, self._clock.seconds())
+        self._processes[number] = process
         link.start()
-        self._owner.greet(edge)
+        self._owner.greet(process)
         for other in self.accepting():
-            if other is not edge:
-                _connect_peers(edge, other)
+            if other is not process:
+                _connect_peers(process, other)
 
-    def _received(self, edge: EdgeProcess, message: m.FromEdge, sock: socket.socket | None) -> None:
-        edge.missed_checks, edge.up = 0, True
+    def _received(
+        self, process: ProxyProcess, message: m.FromProxy, sock: socket.socket | None
+    ) -> None:
+        process.missed_checks, process.up = 0, True
         if sock is not None:
             sock.close()  # edges never send sockets
         if isinstance(message, m.Done):
-            edge.answered(message)
+            process.answered(message)
         else:
-            self._owner.received(edge, message)
+            self._owner.received(process, message)
 
     def _kill_hung(self) -> None:
         """Kill edges that hang."""
-        for edge in self:
-            edge.missed_checks += 1
-            if edge.missed_checks > MISSED_CHECKS_MAX:
+        for process in self:
+            process.missed_checks += 1
+            if process.missed_checks > MISSED_CHECKS_MAX:
                 self.log.error(
-                    "proxy process {number} does not respond; replacing it", number=edge.number
+                    "proxy process {number} does not respond; replacing it", number=process.number
                 )
-                edge.kill()
+                process.kill()
 
-    def _lost(self, edge: EdgeProcess) -> None:
+    def _lost(self, process: ProxyProcess) -> None:
         """Replace an edge that has exited, unless it was asked to."""
-        if self._edges.pop(edge.number, None) is None:
+        if self._processes.pop(process.number, None) is None:
             return
-        edge.kill()  # it may still run, and send invalid data
-        self._owner.gone(edge)
-        edge.gone()
-        if edge.draining:
+        process.kill()  # it may still run, and send invalid data
+        self._owner.gone(process)
+        process.gone()
+        if process.draining:
             return
         self.log.error(
-            "proxy process {number} has exited; starting another one", number=edge.number
+            "proxy process {number} has exited; starting another one", number=process.number
         )
-        if self._clock.seconds() - edge.started >= UPTIME_SECONDS_MIN:
+        if self._clock.seconds() - process.started >= UPTIME_SECONDS_MIN:
             self._scale()
         else:
             self._restart_later(RESTART_DELAY_SECONDS)
@@ -272,9 +280,9 @@ class EdgeProcesses:
         """Stop all edges once their clients have left."""
         self._wanted = 0
         self._cancel()
-        for edge in self:
-            edge.draining = True
-            edge.send(m.Retire())
+        for process in self:
+            process.draining = True
+            process.send(m.Retire())
 
     def _cancel(self) -> None:
         self._checks.stop()
@@ -284,12 +292,12 @@ class EdgeProcesses:
     async def stop(self, seconds: float) -> None:
         """Stop all edges; kill those that take longer than ``seconds``."""
         self._cancel()
-        edges = [*self]
-        for edge in edges:
-            edge.draining = True
-            edge.send(m.Stop())
-        kill = self._clock.callLater(seconds, lambda: [edge.kill() for edge in edges])
-        await DeferredList([edge.ended for edge in edges])
+        processes = [*self]
+        for process in processes:
+            process.draining = True
+            process.send(m.Stop())
+        kill = self._clock.callLater(seconds, lambda: [process.kill() for process in processes])
+        await DeferredList([process.ended for process in processes])
         if kill.active():
             kill.cancel()
 
@@ -297,18 +305,18 @@ class EdgeProcesses:
         self._launch.close()
 
 
-def _connect_peers(one: EdgeProcess, other: EdgeProcess) -> None:
+def _connect_peers(one: ProxyProcess, other: ProxyProcess) -> None:
     """Connect two edges, which share connections and caches."""
     for section in ("peers", "caches"):
         here, there = socket.socketpair()
         with here, there:
-            for edge, known, sock in ((one, other, here), (other, one, there)):
-                state = EdgeState()
+            for process, known, sock in ((one, other, here), (other, one, there)):
+                state = ProxyState()
                 getattr(state, section)[known.number] = None
-                edge.send(Update(state), sock.fileno())
+                process.send(Update(state), sock.fileno())
 
 
-def default_count() -> int:
+def default_process_count() -> int:
     """Return the default number of edges for this machine."""
     if psutil.virtual_memory().total < SMALL_MACHINE_BYTES:
         return 1

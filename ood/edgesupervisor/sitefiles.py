@@ -17,8 +17,8 @@ from ood.common.background import Background, InThread
 from ood.model.document import Document
 from ood.model.http.rules import ERROR_PAGE_BYTES_MAX, REDIRECTS_FILE_BYTES_MAX
 from ood.proxy.core.rules.redirectfile import read_redirects
-from ood.proxy.ipc.state import COMMON, SiteFiles
-from ood.proxy.static.files import open_to_all
+from ood.proxy.ipc.state import COMMON, RuleFiles
+from ood.proxy.static.files import is_world_accessible
 from ood.text.encoding import TextError, decode
 
 POLL_SECONDS = 5.0
@@ -28,7 +28,7 @@ CLIENT_CA_BYTES_MAX = 1 << 20
 _Stamp = tuple[int, int, int] | None
 
 
-class NamedFiles(msgspec.Struct, frozen=True):
+class RuleFilePaths(msgspec.Struct, frozen=True):
     """The files that a site names; relative paths start at ``cwd``."""
 
     cwd: str
@@ -42,16 +42,16 @@ class NamedFiles(msgspec.Struct, frozen=True):
         return tuple(_stamp(os.path.join(self.cwd, path)) for path in paths if path)
 
 
-class ReadFiles(msgspec.Struct, frozen=True):
+class LoadedRuleFiles(msgspec.Struct, frozen=True):
     """Content of a site's files.
 
     :ivar errors: files that can't be used, with reasons.
     :ivar complete: whether every file could be read.
     """
 
-    named: NamedFiles
+    named: RuleFilePaths
     stamps: tuple[_Stamp, ...]
-    files: SiteFiles
+    files: RuleFiles
     errors: tuple[str, ...]
     complete: bool
 
@@ -64,9 +64,9 @@ def _stamp(path: str) -> _Stamp:
     return found.st_ctime_ns, found.st_size, found.st_ino  # ctime also reflects permissions
 
 
-def read_files(
-    wanted: Mapping[str, NamedFiles], known: Mapping[str, ReadFiles]
-) -> dict[str, ReadFiles]:
+def read_rule_files(
+    wanted: Mapping[str, RuleFilePaths], known: Mapping[str, LoadedRuleFiles]
+) -> dict[str, LoadedRuleFiles]:
     """Return the contents of every site's files; unchanged ones are not read again."""
     found = {}
     for name, named in wanted.items():
@@ -81,13 +81,15 @@ def read_files(
     return found
 
 
-def _read(named: NamedFiles, stamps: tuple[_Stamp, ...]) -> ReadFiles:
-    pages, errors = read_pages(named.cwd, named.error_pages)
+def _read(named: RuleFilePaths, stamps: tuple[_Stamp, ...]) -> LoadedRuleFiles:
+    pages, errors = read_error_pages(named.cwd, named.error_pages)
     redirects, complete = None, not errors
     if named.redirects:
         path = os.path.join(named.cwd, named.redirects)
         try:
-            listed, invalid = read_redirects(decode(read_public(path, REDIRECTS_FILE_BYTES_MAX)))
+            listed, invalid = read_redirects(
+                decode(read_world_readable(path, REDIRECTS_FILE_BYTES_MAX))
+            )
         except (OSError, TextError) as error:
             reason = (isinstance(error, OSError) and error.strerror) or error
             errors.append(f"redirectsFile: {path} is not used: {reason}")
@@ -99,17 +101,17 @@ def _read(named: NamedFiles, stamps: tuple[_Stamp, ...]) -> ReadFiles:
     if named.client_ca:
         path = os.path.join(named.cwd, named.client_ca)
         try:
-            client_ca = read_public(path, CLIENT_CA_BYTES_MAX)
+            client_ca = read_world_readable(path, CLIENT_CA_BYTES_MAX)
             load_pem_x509_certificates(client_ca)
         except (OSError, ValueError) as error:
             reason = (isinstance(error, OSError) and error.strerror) or "it has no certificate"
             errors.append(f"clientCa: {path} can't be used, so nobody has access: {reason}")
             client_ca, complete = b"", False
-    files = SiteFiles(pages, redirects, client_ca)
-    return ReadFiles(named, stamps, files, tuple(errors), complete)
+    files = RuleFiles(pages, redirects, client_ca)
+    return LoadedRuleFiles(named, stamps, files, tuple(errors), complete)
 
 
-class SiteFilesWatch:
+class RuleFilesWatch:
     """Reads the files that a document names, and again when they change.
 
     :param changed: called with the contents of all files, by app.
@@ -119,14 +121,14 @@ class SiteFilesWatch:
         self,
         clock: IReactorTime,
         background: Background,
-        changed: Callable[[dict[str, SiteFiles]], object],
+        changed: Callable[[dict[str, RuleFiles]], object],
         in_thread: InThread = deferToThread,
     ) -> None:
         self._clock = clock
         self._background = background
         self._changed = changed
-        self._wanted: Mapping[str, NamedFiles] | None = None
-        self._found: Mapping[str, ReadFiles] = {}
+        self._wanted: Mapping[str, RuleFilePaths] | None = None
+        self._found: Mapping[str, LoadedRuleFiles] = {}
         self.in_thread = in_thread
 
     def converge(self, document: Document) -> None:
@@ -136,14 +138,14 @@ class SiteFilesWatch:
         same rules as the old one's last.
         """
         wanted = {
-            name: NamedFiles(app.cwd, app.error_pages, app.redirects_file or "", app.client_ca)
+            name: RuleFilePaths(app.cwd, app.error_pages, app.redirects_file or "", app.client_ca)
             for name, app in document.apps.items()
             if app.error_pages or app.redirects_file or app.client_ca
         }
         if document.settings.error_pages:
-            wanted[COMMON] = NamedFiles("/", document.settings.error_pages)
+            wanted[COMMON] = RuleFilePaths("/", document.settings.error_pages)
         if self._wanted is None:
-            self._publish(read_files(wanted, {}))
+            self._publish(read_rule_files(wanted, {}))
         elif wanted == self._wanted:
             return
         self._wanted = wanted
@@ -157,13 +159,13 @@ class SiteFilesWatch:
     def stop(self) -> None:
         self._wanted = {}
 
-    def _publish(self, found: Mapping[str, ReadFiles]) -> None:
+    def _publish(self, found: Mapping[str, LoadedRuleFiles]) -> None:
         self._found = found
         self._changed({name: one.files for name, one in found.items()})
 
-    async def _watch(self, wanted: Mapping[str, NamedFiles]) -> None:
+    async def _watch(self, wanted: Mapping[str, RuleFilePaths]) -> None:
         while self._wanted is wanted:
-            found = await self.in_thread(read_files, wanted, self._found) if wanted else {}
+            found = await self.in_thread(read_rule_files, wanted, self._found) if wanted else {}
             if self._wanted is wanted and found != self._found:
                 self._publish(found)
             if not wanted:
@@ -171,7 +173,7 @@ class SiteFilesWatch:
             await deferLater(self._clock, POLL_SECONDS)
 
 
-def read_pages(cwd: str, paths: Mapping[str, str]) -> tuple[dict[str, bytes], list[str]]:
+def read_error_pages(cwd: str, paths: Mapping[str, str]) -> tuple[dict[str, bytes], list[str]]:
     """Return the pages by name, and the reasons for invalid ones; blocks.
 
     :param cwd: the base of relative paths.
@@ -181,14 +183,14 @@ def read_pages(cwd: str, paths: Mapping[str, str]) -> tuple[dict[str, bytes], li
     for name, path in paths.items():
         where = os.path.join(cwd, path)
         try:
-            pages[name] = read_public(where, ERROR_PAGE_BYTES_MAX)
+            pages[name] = read_world_readable(where, ERROR_PAGE_BYTES_MAX)
         except OSError as error:
             reason = error.strerror or str(error)
             errors.append(f"errorPages.{name}: {where} is not used: {reason}")
     return pages, errors
 
 
-def read_public(path: str, limit: int) -> bytes:
+def read_world_readable(path: str, limit: int) -> bytes:
     """Return the content of a file of up to ``limit`` bytes.
 
     This process may be root, while the directory may belong to the app's user. So the file, and
@@ -199,7 +201,7 @@ def read_public(path: str, limit: int) -> bytes:
         if not os.fstat(descriptor).st_mode & stat.S_IROTH:
             raise OSError(0, "it is not world-readable (chmod o+r)")
         real = os.path.dirname(os.readlink(f"/proc/self/fd/{descriptor}"))
-        if not open_to_all(os.path.dirname(path), os.fsencode(real)):
+        if not is_world_accessible(os.path.dirname(path), os.fsencode(real)):
             closed = "a symbolic link leads to a directory that other users can't access"
             raise OSError(0, f"{closed}, or out of the app's releases and data")
         content = file.read(limit + 1)

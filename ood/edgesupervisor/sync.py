@@ -9,10 +9,10 @@ from typing import Any, Protocol
 import msgspec
 
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.state import EdgeState, Port, Update, difference
+from ood.proxy.ipc.state import ListeningPort, ProxyState, Update, diff_states
 
 
-class Receiver(Protocol):
+class StateReceiver(Protocol):
     """An edge, as a receiver of state.
 
     :ivar number: unique, and never reused.
@@ -20,56 +20,56 @@ class Receiver(Protocol):
 
     number: int
 
-    def send(self, message: m.ToEdge, descriptor: int = -1) -> None: ...
+    def send(self, message: m.ToProxy, descriptor: int = -1) -> None: ...
 
 
-class EdgeSync:
+class ProxyStateSync:
     """Keeps edges in the same state.
 
-    :param edges: returns the edges.
+    :param receivers: returns the edges.
     :ivar state: state that all edges share; each has its own peers in addition.
     """
 
-    def __init__(self, edges: Callable[[], Iterable[Receiver]]) -> None:
-        self.edges = edges
-        self.state = EdgeState()
+    def __init__(self, receivers: Callable[[], Iterable[StateReceiver]]) -> None:
+        self.receivers = receivers
+        self.state = ProxyState()
 
     def replace(self, **sections: Any) -> bool:
         """Replace whole sections; return whether anything has changed."""
-        update = difference(self.state, msgspec.structs.replace(self.state, **sections))
+        update = diff_states(self.state, msgspec.structs.replace(self.state, **sections))
         self.send(update)
         return bool(update.sections())
 
-    def send(self, update: Update, but: Receiver | None = None) -> None:
+    def send(self, update: Update, but: StateReceiver | None = None) -> None:
         """Apply an update, and send it to the edges.
 
         :param but: an edge to skip, because it already has the update.
         """
         self.state.apply(update)
         if update.sections():
-            for edge in self.edges():
-                if edge is not but:
-                    edge.send(update)
+            for receiver in self.receivers():
+                if receiver is not but:
+                    receiver.send(update)
 
     def listen(self, sock: socket.socket, app: str = "", scheme: str = "http") -> None:
         """Let edges accept on ``sock``, which stays open here until :meth:`unlisten`."""
-        port = Port(sock.getsockname()[1], app, scheme)
+        port = ListeningPort(sock.getsockname()[1], app, scheme)
         self.state.ports[sock.fileno()] = port
-        for edge in self.edges():
-            _send_port(edge, sock.fileno(), port)
+        for receiver in self.receivers():
+            _send_port(receiver, sock.fileno(), port)
 
     def unlisten(self, sock: socket.socket) -> None:
         self.send(Update(removed={"ports": (sock.fileno(),)}))
 
-    def greet(self, edge: Receiver) -> None:
+    def greet(self, receiver: StateReceiver) -> None:
         """Send a new edge the whole state, except the ports (see :meth:`open_ports`)."""
-        edge.send(Update(msgspec.structs.replace(self.state, ports={})))
+        receiver.send(Update(msgspec.structs.replace(self.state, ports={})))
 
-    def open_ports(self, edge: Receiver) -> None:
+    def open_ports(self, receiver: StateReceiver) -> None:
         """Give a new edge the listening sockets."""
         for descriptor, port in self.state.ports.items():
-            _send_port(edge, descriptor, port)
+            _send_port(receiver, descriptor, port)
 
 
-def _send_port(edge: Receiver, descriptor: int, port: Port) -> None:
-    edge.send(Update(EdgeState(ports={descriptor: port})), descriptor)
+def _send_port(receiver: StateReceiver, descriptor: int, port: ListeningPort) -> None:
+    receiver.send(Update(ProxyState(ports={descriptor: port})), descriptor)

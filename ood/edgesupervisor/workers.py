@@ -10,8 +10,8 @@ from functools import partial
 
 from twisted.internet.interfaces import IDelayedCall, IReactorFDSet, IReactorTime
 
-from ood.common.clock import Periodic
-from ood.edgesupervisor.sync import EdgeSync, Receiver
+from ood.common.clock import PeriodicCall
+from ood.edgesupervisor.sync import ProxyStateSync, StateReceiver
 from ood.net.accept import Acceptor
 from ood.net.connect import LOOPBACK
 from ood.procmon.endpoints.base import Endpoint, HandoffEndpoint
@@ -19,7 +19,7 @@ from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.procmon.endpoints.port import PortEndpoint
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.state import Availability, EdgeState, Key, Update, WorkerState
+from ood.proxy.ipc.state import Availability, Key, ProxyState, Update, WorkerState
 
 LOADS_SECONDS = 1.0
 """Interval at which edges get the connection counts; processes report them just as often."""
@@ -27,7 +27,7 @@ BACKLOG = 511
 """Listen backlog for a process on Node's cluster channel."""
 
 
-class ClusterPort:
+class NodeClusterPort:
     """A loopback port for a process on Node's cluster channel, whose own ports edges can't use."""
 
     def __init__(
@@ -50,32 +50,32 @@ class ClusterPort:
         self._acceptor.close()
 
 
-class SentWorker:
+class AnnouncedWorker:
     """A process known to the edges, and their load on it."""
 
-    def __init__(self, endpoint: Endpoint, port: ClusterPort | None) -> None:
+    def __init__(self, endpoint: Endpoint, port: NodeClusterPort | None) -> None:
         self.endpoint = endpoint
         self.worker = endpoint.backend
         self.port = port
         self._users: dict[int, m.Use] = {}
         self._senders: set[int] = set()
 
-    def add_sender(self, edge: int) -> None:
-        """Record that ``edge`` may give the process connections."""
-        self._senders.add(edge)
+    def add_sender(self, proxy: int) -> None:
+        """Record that ``proxy`` may give the process connections."""
+        self._senders.add(proxy)
         self.worker.givers = len(self._senders)
 
-    def remove_sender(self, edge: int) -> None:
-        """Record that ``edge`` gives the process no more connections, and none is in transit."""
-        self._senders.discard(edge)
+    def remove_sender(self, proxy: int) -> None:
+        """Record that ``proxy`` gives the process no more connections, and none is in transit."""
+        self._senders.discard(proxy)
         self.worker.givers = len(self._senders)
 
-    def set_use(self, edge: int, use: m.Use | None) -> None:
+    def set_use(self, proxy: int, use: m.Use | None) -> None:
         """Record how an edge uses the process; None means that the edge has exited."""
         if use is None:
-            self._users.pop(edge, None)
+            self._users.pop(proxy, None)
         else:
-            self._users[edge] = use
+            self._users[proxy] = use
             self.worker.visited = max(self.worker.visited, use.visited)
         self.worker.pipes = sum(one.pipes for one in self._users.values())
         self.worker.busy = sum(one.busy for one in self._users.values())
@@ -94,17 +94,17 @@ class WorkerSync:
         reactor: IReactorFDSet,
         clock: IReactorTime,
         endpoints: Callable[[str], EndpointPool | None],
-        sync: EdgeSync,
+        sync: ProxyStateSync,
     ) -> None:
         self._reactor = reactor
         self._clock = clock
         self._endpoints = endpoints
         self._sync = sync
-        self._sent: dict[int, SentWorker] = {}
+        self._sent: dict[int, AnnouncedWorker] = {}
         self._by_app: dict[str, list[int]] = {}
         self._changed: dict[str, None] = {}
         self._soon: IDelayedCall | None = None
-        self._timer = Periodic(clock, LOADS_SECONDS, self._send_loads)
+        self._timer = PeriodicCall(clock, LOADS_SECONDS, self._send_loads)
         self._channels = itertools.count(1)
         self.available_changed: Callable[[], None] = lambda: None
 
@@ -150,11 +150,13 @@ class WorkerSync:
         endpoints = [] if pool is None else pool.all
         new = [one for one in endpoints if one.backend.number not in self._sent]
         for endpoint in new:
-            self._sent[endpoint.backend.number] = SentWorker(endpoint, self._port_for(endpoint))
+            self._sent[endpoint.backend.number] = AnnouncedWorker(
+                endpoint, self._port_for(endpoint)
+            )
         states = {one.backend.number: self._state(app, one.backend.number) for one in endpoints}
         gone = tuple(number for number in self._by_app.get(app, ()) if number not in states)
         self._by_app[app] = [*states]
-        changed = EdgeState(
+        changed = ProxyState(
             workers={one: state for one, state in states.items() if state != known.workers.get(one)}
         )
         removed: dict[str, tuple[Key, ...]] = {"workers": gone, "loads": gone}
@@ -166,20 +168,20 @@ class WorkerSync:
             removed["availability"] = (app,)
         if not states:
             del self._by_app[app]
-        for edge in self._sync.edges():
-            self._add_sender(edge, changed.workers)
+        for proxy in self._sync.receivers():
+            self._add_sender(proxy, changed.workers)
         self._sync.send(Update(changed, removed))
         for endpoint in new:
-            for edge in self._sync.edges():
-                self._open_channel(edge, endpoint)
+            for proxy in self._sync.receivers():
+                self._open_channel(proxy, endpoint)
         for number in gone:
             port = self._sent.pop(number).port
             if port is not None:
                 port.close()
 
-    def _port_for(self, endpoint: Endpoint) -> ClusterPort | None:
+    def _port_for(self, endpoint: Endpoint) -> NodeClusterPort | None:
         if isinstance(endpoint, HandoffEndpoint) and not isinstance(endpoint, JoinedEndpoint):
-            return ClusterPort(self._reactor, self._clock, endpoint)
+            return NodeClusterPort(self._reactor, self._clock, endpoint)
         return None
 
     def _state(self, app: str, number: int) -> WorkerState:
@@ -204,29 +206,29 @@ class WorkerSync:
             _own_ports(endpoint),
         )
 
-    def _add_sender(self, edge: Receiver, states: Mapping[int, WorkerState]) -> None:
+    def _add_sender(self, proxy: StateReceiver, states: Mapping[int, WorkerState]) -> None:
         """Record which of these processes an edge may give connections to."""
         for number, state in states.items():
             if state.accepting or state.lingers:
-                self._sent[number].add_sender(edge.number)
+                self._sent[number].add_sender(proxy.number)
 
-    def _open_channel(self, edge: Receiver, endpoint: Endpoint) -> None:
+    def _open_channel(self, proxy: StateReceiver, endpoint: Endpoint) -> None:
         """Open a socket channel between a process and an edge, if the process uses channels."""
         if isinstance(endpoint, JoinedEndpoint):
-            opened = partial(self._opened, edge, endpoint.backend.number)
+            opened = partial(self._opened, proxy, endpoint.backend.number)
             endpoint.request_channel(next(self._channels), opened)
 
-    def _opened(self, edge: Receiver, number: int, sock: socket.socket) -> None:
+    def _opened(self, proxy: StateReceiver, number: int, sock: socket.socket) -> None:
         state = self._sync.state.workers.get(number)
         if state is not None:
-            edge.send(Update(EdgeState(workers={number: state})), sock.fileno())
+            proxy.send(Update(ProxyState(workers={number: state})), sock.fileno())
         sock.close()
 
-    def greet(self, edge: Receiver) -> None:
+    def greet(self, proxy: StateReceiver) -> None:
         """Open channels to all processes for an edge that already knows of them."""
-        self._add_sender(edge, self._sync.state.workers)
+        self._add_sender(proxy, self._sync.state.workers)
         for sent in self._sent.values():
-            self._open_channel(edge, sent.endpoint)
+            self._open_channel(proxy, sent.endpoint)
 
     def _send_loads(self) -> None:
         """Send the counts of all workers of an app if any has changed.
@@ -240,7 +242,7 @@ class WorkerSync:
                 counts = dict(self._counted(numbers))
                 if not counts.items() <= self._sync.state.loads.items():
                     loads |= counts
-        self._sync.send(Update(EdgeState(loads=loads)))
+        self._sync.send(Update(ProxyState(loads=loads)))
 
     def _counted(self, numbers: list[int]) -> Iterator[tuple[int, int]]:
         for number in numbers:
@@ -251,7 +253,7 @@ class WorkerSync:
     # -- messages from edges
 
     def record(
-        self, edge: int, message: m.Use | m.Drained | m.OutOfDescriptors | m.Misbehaved
+        self, proxy: int, message: m.Use | m.Drained | m.OutOfDescriptors | m.Misbehaved
     ) -> None:
         """Process an edge's message about a process."""
         sent, state = self._sent.get(message.number), self._sync.state.workers.get(message.number)
@@ -259,10 +261,10 @@ class WorkerSync:
             return
         match message:
             case m.Use():
-                sent.set_use(edge, message)
+                sent.set_use(proxy, message)
             case m.Drained():
                 if not (state.accepting or state.lingers):
-                    sent.remove_sender(edge)
+                    sent.remove_sender(proxy)
             case m.OutOfDescriptors():
                 if isinstance(sent.endpoint, HandoffEndpoint):
                     sent.endpoint.descriptor_dropped()
@@ -270,10 +272,10 @@ class WorkerSync:
                 if isinstance(sent.endpoint, HandoffEndpoint):
                     sent.endpoint.owner.misbehaved(why)
 
-    def gone(self, edge: int) -> None:
+    def gone(self, proxy: int) -> None:
         for sent in self._sent.values():
-            sent.remove_sender(edge)
-            sent.set_use(edge, None)
+            sent.remove_sender(proxy)
+            sent.set_use(proxy, None)
 
 
 def _own_ports(endpoint: Endpoint) -> tuple[int, ...]:

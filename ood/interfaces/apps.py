@@ -11,13 +11,13 @@ from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
 from ood.interfaces.backends import BackendConnection
-from ood.model.data.persistent_files import Written
+from ood.model.data.persistent_files import WrittenPaths
 from ood.model.death import DeathList
-from ood.model.deployment.release import Order, Release
+from ood.model.deployment.release import DeployOrder, Release
 from ood.model.deployment.verification import Verification
-from ood.model.monitoring.traffic import SiteTraffic
+from ood.model.monitoring.traffic import AppTraffic
 from ood.model.plan import Plan
-from ood.model.status import AppStatus, History, LogLine
+from ood.model.status import AppStatus, LogLine, StatsHistory
 from ood.model.values.node_versions import NodeChoice
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ class IApps(Interface):
         """:raises NotFoundError: there is no such app."""
 
 
-class ICommands(Interface):
+class IRunningCommands(Interface):
     """The commands that administrators are running as apps on this machine."""
 
     def apps() -> Sequence[str]:
@@ -96,16 +96,16 @@ class ICommands(Interface):
         """End an app's commands, and tell their users why; fire when no process is left."""
 
 
-class IHistory(Interface):
+class IStatsHistory(Interface):
     """Statistics of apps over hours and days."""
 
-    def history(app: str, hours: int) -> Deferred[History]:
+    def history(app: str, hours: int) -> Deferred[StatsHistory]:
         """Return the history of ``app`` for the last ``hours``; it may be empty.
 
         Fails with :class:`~ood.errors.UnavailableError` if it can't be read.
         """
 
-    def traffic(app: str | None) -> Deferred[list[SiteTraffic]]:
+    def traffic(app: str | None) -> Deferred[list[AppTraffic]]:
         """Return the requests of today and of the week: of all apps, or of one with its failing
         paths. Fails as :meth:`history` does.
         """
@@ -124,7 +124,7 @@ class ILogs(Interface):
         """Remove all lines of an app."""
 
 
-class IDraft(Interface):
+class IReleaseDraft(Interface):
     """A release in the making. Its methods are called in this order."""
 
     digest = Attribute("Identifies its sources; set by ``fetch``.")
@@ -167,9 +167,9 @@ class IReleases(Interface):
     def with_draft(
         name: str,
         app: App,
-        order: Order,
+        order: DeployOrder,
         report: Callable[[str, str], None],
-        stages: Callable[[IDraft], Awaitable[T]],
+        stages: Callable[[IReleaseDraft], Awaitable[T]],
     ) -> Deferred[T]:
         """Begin a release, and fire with the result of ``stages``.
 
@@ -181,7 +181,7 @@ class IReleases(Interface):
         """
 
     def build(
-        name: str, app: App, order: Order, report: Callable[[str, str], None]
+        name: str, app: App, order: DeployOrder, report: Callable[[str, str], None]
     ) -> Deferred[str]:
         """Create a release for restored data, without its release command; fire with its name."""
 
@@ -283,7 +283,7 @@ class IAppData(Interface):
     def prepare(name: str, app: App) -> Deferred[None]:
         """Create the app's data directory, owned by the app's user."""
 
-    def written(name: str, app: App) -> Deferred[Written]:
+    def written(name: str, app: App) -> Deferred[WrittenPaths]:
         """Return the files that the app wrote into its active release."""
 
     def changing(name: str, app: App, release: str) -> Deferred[Sequence[str]]:

@@ -31,7 +31,7 @@ class BackendConnection:
     handshake: Handshake | None = None
 
 
-Refused = Callable[[str, socket.socket], None]
+OnRefused = Callable[[str, socket.socket], None]
 """``refused(app, sock)``: no worker took the socket, which belongs to the caller again."""
 
 
@@ -40,7 +40,7 @@ class IBackends(Interface):
 
     name: str = Attribute("The app's name.")
 
-    def hand_off(sock: socket.socket, refused: Refused, key: bytes | None = None) -> bool:
+    def hand_off(sock: socket.socket, refused: OnRefused, key: bytes | None = None) -> bool:
         """Hand a client's connection, with its unread request, to a worker.
 
         With a ``key`` it is the worker to which the key belongs, if
@@ -101,7 +101,7 @@ class ReservedRequests:
     paths: tuple[str, ...] = ()
 
 
-class IEdge(Interface):
+class IProxy(Interface):
     """The proxy as the process monitor sees it."""
 
     def reserved(app: str) -> ReservedRequests:

@@ -8,13 +8,13 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
-from ood.model.copies import Gap
-from ood.model.data.backups import BackupSet, BackupStatus, Restored, RestoreOrder, RestorePlan
+from ood.model.copies import DataGap
+from ood.model.data.backups import BackupSet, BackupStatus, RestoreOrder, RestorePlan, RestoreResult
 from ood.model.data.moves import MoveOrder, MoveState, MoveStep
 from ood.model.deployment.release import OnStep
 
 
-class IPieces(Interface):
+class IPieceUploader(Interface):
     """Takes the bulk of an app straight to its backup, so that the saved app needn't contain it."""
 
     directory: Path = Attribute("A private directory for the paths to read, and for lists.")
@@ -37,7 +37,7 @@ class IPieces(Interface):
         """Use an earlier backup's files instead, if it has this digest; return whether one has."""
 
     def store_dump(path: Path, pipe: int) -> Awaitable[None]:
-        """See :data:`~ood.model.data.dumps.Sink`."""
+        """See :data:`~ood.model.data.dumps.DumpSink`."""
 
 
 class IBackups(Interface):
@@ -50,13 +50,13 @@ class IBackups(Interface):
     def status() -> BackupStatus:
         """Return the state of the backups."""
 
-    def gaps() -> Deferred[list[Gap]]:
+    def gaps() -> Deferred[list[DataGap]]:
         """Fire with what the newest backups lack, and what the next one is known to lack."""
 
-    def use(place: str, key: str) -> Deferred[BackupStatus]:
-        """Set ``place`` as the backup location; create the repository if there is none.
+    def use(repository: str, key: str) -> Deferred[BackupStatus]:
+        """Set ``repository`` as the backup location; create the repository if there is none.
 
-        :param place: empty for the present one.
+        :param repository: empty for the present one.
         :param key: recovery key of existing backups; may be empty.
         """
 
@@ -66,17 +66,17 @@ class IBackups(Interface):
     def check(report: OnStep) -> Deferred[BackupStatus]:
         """Restore the newest backup into a temporary directory, and test it."""
 
-    def saved(place: str, key: str) -> Deferred[list[BackupSet]]:
+    def saved(repository: str, key: str) -> Deferred[list[BackupSet]]:
         """Fire with all backups, newest first.
 
-        :param place: empty for this machine's own.
+        :param repository: empty for this machine's own.
         :param key: their recovery key; empty if this machine has it.
         """
 
     def plan(order: RestoreOrder) -> Deferred[RestorePlan]:
         """Fire with what a restore would do, without changing anything."""
 
-    def restore(order: RestoreOrder, report: OnStep) -> Deferred[Restored]:
+    def restore(order: RestoreOrder, report: OnStep) -> Deferred[RestoreResult]:
         """Restore sites, after copying their present data."""
 
 

@@ -7,18 +7,18 @@ from collections.abc import Collection
 from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
-from ood.model.security.incidents import Dismissed, Renewal
+from ood.model.security.incidents import DismissedAlerts, RotationResult
 
 
-class IBreakIns(Interface):
-    def dismiss(name: str, *, expected: bool, everywhere: bool) -> Deferred[Dismissed]:
+class IIncidentCommands(Interface):
+    def dismiss(name: str, *, expected: bool, everywhere: bool) -> Deferred[DismissedAlerts]:
         """Remove an app's signs of a break-in.
 
         :param expected: whether their programs are the app's own, and never count again.
         :param everywhere: whether other machines of the cluster do so too.
         """
 
-    def renew_secrets(name: str, keep: Collection[str]) -> Deferred[Renewal]:
+    def rotate_secrets(name: str, keep: Collection[str]) -> Deferred[RotationResult]:
         """Replace the secrets that ood has made for an app and its parts.
 
         :param keep: generated variables to leave as they are.

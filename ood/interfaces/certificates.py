@@ -33,7 +33,9 @@ class Certificate:
     fingerprint: str
 
 
-def serving(table: Mapping[str, Certificate], name: str, now: datetime) -> Certificate | None:
+def select_certificate(
+    table: Mapping[str, Certificate], name: str, now: datetime
+) -> Certificate | None:
     """Return the certificate in ``table`` that serves ``name``; None if there is none.
 
     Valid certificates are preferred to expired ones, then user-supplied ones to a CA's (they may
@@ -102,11 +104,11 @@ class ICertificateAdmin(Interface):
         """Return the URL of the CA's terms; empty if it has none, or doesn't answer."""
 
 
-class ICertificateCopies(Interface):
+class ICertificateExports(Interface):
     """Certificates that accompany copies of the sites they serve."""
 
-    def copies(names: Iterable[str]) -> Mapping[str, bytes]:
+    def export(names: Iterable[str]) -> Mapping[str, bytes]:
         """Return the hosts' certificates and keys, under names that are valid file names."""
 
-    def restore(copied: Mapping[str, bytes]) -> Awaitable[None]:
+    def restore(exported: Mapping[str, bytes]) -> Awaitable[None]:
         """Use copied certificates for names that have none."""

@@ -10,12 +10,12 @@ from zope.interface import Attribute, Interface
 
 from ood.model.cluster.addresses import AddressStatus
 from ood.model.cluster.members import (
-    Backup,
+    ClusterBackup,
     ClusterStatus,
     Invitation,
+    JoiningMachine,
     Machine,
     NewCluster,
-    Newcomer,
     NewMember,
 )
 
@@ -37,13 +37,13 @@ class Lease(Protocol):
         """Release the lease."""
 
 
-class IShared(Interface):
+class IReplicatedStore(Interface):
     """Replicated values of a cluster, besides the document.
 
     Keys are paths such as ``certs/acme/shop.example``. Only members can read the values.
     """
 
-    majority: bool = Attribute("Whether this server is part of a quorum.")
+    quorum: bool = Attribute("Whether this server is part of a quorum.")
 
     def subscribe(changed: Callable[[], None]) -> Callable[[], None]:
         """Call ``changed`` when ``majority`` changes; return a function that unsubscribes."""
@@ -78,7 +78,7 @@ class IShared(Interface):
         both with :meth:`watch`. Returns a function that removes it.
         """
 
-    def alone(what: str, seconds: int | None = None) -> Deferred[Lease]:
+    def acquire_lease(what: str, seconds: int | None = None) -> Deferred[Lease]:
         """Acquire the cluster-wide lease for a task. Cancel the Deferred to stop waiting.
 
         :param seconds: how long it lasts without a majority; by default, as an announcement does.
@@ -124,7 +124,7 @@ class IMembers(Interface):
         """
 
     def upgrade(machine: str, path: str) -> Deferred[Any]:
-        """Fire with a :class:`~ood.net.passing.Side` for a connection upgraded by a route of
+        """Fire with a :class:`~ood.net.passing.RelayEnd` for a connection upgraded by a route of
         another machine.
 
         Fails with :class:`~ood.errors.UnavailableError`; :meth:`ask` then tells the reason.
@@ -159,7 +159,7 @@ class IClusterFounder(Interface):
     def join(order: NewMember) -> Deferred[bool]:
         """Join a cluster."""
 
-    def restore(place: Newcomer, backup: Backup) -> Deferred[bool]:
+    def restore(place: JoiningMachine, backup: ClusterBackup) -> Deferred[bool]:
         """Create a single-machine cluster from a backup."""
 
 
@@ -183,5 +183,5 @@ class IClusterAdmin(Interface):
     def remove(machine: str) -> Deferred[None]:
         """Remove a machine that doesn't answer."""
 
-    def backup() -> Deferred[Backup]:
+    def backup() -> Deferred[ClusterBackup]:
         """Fire with everything that the machines share."""

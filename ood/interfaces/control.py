@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any, Protocol
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
-from ood.model.copies import KeptCopy
+from ood.model.copies import Snapshot
 from ood.model.death import DeathList
 from ood.model.deployment.pushes import PushHook
-from ood.model.deployment.release import Build, OnStep, Order, Release
+from ood.model.deployment.release import Build, DeployOrder, OnStep, Release
 from ood.model.http.rules import Maintenance
 from ood.model.monitoring.notify import NotifyTarget, TargetStatus
 from ood.model.plan import Plan
-from ood.model.security.sandbox import ConfinementStatus
+from ood.model.security.sandbox import SandboxStatus
 from ood.model.security.vulnerabilities import AuditReport
 from ood.model.status import AppStatus, CacheStatus, LogLine
 from ood.model.values.node_versions import NodeUpdate, NodeUse
@@ -63,7 +63,7 @@ class IPushHooks(Interface):
 
 
 @dataclass(frozen=True)
-class Notified:
+class NotificationResult:
     """Result of a notification.
 
     :ivar target: the target, without secrets.
@@ -95,10 +95,10 @@ class INotifier(Interface):
     def statuses() -> list[TargetStatus]:
         """Return the targets, each with its undelivered messages and its last error."""
 
-    def test_target(target: NotifyTarget) -> Deferred[Notified]:
+    def test_target(target: NotifyTarget) -> Deferred[NotificationResult]:
         """Send a test message to a target, which needn't be in the setting."""
 
-    def test() -> Deferred[list[Notified]]:
+    def test() -> Deferred[list[NotificationResult]]:
         """Send a test message to every target now; fires with the results."""
 
 
@@ -117,7 +117,7 @@ class IController(Interface):
         """
 
     def init_from(
-        name: str, order: Order, values: Mapping[str, Any], report: OnStep
+        name: str, order: DeployOrder, values: Mapping[str, Any], report: OnStep
     ) -> Deferred[AppStatus]:
         """Create an app with a first release from a source; fires when it can be started.
 
@@ -130,7 +130,7 @@ class IController(Interface):
         """Return the plan of the app's current release; it is empty without one."""
 
     def preview(
-        name: str, order: Order, values: Mapping[str, Any], report: OnStep
+        name: str, order: DeployOrder, values: Mapping[str, Any], report: OnStep
     ) -> Deferred[dict[str, Plan]]:
         """Fire with the plans of the next deployment, for a site and each of its parts.
 
@@ -154,7 +154,7 @@ class IController(Interface):
         :param verify: false switches to new workers even if their home page fails.
         """
 
-    def deploy(name: str, order: Order, report: OnStep) -> Deferred[AppStatus]:
+    def deploy(name: str, order: DeployOrder, report: OnStep) -> Deferred[AppStatus]:
         """Create and activate a release; fires when its workers answer.
 
         After a failure the old release remains active, and the new one is removed. It can be
@@ -172,7 +172,7 @@ class IController(Interface):
         :param copy: return to this copy instead, with its release and data, while visitors wait.
         """
 
-    def copies(name: str) -> Deferred[list[KeptCopy]]:
+    def copies(name: str) -> Deferred[list[Snapshot]]:
         """Return the copies of an app from before updates and rollbacks, newest first."""
 
     def releases(name: str) -> list[Release]:
@@ -209,7 +209,7 @@ class IController(Interface):
         conditions; see :mod:`ood.model.schema.conditions`.
         """
 
-    def confinement() -> ConfinementStatus:
+    def confinement() -> SandboxStatus:
         """Return what of confinement is in force on this machine."""
 
     def node_versions() -> list[NodeUse]:
@@ -248,7 +248,7 @@ class IController(Interface):
     def remove_notify_target(id_: str) -> Deferred[None]:
         """Remove a target; the messages that wait for it are dropped."""
 
-    def test_notifications() -> Deferred[list[Notified]]:
+    def test_notifications() -> Deferred[list[NotificationResult]]:
         """Send a test message to every target of the setting ``notify``."""
 
     def status(name: str | None) -> list[AppStatus]:

@@ -10,11 +10,18 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.interfaces import IReactorTime
 from zope.interface import Attribute, Interface
 
-from ood.model.copies import Gap, KeptCopy, Occasion, Replaced
-from ood.model.logins import ClientProgram, Connections, Database, DumpFile, Login, ServerProfile
+from ood.model.copies import DataGap, ReplacementResult, Snapshot, SnapshotOccasion
+from ood.model.logins import (
+    ClientProgram,
+    ConnectionUsage,
+    Database,
+    DumpFile,
+    Login,
+    ServerProfile,
+)
 
 if TYPE_CHECKING:
-    from ood.interfaces.backups import IPieces
+    from ood.interfaces.backups import IPieceUploader
     from ood.model.document import App
 
 
@@ -74,7 +81,7 @@ class IDatabaseEngine(Interface):
         After a failure the database has its previous content.
 
         :return: how the result differs from the dump, as sentences, if at all. The load counts as
-            incomplete unless each is an :class:`~ood.model.copies.Adaptation`.
+            incomplete unless each is an :class:`~ood.model.copies.AdaptationRemark`.
         """
 
     def counts(login: Login) -> Awaitable[Mapping[str, int]]:
@@ -176,7 +183,7 @@ class IDescribingEngine(Interface):
         """Return them by table and column; tables have the same names as in ``counts``."""
 
 
-class IInstance(IDatabaseEngine):
+class ICloneEngine(IDatabaseEngine):
     """An engine whose server has only the databases of clones."""
 
     def set_up(profile: ServerProfile) -> Awaitable[None]:
@@ -189,7 +196,7 @@ class ISharedEngine(Interface):
     def profile(original: Login | None) -> Awaitable[ServerProfile]:
         """Describe the server for a clone of this database; None stands for a new one."""
 
-    def instance(directory: Path) -> IInstance:
+    def instance(directory: Path) -> ICloneEngine:
         """Return the instance in a directory, which may not exist yet."""
 
 
@@ -209,7 +216,7 @@ class IActivityEngine(Interface):
         """Return a counter of the server that the app's work raises, and ood's queries don't."""
 
 
-class IRenewingEngine(Interface):
+class IPasswordRotationEngine(Interface):
     """An engine that can change the passwords of the databases that it has created."""
 
     def set_password(login: Login) -> Awaitable[None]:
@@ -294,7 +301,7 @@ class IDatabaseAdmin(Interface):
     def databases() -> list[Database]:
         """Return the databases of all sites, including deleted ones."""
 
-    def connections() -> Awaitable[list[Connections]]:
+    def connections() -> Awaitable[list[ConnectionUsage]]:
         """Return the connections of the sites that have a limit, where the server answers."""
 
     def add(app: str, engine: str | None, url: str | None) -> Awaitable[Database]:
@@ -304,10 +311,10 @@ class IDatabaseAdmin(Interface):
         :param url: URL of an existing database.
         """
 
-    def remove(app: str, engine: str, *, overwrite: bool = False) -> Awaitable[Replaced]:
+    def remove(app: str, engine: str, *, overwrite: bool = False) -> Awaitable[ReplacementResult]:
         """Keep a copy of a site's database, and remove it; an external one is only forgotten.
 
-        :raises UnsafeError: no copy can be kept, or other sites use it; unless ``overwrite``.
+        :raises DataLossRiskError: no copy can be kept, or other sites use it; unless ``overwrite``.
         """
 
     def program(app: str, engine: str, *, dumps: bool) -> Awaitable[ClientProgram]:
@@ -319,16 +326,18 @@ class IDatabaseAdmin(Interface):
     def dump(app: str, engine: str, path: Path) -> Awaitable[DumpFile]:
         """Write what ``ood database dump`` would into a new file."""
 
-    def load(app: str, engine: str, path: str, *, overwrite: bool = False) -> Awaitable[Replaced]:
+    def load(
+        app: str, engine: str, path: str, *, overwrite: bool = False
+    ) -> Awaitable[ReplacementResult]:
         """Replace the content of a database by a dump, which may be compressed.
 
-        :raises UnsafeError: there may be no way back; unless ``overwrite``.
+        :raises DataLossRiskError: there may be no way back; unless ``overwrite``.
         """
 
 
-class IOccasions(Interface):
-    def occasion(reason: str, *, apps: Sequence[str] = (), kind: str = ...) -> Occasion:
-        """Return a new name for the copies that one command keeps; see :class:`Occasion`."""
+class ISnapshotBase(Interface):
+    def occasion(reason: str, *, apps: Sequence[str] = (), kind: str = ...) -> SnapshotOccasion:
+        """Return a new name for the copies that one command keeps; see :class:`SnapshotOccasion`."""
 
     def make_room(size: int = 0) -> Awaitable[bool]:
         """Remove old snapshots of any app, oldest first; return whether there were any to remove.
@@ -340,24 +349,26 @@ class IOccasions(Interface):
         """
 
 
-class ISiteData(IOccasions):
+class IAppArchives(ISnapshotBase):
     """Saves and restores complete sites, with all that their inventory lists.
 
     Backups, copies before an update, and moves to other machines all use this.
     """
 
-    def save(app: str, directory: Path, pieces: IPieces | None = None) -> Awaitable[Sequence[Gap]]:
+    def save(
+        app: str, directory: Path, pieces: IPieceUploader | None = None
+    ) -> Awaitable[Sequence[DataGap]]:
         """Write a consistent snapshot of a site into an empty directory; return what it lacks.
 
         The site keeps running. Unreadable files cause an error that names them.
 
         :param pieces: takes what needs no consistent copy, and dumps that are too large.
         :raises PartlySavedError: the snapshot is usable, but lacks the site's own directory.
-        :raises DisturbedError: it has given way to a command.
+        :raises BackupInterruptedError: it has given way to a command.
         """
 
     def add_stored(directory: Path, fetched: Path, only: Sequence[str] = ()) -> Awaitable[None]:
-        """Complete a saved app with the files from :meth:`IPieces.store_files`.
+        """Complete a saved app with the files from :meth:`IPieceUploader.store_files`.
 
         :param fetched: contains these, and is removed.
         :param only: the paths in the saved app that are needed; empty for all.
@@ -366,16 +377,16 @@ class ISiteData(IOccasions):
     def saved_paths(app: str, path: str) -> Awaitable[Sequence[str]]:
         """Return the paths in a saved app that :meth:`load_path` needs, if they exist."""
 
-    def load_path(app: str, path: str, directory: Path) -> Awaitable[Replaced]:
+    def load_path(app: str, path: str, directory: Path) -> Awaitable[ReplacementResult]:
         """Replace one file or directory with that of a saved app, and keep the previous one."""
 
-    def gaps(app: str) -> Awaitable[Sequence[Gap]]:
+    def gaps(app: str) -> Awaitable[Sequence[DataGap]]:
         """Return what a snapshot would lack, except link targets, which only a copy finds."""
 
-    def cohabitants(app: str) -> Awaitable[Mapping[str, str]]:
+    def apps_sharing_data(app: str) -> Awaitable[Mapping[str, str]]:
         """Return the other apps that use something which a site takes along in a move, and what."""
 
-    def save_service_files(directory: Path) -> Awaitable[Sequence[Gap]]:
+    def save_service_files(directory: Path) -> Awaitable[Sequence[DataGap]]:
         """Save the files that the service's own settings name; return those that can't be."""
 
     def restore_service_files(directory: Path) -> Awaitable[Sequence[str]]:
@@ -392,10 +403,10 @@ class ISiteData(IOccasions):
         directory: Path,
         *,
         spent: bool = False,
-        occasion: Occasion | None = None,
+        occasion: SnapshotOccasion | None = None,
         overwrite: bool = False,
         moving: bool = False,
-    ) -> Awaitable[Replaced]:
+    ) -> Awaitable[ReplacementResult]:
         """Replace a site's data with a snapshot and keep a copy, or create the site from it.
 
         The operation is atomic, even if ood is killed meanwhile.
@@ -403,7 +414,7 @@ class ISiteData(IOccasions):
         :param spent: whether the saved files aren't needed afterwards, so that they can be moved
             instead of copied.
         :param moving: whether the site ran on another machine until the snapshot.
-        :raises UnsafeError: it would replace what isn't the site's, or what can't be copied,
+        :raises DataLossRiskError: it would replace what isn't the site's, or what can't be copied,
             and ``overwrite`` is false.
         """
 
@@ -431,23 +442,23 @@ class ISiteData(IOccasions):
         """Remove all data of a site that isn't in the document."""
 
 
-class ISiteCopies(IOccasions):
+class IAppSnapshots(ISnapshotBase):
     """Copies of sites on their own machine, from before commands changed their data."""
 
     def copying_ahead(app: str) -> AbstractAsyncContextManager[None]:
-        """Copy an app's files in the background, so that :meth:`keep` only adds the difference.
+        """Copy an app's files in the background, so that :meth:`take` only adds the difference.
 
         It never fails. What no snapshot has used by the end of the block is discarded.
         """
 
-    def keep(
+    def take(
         app: str,
-        occasion: Occasion,
+        occasion: SnapshotOccasion,
         deleted: App | None = None,
         *,
         whole: bool = True,
         wait: bool = True,
-    ) -> Awaitable[KeptCopy]:
+    ) -> Awaitable[Snapshot]:
         """Take a snapshot; old ones give way if the disk is full.
 
         :param deleted: the last settings of a site that no longer exists.
@@ -458,45 +469,45 @@ class ISiteCopies(IOccasions):
         :raises NoRoomError: the disk is too full.
         """
 
-    def dumped(app: str) -> Awaitable[None]:
+    def wait_for_dumps(app: str) -> Awaitable[None]:
         """Wait until none of an app's snapshots is in progress."""
 
-    def conclude(app: str, occasion: Occasion) -> Awaitable[None]:
+    def conclude(app: str, occasion: SnapshotOccasion) -> Awaitable[None]:
         """Give an occasion's copy its final kind and reason, and remove expired copies."""
 
-    def doubt_next(app: str) -> None:
+    def mark_next_doubtful(app: str) -> None:
         """Record that a migration has failed without a copy, so that the next copy says so."""
 
-    def keep_database(app: str, engine: str) -> Awaitable[Replaced]:
+    def snapshot_database(app: str, engine: str) -> Awaitable[ReplacementResult]:
         """Create a copy of one database, before it is removed."""
 
-    def copies(app: str) -> list[KeptCopy]:
+    def list_snapshots(app: str) -> list[Snapshot]:
         """Return an app's copies, newest first."""
 
-    def forget(app: str, copy: str) -> Awaitable[None]:
+    def forget(app: str, snapshot: str) -> Awaitable[None]:
         """Remove a snapshot, even one in progress.
 
         :raises OodError: there is no such snapshot, or it is in use.
         """
 
-    def take_back(
-        site: str, copies: Sequence[tuple[str, str]], *, overwrite: bool = False
-    ) -> Awaitable[Replaced]:
-        """Replace the data of a site and its parts, all or none, as :meth:`ISiteData.load` does.
+    def roll_back(
+        name: str, snapshots: Sequence[tuple[str, str]], *, overwrite: bool = False
+    ) -> Awaitable[ReplacementResult]:
+        """Replace the data of a site and its parts, all or none, as :meth:`IAppArchives.load` does.
 
-        :param copies: each app, with the name of its copy.
+        :param snapshots: each app, with the name of its copy.
         :raises NotFoundError: there is no such copy.
         """
 
     def load_dump(
         app: str, engine: str, directory: Path, *, overwrite: bool = False
-    ) -> Awaitable[Replaced]:
-        """Replace the content of one database, as :meth:`ISiteData.load` does.
+    ) -> Awaitable[ReplacementResult]:
+        """Replace the content of one database, as :meth:`IAppArchives.load` does.
 
         :param directory: contains the dump, as the engine names it.
         """
 
-    def hold(app: str, occasion: Occasion) -> Awaitable[KeptCopy]:
+    def hold(app: str, occasion: SnapshotOccasion) -> Awaitable[Snapshot]:
         """Stop a site, let its visitors wait, and return a copy of its present data.
 
         If ood ends before :meth:`release`, the next one resumes the site.
@@ -521,7 +532,7 @@ class ISiteCopies(IOccasions):
     def trouble(app: str) -> tuple[str, ...]:
         """Return why a failed replacement keeps a site paused, or its undo snapshot is pending."""
 
-    def remember(name: str, app: App) -> None:
+    def record_settings(name: str, app: App) -> None:
         """Record the settings of a site that is deleted while its data stays.
 
         :raises OodError: the disk is full, so its successor wouldn't find that data.
@@ -533,11 +544,11 @@ class ISiteCopies(IOccasions):
     def is_switching(name: str) -> bool:
         """Whether a site is being switched to restored content, which is complete as it is."""
 
-    def former(name: str) -> App | None:
+    def former_settings(name: str) -> App | None:
         """Return the last known settings of a site that was deleted or has moved away."""
 
     def has_traces(app: str) -> bool:
-        """See :meth:`ISiteData.has_traces`."""
+        """See :meth:`IAppArchives.has_traces`."""
 
     def sharing(app: str, login: Login) -> Awaitable[Sequence[str]]:
         """Like :meth:`IDatabases.sharing`, but also look into the apps' ``.env`` files."""

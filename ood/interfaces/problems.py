@@ -8,10 +8,10 @@ from ood.model.monitoring.problems import Problem, ProblemList
 
 
 class IProblems(Interface):
-    def look() -> ProblemList:
+    def refresh() -> ProblemList:
         """Ask every source now, and return the list."""
 
-    def lasting() -> tuple[Problem, ...]:
+    def unresolved() -> tuple[Problem, ...]:
         """Return the problems that lasted at the last look, a few seconds ago at most."""
 
     def silence(problem: str, seconds: float) -> Problem:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
-from ood.model.copies import KeptCopy
+from ood.model.copies import Snapshot
 from ood.model.data.storage import AppStorage
 
 
-class ISnapshotAdmin(Interface):
+class ISnapshotCommands(Interface):
     """Takes and removes snapshots of an app together with its parts."""
 
-    def take(app: str) -> Deferred[KeptCopy]:
+    def take(app: str) -> Deferred[Snapshot]:
         """Take a snapshot that stays until it is removed. What it lacks is in its ``gaps``."""
 
     def remove(app: str, snapshot: str) -> Deferred[None]:

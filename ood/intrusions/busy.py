@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ood.common.userfiles import acting_as
-from ood.intrusions.sites import OWN_DIRECTORY, Site, is_skipped
+from ood.intrusions.sites import OWN_DIRECTORY, WatchTarget, is_skipped
 from ood.model.apps.types import JOB
 from ood.system import processes
 from ood.system.processes import DEPTH_MAX, TICKS_PER_SECOND, Process
@@ -61,7 +61,9 @@ class BusyProcesses:
         """Return the processes that have been busy for long."""
         before, machine_seconds = self.table, _machine_seconds()
         least = BUSY_SHARE * (now - self._at)
-        self.table = processes.table() if machine_seconds - self._machine_seconds >= least else {}
+        self.table = (
+            processes.read_table() if machine_seconds - self._machine_seconds >= least else {}
+        )
         self._since = {
             pid: self._since.get(pid, self._at)
             for pid, process in self.table.items()
@@ -91,7 +93,7 @@ def user_of(process: Process) -> int | None:
 
 
 @dataclass(frozen=True)
-class Program:
+class RunningProgram:
     """What a process runs.
 
     :ivar path: the executable; empty if the process hides it.
@@ -108,7 +110,7 @@ class Program:
         return bool(_INTERPRETERS.fullmatch(os.path.basename(self.path)))
 
 
-class SiteProcesses:
+class ProcessClassifier:
     """Judges the processes of a site's user.
 
     :param workers: the ids of its workers' first processes.
@@ -117,12 +119,12 @@ class SiteProcesses:
 
     def __init__(
         self,
-        site: Site,
+        target: WatchTarget,
         table: Mapping[int, Process],
         workers: Collection[int],
         written: Collection[str],
     ) -> None:
-        self._site, self._table, self._written = site, table, written
+        self._target, self._table, self._written = target, table, written
         graph = processes.ProcessGraph(table)
         families = {root: graph.family((root,)) for root in workers}
         self._members = {process.pid for family in families.values() for process in family}
@@ -130,21 +132,21 @@ class SiteProcesses:
         self._main = {process.pid for chain in chains for process in chain}
         self._runtimes = {self._program(pid).path for pid in self._main}
 
-    def unusual(self, busy: Iterable[Process]) -> Iterator[tuple[Process, Program]]:
+    def unusual(self, busy: Iterable[Process]) -> Iterator[tuple[Process, RunningProgram]]:
         for process in busy:
-            if process.pid not in self._main and self._is_of_site(process):
+            if process.pid not in self._main and self._is_of_app(process):
                 program = self._program(process.pid)
                 if not self._is_usual(process, program) and processes.is_alive(process):
                     yield process, program
 
-    def _is_of_site(self, process: Process) -> bool:
+    def _is_of_app(self, process: Process) -> bool:
         """Whether the site has started a process, and neither ood nor an administrator has."""
         if process.pid in self._members:
             return True
-        if not self._site.has_own_user:
-            with acting_as(self._site.account.identity):
+        if not self._target.has_own_user:
+            with acting_as(self._target.account.identity):
                 variables = processes.environment(process.pid)
-            return variables.get("OOD_APP") == self._site.name and "OOD_TOKEN" in variables
+            return variables.get("OOD_APP") == self._target.name and "OOD_TOKEN" in variables
         others = (above for above in self._ancestors(process) if user_of(above) != self._uid)
         starter = next(others, None)
         if starter is not None and starter.pid == os.getpid():  # in a container, that may be 1
@@ -156,7 +158,7 @@ class SiteProcesses:
 
     @property
     def _uid(self) -> int:
-        return self._site.account.uid
+        return self._target.account.uid
 
     def _ancestors(self, process: Process) -> Iterator[Process]:
         for _ in range(DEPTH_MAX):
@@ -165,22 +167,22 @@ class SiteProcesses:
             process = self._table[process.parent]
             yield process
 
-    def _is_usual(self, process: Process, program: Program) -> bool:
+    def _is_usual(self, process: Process, program: RunningProgram) -> bool:
         is_member = process.pid in self._members
         if not program.path:  # as in a browser's sandbox
             above = (self._program(parent.pid) for parent in self._ancestors(process))
-            parent = next((found for found in above if found.path), Program(""))
+            parent = next((found for found in above if found.path), RunningProgram(""))
             return not parent.is_interpreter and self._is_tool(parent.path)
         is_runtime = program.path in self._runtimes
         if not program.is_interpreter:
-            runs_anything = self._site.app.type == JOB or not self._site.runs_node
+            runs_anything = self._target.app.type == JOB or not self._target.runs_node
             is_its_work = is_runtime or (runs_anything and program.path.startswith(SYSTEM))
             return (is_member and is_its_work) or self._is_tool(program.path)
         if not (is_runtime or program.path.startswith(SYSTEM) or self._is_code(program.path)):
             return False
         if program.script:
             script = program.script
-            is_plugin = is_skipped(script) and not self._site.in_release(script)
+            is_plugin = is_skipped(script) and not self._target.in_release(script)
             return is_plugin or script.startswith(SYSTEM) or self._is_code(script)
         return is_member and is_runtime and not program.is_inline  # it has changed its title
 
@@ -190,36 +192,36 @@ class SiteProcesses:
 
     def _is_code(self, path: str) -> bool:
         """Whether a file came with the site, or its settings allow it."""
-        site = self._site
-        if found := site.in_release(path):
-            return site.allows(path) or bool(site.shipped(found[0], (found[1],)))
-        own = (place.path for place in site.places if place.kind == OWN_DIRECTORY)
+        target = self._target
+        if found := target.in_release(path):
+            return target.allows(path) or bool(target.shipped(found[0], (found[1],)))
+        own = (place.path for place in target.places if place.kind == OWN_DIRECTORY)
         is_own = any(map(Path(path).is_relative_to, own)) and path not in self._written
-        return is_own or site.allows(path)
+        return is_own or target.allows(path)
 
-    def _program(self, pid: int) -> Program:
-        program = Program("")
+    def _program(self, pid: int) -> RunningProgram:
+        program = RunningProgram("")
         # The service may not inspect other users' processes.
-        with suppress(OSError), acting_as(self._site.account.identity):
-            path = self._site.locate(os.readlink(f"/proc/{pid}/exe"))
+        with suppress(OSError), acting_as(self._target.account.identity):
+            path = self._target.locate(os.readlink(f"/proc/{pid}/exe"))
             is_upgraded = path.startswith(SYSTEM)
-            program = Program(path.removesuffix(" (deleted)") if is_upgraded else path)
+            program = RunningProgram(path.removesuffix(" (deleted)") if is_upgraded else path)
             if program.is_interpreter:
-                program = _with_script(self._site, pid, program.path)
+                program = _with_script(self._target, pid, program.path)
         return program
 
 
-def _with_script(site: Site, pid: int, path: str) -> Program:
+def _with_script(target: WatchTarget, pid: int, path: str) -> RunningProgram:
     with open(f"/proc/{pid}/cmdline", "rb") as file:
         first, *arguments = os.fsdecode(file.read(ARGUMENTS_BYTES_MAX)).rstrip("\0").split("\0")
     directory, previous = os.readlink(f"/proc/{pid}/cwd"), ""
     for argument in arguments:
         if _INLINE.fullmatch(argument):
-            return Program(path, is_inline=True)
-        script = site.locate(os.path.join(directory, argument))
+            return RunningProgram(path, is_inline=True)
+        script = target.locate(os.path.join(directory, argument))
         is_preload = previous in ("-r", "--require", "--import", "--loader", "--env-file")
         if not is_preload and (os.path.isabs(argument) or os.path.isfile(script)):
-            return Program(path, os.path.realpath(script))
+            return RunningProgram(path, os.path.realpath(script))
         previous = argument
     reads_input = not arguments and os.path.basename(first) == os.path.basename(path)
-    return Program(path, is_inline=reads_input)
+    return RunningProgram(path, is_inline=reads_input)

@@ -17,12 +17,12 @@ from contextlib import AbstractContextManager, suppress
 from itertools import islice
 from pathlib import Path
 
-from ood.intrusions.sites import Place, is_skipped
+from ood.intrusions.sites import WritableDirectory, is_skipped
 from ood.system import inotify
 from ood.system.accounts import SystemUser
 from ood.system.executables import has_execute_bit
 from ood.system.inotify import Inotify, InotifyEvent
-from ood.system.usertree import Tree
+from ood.system.usertree import UserTree
 
 WATCHES_MAX = 4096
 """Watched directories in one place, the outermost first; each takes 1 kB in the kernel."""
@@ -48,7 +48,7 @@ Walk = Generator[None, None, None]
 """Work that yields after each entry."""
 
 
-class WatchedPlace:
+class DirectoryWatch:
     """:ivar directories: the watched directories by the number of their watch.
     :ivar changed: files that the kernel has reported.
     :ivar candidates: files that may be programs.
@@ -56,7 +56,7 @@ class WatchedPlace:
     :ivar is_stale: whether it needs a sweep once the present one has ended.
     """
 
-    def __init__(self, place: Place, account: SystemUser, watcher: FileWatcher) -> None:
+    def __init__(self, place: WritableDirectory, account: SystemUser, watcher: FileWatcher) -> None:
         self.place = place
         self.account = account
         self.directories: dict[int, str] = {}
@@ -69,9 +69,9 @@ class WatchedPlace:
         self._swept_at = 0.0
         self._identity: tuple[int, int] | None = None
 
-    def tree(self) -> Tree:
+    def tree(self) -> UserTree:
         """:raises OSError: the directory is missing."""
-        return Tree(self.place.path, self.account)
+        return UserTree(self.place.path, self.account)
 
     def take_event(self, event: InotifyEvent) -> None:
         path = posixpath.join(self.directories[event.watch], event.name)
@@ -131,7 +131,7 @@ class WatchedPlace:
             yield from self._watch_below(tree, top)
             yield from self._examine(tree, top)
 
-    def _watch_below(self, tree: Tree, top: str) -> Walk:
+    def _watch_below(self, tree: UserTree, top: str) -> Walk:
         queue, room = deque([top]), WATCHES_MAX  # one more than fits, so that it shows
         while queue:
             directory = queue.popleft()
@@ -150,7 +150,7 @@ class WatchedPlace:
                             queue.append(inner)
                             room -= 1
 
-    def _examine(self, tree: Tree, directory: str) -> Walk:
+    def _examine(self, tree: UserTree, directory: str) -> Walk:
         with (
             suppress(OSError),
             _opened(tree, directory) as (handle, _),
@@ -166,7 +166,7 @@ class WatchedPlace:
                         self._consider(posixpath.join(directory, entry.name), status)
 
 
-def _opened(tree: Tree, directory: str) -> AbstractContextManager[tuple[int, str]]:
+def _opened(tree: UserTree, directory: str) -> AbstractContextManager[tuple[int, str]]:
     return tree.parent(f"{directory}/" if directory else "")
 
 
@@ -183,12 +183,12 @@ class FileWatcher:
 
     def __init__(self) -> None:
         self._inotify: Inotify | None = None
-        self._places: dict[int, set[WatchedPlace]] = {}
+        self._places: dict[int, set[DirectoryWatch]] = {}
         self._watches_max = 0
         self._overflowed = False
-        self._turns: deque[WatchedPlace] = deque()
+        self._turns: deque[DirectoryWatch] = deque()
 
-    def look(self, places: Collection[WatchedPlace], now: float) -> None:
+    def look(self, places: Collection[DirectoryWatch], now: float) -> None:
         """Add to the ``candidates`` of places what has appeared since the last look."""
         if self._inotify is not None:
             self._inotify.read_all()
@@ -204,7 +204,7 @@ class FileWatcher:
             if budget <= 0:
                 return
 
-    def _in_turn(self) -> Iterator[WatchedPlace]:
+    def _in_turn(self) -> Iterator[DirectoryWatch]:
         """Yield the places with work, again and again; one with a backlog has to wait."""
         while self._turns:
             place = self._turns.popleft()
@@ -212,7 +212,7 @@ class FileWatcher:
                 self._turns.append(place)
                 yield place
 
-    def watch(self, handle: int, directory: str, place: WatchedPlace) -> bool:
+    def watch(self, handle: int, directory: str, place: DirectoryWatch) -> bool:
         """Watch an open directory; return False if there is no room."""
         try:
             if self._inotify is None:
@@ -230,7 +230,7 @@ class FileWatcher:
             return False
         return True
 
-    def unwatch(self, watch: int, place: WatchedPlace) -> None:
+    def unwatch(self, watch: int, place: DirectoryWatch) -> None:
         del place.directories[watch]
         self._places[watch].remove(place)
         if not self._places[watch] and self._inotify is not None:

@@ -12,17 +12,23 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.common.background import BackgroundService, InThread, deferred, in_slices, to_the_end
+from ood.common.background import (
+    BackgroundService,
+    InThread,
+    collect_in_slices,
+    deferred,
+    run_shielded,
+)
 from ood.common.clock import wall_time
-from ood.data.appdata.release import named
+from ood.data.appdata.release import format_paths
 from ood.events import EventBus
 from ood.intrusions.busy import BusyProcesses, user_of
 from ood.intrusions.files import FileWatcher
-from ood.intrusions.signs import Sign
-from ood.intrusions.sites import Site
-from ood.intrusions.watch import SiteWatch
+from ood.intrusions.signs import IntrusionAlert
+from ood.intrusions.sites import WatchTarget
+from ood.intrusions.watch import IntrusionDetector
 from ood.model.document import App, Document
-from ood.model.security.findings import Finding
+from ood.model.security.findings import SecurityFinding
 from ood.system.processes import Process
 
 LOOK_SECONDS = 10.0
@@ -31,7 +37,7 @@ NOTIFIED_MAX = 3
 """Events for one site and look; an unpacked archive may have hundreds of programs."""
 
 
-class Intrusions(BackgroundService):
+class IntrusionMonitor(BackgroundService):
     """:param directory: keeps each site's signs.
     :param describe: returns what to watch of an app; None if its user is missing. It may block.
     :param workers: returns the ids of an app's workers.
@@ -47,7 +53,7 @@ class Intrusions(BackgroundService):
         in_thread: InThread,
         events: EventBus,
         *,
-        describe: Callable[[str, App], Site | None],
+        describe: Callable[[str, App], WatchTarget | None],
         workers: Callable[[str], Collection[int]],
         remark: Callable[[str, str], None],
     ) -> None:
@@ -61,8 +67,8 @@ class Intrusions(BackgroundService):
         self._remark = remark
         self._apps: Mapping[str, App] = {}
         self._described: dict[str, App] = {}
-        self._watches: dict[str, SiteWatch] = {}
-        self._removed: list[SiteWatch] = []
+        self._watches: dict[str, IntrusionDetector] = {}
+        self._removed: list[IntrusionDetector] = []
         self._files = FileWatcher()
         self._processes = BusyProcesses()
         self._lock = DeferredLock()
@@ -87,26 +93,26 @@ class Intrusions(BackgroundService):
             self._removed[-1].forget()
             self._described.pop(name, None)
         for name in self._apps.keys() - self._watches.keys():
-            self._watches[name] = SiteWatch(self._directory / f"{name}.json", _now_ns())
+            self._watches[name] = IntrusionDetector(self._directory / f"{name}.json", _now_ns())
 
-    def findings(self, name: str) -> Iterable[Finding]:
+    def findings(self, name: str) -> Iterable[SecurityFinding]:
         watch = self._watches.get(name)
         return () if watch is None else watch.record.findings(name)
 
-    async def dismiss(self, name: str, *, expected: bool) -> list[Finding]:
+    async def dismiss(self, name: str, *, expected: bool) -> list[SecurityFinding]:
         """Remove a site's signs, and return them.
 
         :param expected: whether their programs are the site's own, and never count again.
         """
         async with self._lock:
             watch = self._watches.get(name)
-            signs = () if watch is None else watch.dismiss(expected=expected)
-        if signs:
-            self._remark(name, f"intrusion alerts dismissed: {len(signs)}")
-        return [sign.finding(name) for sign in signs]
+            alerts = () if watch is None else watch.dismiss(expected=expected)
+        if alerts:
+            self._remark(name, f"intrusion alerts dismissed: {len(alerts)}")
+        return [alert.finding(name) for alert in alerts]
 
     @asynccontextmanager
-    async def building(self, name: str, note: Callable[[str], None]) -> AsyncIterator[None]:
+    async def during_build(self, name: str, note: Callable[[str], None]) -> AsyncIterator[None]:
         """Take the programs that appear during a block for a build's downloads.
 
         :param note: is told of them, and of other executables that the next release will find.
@@ -123,7 +129,7 @@ class Intrusions(BackgroundService):
             watch.build = (began, _now_ns())
         await self.look(at_processes=False)
         if kept := list(watch.kept_executables(known)):
-            note(f"executables among the app's persistent files: {named(kept)}")
+            note(f"executables among the app's persistent files: {format_paths(kept)}")
 
     async def _keep_looking(self) -> None:
         while True:
@@ -135,7 +141,7 @@ class Intrusions(BackgroundService):
         """Look at all sites now."""
         async with self._lock:
             try:
-                await to_the_end(self._look(at_processes=at_processes))
+                await run_shielded(self._look(at_processes=at_processes))
             except OSError as error:  # such as too many open files; the next look may succeed
                 self.log.warn("can't check for intrusions: {error}", error=error)
 
@@ -146,10 +152,10 @@ class Intrusions(BackgroundService):
             name: app for name, app in self._apps.items() if self._described.get(name) is not app
         }
         busy = await self._in_thread(self._busy_by_user, now) if at_processes else {}
-        users = {name: watch.site.account.uid for name, watch in watches.items() if watch.site}
+        users = {name: watch.target.account.uid for name, watch in watches.items() if watch.target}
         of_busy = ((name, self._workers(name)) for name, uid in users.items() if uid in busy)
-        workers = dict(await in_slices(self._clock, of_busy))  # many apps may share a user
-        found: dict[str, list[Sign]] = {name: [] for name in watches}
+        workers = dict(await collect_in_slices(self._clock, of_busy))  # many apps may share a user
+        found: dict[str, list[IntrusionAlert]] = {name: [] for name in watches}
 
         def examine() -> None:
             for watch in removed:
@@ -163,13 +169,13 @@ class Intrusions(BackgroundService):
                     found[name] = watch.look(its_busy, self._processes.table, workers.get(name, ()))
 
         await self._in_thread(examine)
-        for name, signs in found.items():
+        for name, alerts in found.items():
             if watches[name] is not self._watches.get(name):
                 watches[name].forget()  # it was deleted meanwhile
                 continue
-            if name in changed and watches[name].site is not None:
+            if name in changed and watches[name].target is not None:
                 self._described[name] = changed[name]
-            self._report(name, signs)
+            self._report(name, alerts)
 
     def _busy_by_user(self, now: float) -> dict[int, list[Process]]:
         found: dict[int, list[Process]] = {}
@@ -178,10 +184,10 @@ class Intrusions(BackgroundService):
                 found.setdefault(uid, []).append(process)
         return found
 
-    def _report(self, name: str, signs: Sequence[Sign]) -> None:
-        for sign in signs:
-            self._remark(name, f"intrusion alert: {sign.cause}")
-        for finding in (sign.finding(name) for sign in signs[-NOTIFIED_MAX:]):
+    def _report(self, name: str, alerts: Sequence[IntrusionAlert]) -> None:
+        for alert in alerts:
+            self._remark(name, f"intrusion alert: {alert.cause}")
+        for finding in (alert.finding(name) for alert in alerts[-NOTIFIED_MAX:]):
             text = f"{name}: {finding.text}"
             self._events.publish(
                 "security", text, name, finding=finding.kind, subject=finding.subject

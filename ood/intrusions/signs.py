@@ -7,10 +7,10 @@ from shlex import quote
 
 import msgspec
 
-from ood.model.security.findings import INTRUSION, Finding
+from ood.model.security.findings import INTRUSION, SecurityFinding
 
 BLOCKED, BUSY, EXECUTABLE = "blocked", "busy", "executable"
-SIGNS_MAX = 200
+ALERTS_MAX = 200
 """Signs of one kind to keep: by then the alarm has been raised, and the first say the most."""
 SHOWN_MAX = 3
 """Signs of one kind in the status; the site's log has all."""
@@ -23,7 +23,7 @@ _MORE = {
 }
 
 
-class Sign(msgspec.Struct, frozen=True):
+class IntrusionAlert(msgspec.Struct, frozen=True):
     """:ivar subject: the program, named so that it is recognized in a later release.
     :ivar since: RFC 3339 in UTC.
     :ivar cause: a sentence to follow the site's name.
@@ -34,8 +34,8 @@ class Sign(msgspec.Struct, frozen=True):
     since: str
     cause: str
 
-    def finding(self, name: str) -> Finding:
-        return Finding(
+    def finding(self, name: str) -> SecurityFinding:
+        return SecurityFinding(
             kind=INTRUSION,
             subject=self.subject,
             since=self.since,
@@ -56,27 +56,27 @@ class KnownFile(msgspec.Struct, frozen=True):
     built: bool = False
 
 
-class Record(msgspec.Struct, frozen=True):
+class AlertRecord(msgspec.Struct, frozen=True):
     """:ivar watched_since_ns: the wall-clock time before which nothing counts as new.
     :ivar expected: subjects that the administrator has declared to be the site's own.
     """
 
     watched_since_ns: int = 0
-    signs: tuple[Sign, ...] = ()
+    signs: tuple[IntrusionAlert, ...] = ()
     known: tuple[KnownFile, ...] = ()
     expected: tuple[str, ...] = ()
 
-    def accepts(self, sign: Sign) -> bool:
+    def accepts(self, alert: IntrusionAlert) -> bool:
         """Whether a sign tells something new."""
-        subjects = [other.subject for other in self.signs if other.kind == sign.kind]
-        is_expected = sign.kind != BLOCKED and sign.subject in self.expected
-        return not is_expected and sign.subject not in subjects and len(subjects) < SIGNS_MAX
+        subjects = [other.subject for other in self.signs if other.kind == alert.kind]
+        is_expected = alert.kind != BLOCKED and alert.subject in self.expected
+        return not is_expected and alert.subject not in subjects and len(subjects) < ALERTS_MAX
 
-    def findings(self, name: str) -> Iterator[Finding]:
+    def findings(self, name: str) -> Iterator[SecurityFinding]:
         for kind, more in _MORE.items() if self.signs else ():
-            signs = [sign for sign in self.signs if sign.kind == kind]
-            yield from (sign.finding(name) for sign in signs[:SHOWN_MAX])
-            if rest := signs[SHOWN_MAX:]:
+            alerts = [alert for alert in self.signs if alert.kind == kind]
+            yield from (alert.finding(name) for alert in alerts[:SHOWN_MAX])
+            if rest := alerts[SHOWN_MAX:]:
                 cause = f"{more} ({len(rest)}); see the app's log."
                 yield msgspec.structs.replace(rest[0], cause=cause).finding(name)
 

@@ -12,17 +12,17 @@ from ood.data.core.usernames import PREFIX
 from ood.model.data.persistent_files import DOWNLOADS, STAGING
 from ood.model.document import App
 from ood.system.accounts import SystemUser
-from ood.system.confinement.policy import on_host
+from ood.system.confinement.policy import host_path
 
 DATA, RELEASE, OWN_DIRECTORY = "data", "release", "cwd"
 """Kinds of places. A temporary directory counts as data."""
 
-Shipped = Callable[[str, Collection[str]], Collection[str]]
+ShippedFilter = Callable[[str, Collection[str]], Collection[str]]
 """``shipped(release, paths)`` returns those that the release came with, and that are unchanged."""
 
 
 @dataclass(frozen=True)
-class Place:
+class WritableDirectory:
     """A directory in which a site can write."""
 
     kind: str
@@ -30,7 +30,7 @@ class Place:
 
 
 @dataclass(frozen=True)
-class Site:
+class WatchTarget:
     """:ivar app: its settings, with its real working directory.
     :ivar releases: the directory with all its releases.
     :ivar allowed: files and directories from which its settings let it start programs.
@@ -41,11 +41,11 @@ class Site:
     name: str
     app: App
     account: SystemUser
-    places: Sequence[Place]
+    places: Sequence[WritableDirectory]
     releases: Path
     allowed: Sequence[str]
     blocked: Path
-    shipped: Shipped
+    shipped: ShippedFilter
     private: Mapping[str, str]
 
     @property
@@ -59,7 +59,7 @@ class Site:
 
     def locate(self, path: str) -> str:
         """Return the host's path of a file that one of its processes names, perhaps in its /tmp."""
-        own = on_host(path, self.private)
+        own = host_path(path, self.private)
         return own if own != path and userfiles.is_file(own) else path
 
     def allows(self, path: str) -> bool:

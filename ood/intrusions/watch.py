@@ -11,21 +11,21 @@ from pathlib import Path
 import msgspec
 
 from ood.common import userfiles
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
-from ood.intrusions.busy import SiteProcesses
-from ood.intrusions.files import FileWatcher, WatchedPlace
+from ood.intrusions.busy import ProcessClassifier
+from ood.intrusions.files import DirectoryWatch, FileWatcher
 from ood.intrusions.signs import (
     BLOCKED,
     BUSY,
     EXECUTABLE,
+    AlertRecord,
+    IntrusionAlert,
     KnownFile,
-    Record,
-    Sign,
     printable,
 )
-from ood.intrusions.sites import DATA, OWN_DIRECTORY, RELEASE, Site
-from ood.system.executables import Executable, executable
+from ood.intrusions.sites import DATA, OWN_DIRECTORY, RELEASE, WatchTarget
+from ood.system.executables import Executable, identify_executable
 from ood.system.processes import Process
 
 KNOWN_MAX = 500
@@ -36,35 +36,35 @@ BLOCKED_BYTES_MAX = 16 << 10
 """Size to read of the list of blocked programs, which its writer limits to less."""
 
 
-class SiteWatch:
+class IntrusionDetector:
     """:param file: keeps its signs.
     :param since_ns: when the site was first seen, if ``file`` doesn't say.
     :ivar build: the wall-clock times between which its last build ran, in ns.
     """
 
     def __init__(self, file: Path, since_ns: int) -> None:
-        self.site: Site | None = None
-        self.places: list[WatchedPlace] = []
+        self.target: WatchTarget | None = None
+        self.places: list[DirectoryWatch] = []
         self.build: tuple[float, float] = (math.inf, math.inf)
-        self._file = RecordFile(file, Record, LIST_BYTES_MAX)
+        self._file = RecordFile(file, AlertRecord, LIST_BYTES_MAX)
         self._since_ns = self.record.watched_since_ns or since_ns
         self._draft = self.record
         self._known: dict[str, KnownFile] = {}
-        self._fresh: list[Sign] = []
+        self._fresh: list[IntrusionAlert] = []
 
     @property
-    def record(self) -> Record:
+    def record(self) -> AlertRecord:
         """What was last saved; any thread may read it."""
         return self._file.record
 
-    def follow(self, site: Site | None, watcher: FileWatcher) -> None:
-        """Watch the places of ``site``; None: none."""
+    def follow(self, target: WatchTarget | None, watcher: FileWatcher) -> None:
+        """Watch the places of ``target``; None: none."""
         kept = {(watched.place, watched.account): watched for watched in self.places}
-        self.site, self.places = site, []
-        if site is not None:
-            for place in site.places:
-                watched = kept.pop((place, site.account), None)
-                self.places.append(watched or WatchedPlace(place, site.account, watcher))
+        self.target, self.places = target, []
+        if target is not None:
+            for place in target.places:
+                watched = kept.pop((place, target.account), None)
+                self.places.append(watched or DirectoryWatch(place, target.account, watcher))
         for watched in kept.values():
             watched.close()
 
@@ -73,107 +73,111 @@ class SiteWatch:
 
     def look(
         self, busy: Collection[Process], table: Mapping[int, Process], workers: Collection[int]
-    ) -> list[Sign]:
+    ) -> list[IntrusionAlert]:
         """Return the new signs.
 
         :param busy: the busy processes of the site's user.
         """
-        site = self.site
-        if site is None:
+        target = self.target
+        if target is None:
             return []
         self._draft, self._fresh = self.record, []
         self._known = {os.fsdecode(file.path): file for file in self.record.known}
         for watched in self.places:
             if watched.candidates:
-                self._take_files(site, watched)
-        self._take_blocked(site)
+                self._take_files(target, watched)
+        self._take_blocked(target)
         if busy:
-            self._take_busy(site, SiteProcesses(site, table, workers, self._known), busy)
+            self._take_busy(target, ProcessClassifier(target, table, workers, self._known), busy)
         if not any(watched.walks or watched.candidates for watched in self.places):
-            self._forget_removed(site)  # not earlier: a sweep may find where they were moved
+            self._forget_removed(target)  # not earlier: a sweep may find where they were moved
         short = (file for file in self._known.values() if len(file.path) <= KNOWN_PATH_BYTES_MAX)
         known = tuple(short)[:KNOWN_MAX]
         self._file.change(watched_since_ns=self._since_ns, signs=self._draft.signs, known=known)
         return self._fresh
 
-    def dismiss(self, *, expected: bool) -> tuple[Sign, ...]:
+    def dismiss(self, *, expected: bool) -> tuple[IntrusionAlert, ...]:
         """Remove all signs, and return them.
 
         :param expected: whether their programs are the site's own, and never count again.
         """
-        signs = self.record.signs
-        subjects = (sign.subject for sign in signs if expected and sign.kind != BLOCKED)
+        alerts = self.record.signs
+        subjects = (alert.subject for alert in alerts if expected and alert.kind != BLOCKED)
         self._file.change(
             signs=(), expected=tuple(dict.fromkeys((*self.record.expected, *subjects)))
         )
-        return signs
+        return alerts
 
     def kept_executables(self, before: Collection[KnownFile]) -> Iterator[str]:
         """Yield the executables among its data, except those that earlier builds have left."""
-        site = self.site
+        target = self.target
         for file in self.record.known:
             path = os.fsdecode(file.path)
             is_told = (file.built and file in before) or printable(path) in self.record.expected
-            if site is not None and not site.in_release(path) and not is_told:
+            if target is not None and not target.in_release(path) and not is_told:
                 yield path
 
-    def _add(self, site: Site, kind: str, path: str, cause: str) -> None:
+    def _add(self, target: WatchTarget, kind: str, path: str, cause: str) -> None:
         now = wall_time()
         time = now.astimezone().strftime("%Y-%m-%d %H:%M")
-        sign = Sign(kind, printable(site.subject(path)), stamp(now), f"{cause} (seen {time}).")
-        if self._draft.accepts(sign):
-            self._draft = msgspec.structs.replace(self._draft, signs=(*self._draft.signs, sign))
-            self._fresh.append(sign)
+        alert = IntrusionAlert(
+            kind, printable(target.subject(path)), to_rfc3339(now), f"{cause} (seen {time})."
+        )
+        if self._draft.accepts(alert):
+            self._draft = msgspec.structs.replace(self._draft, signs=(*self._draft.signs, alert))
+            self._fresh.append(alert)
 
-    def _take_files(self, site: Site, watched: WatchedPlace) -> None:
+    def _take_files(self, target: WatchTarget, watched: DirectoryWatch) -> None:
         kind = watched.place.kind
         fingerprints = {file.fingerprint: file for file in self._known.values()}
-        for inner, program in sorted(_written_programs(site, watched).items()):
+        for inner, program in sorted(_written_programs(target, watched).items()):
             path, changed_ns = str(watched.place.path / inner), program.status.st_ctime_ns
             # The owner of a directory edits scripts there, and compiles what isn't for Node.
-            is_owners = kind == OWN_DIRECTORY and (program.is_script or not site.runs_node)
-            if is_owners or site.allows(path):
+            is_owners = kind == OWN_DIRECTORY and (program.is_script or not target.runs_node)
+            if is_owners or target.allows(path):
                 continue
             same = fingerprints.get(program.fingerprint)
             is_built = kind == DATA and self.build[0] <= changed_ns <= self.build[1]
             built = is_built if same is None else same.built
             self._known[path] = KnownFile(os.fsencode(path), program.fingerprint, built)
             if same is None and not is_built and changed_ns >= self._since_ns:
-                self._add(site, EXECUTABLE, path, f"wrote the executable {printable(path)}")
+                self._add(target, EXECUTABLE, path, f"wrote the executable {printable(path)}")
 
-    def _forget_removed(self, site: Site) -> None:
+    def _forget_removed(self, target: WatchTarget) -> None:
         """Forget executables that are gone, so that they are new if they come back."""
         for path in list(self._known):
-            found = site.in_release(path)
-            is_current = found is None or found[0] == site.app.release
+            found = target.in_release(path)
+            is_current = found is None or found[0] == target.app.release
             if not is_current or not userfiles.is_file(path):
                 del self._known[path]
 
-    def _take_blocked(self, site: Site) -> None:
-        for reported in _take_lines(site.blocked):
+    def _take_blocked(self, target: WatchTarget) -> None:
+        for reported in _take_lines(target.blocked):
             name = os.path.basename(reported)
             namesakes = (path for path in self._known if os.path.basename(path) == name)
-            path = site.locate(reported) if os.path.isabs(reported) else next(namesakes, reported)
-            self._add(site, BLOCKED, path, f"tried to run {printable(path)}, which was blocked")
+            path = target.locate(reported) if os.path.isabs(reported) else next(namesakes, reported)
+            self._add(target, BLOCKED, path, f"tried to run {printable(path)}, which was blocked")
 
-    def _take_busy(self, site: Site, judge: SiteProcesses, busy: Iterable[Process]) -> None:
+    def _take_busy(
+        self, target: WatchTarget, judge: ProcessClassifier, busy: Iterable[Process]
+    ) -> None:
         for process, program in judge.unusual(busy):
             path = program.script or program.path or process.name
             what = f"a command given to {path}" if program.is_inline else path
             cause = f"high CPU usage by {printable(what)} (PID {process.pid})"
-            self._add(site, BUSY, path, f"{cause}, which the app doesn't normally run")
+            self._add(target, BUSY, path, f"{cause}, which the app doesn't normally run")
 
 
-def _written_programs(site: Site, watched: WatchedPlace) -> dict[str, Executable]:
+def _written_programs(target: WatchTarget, watched: DirectoryWatch) -> dict[str, Executable]:
     found: dict[str, Executable] = {}
     candidates = watched.take_candidates()
     with suppress(OSError), watched.tree() as tree:
         for path in candidates:
             with suppress(OSError):
-                if program := executable(tree, path):
+                if program := identify_executable(tree, path):
                     found[path] = program
     if found and watched.place.kind == RELEASE:
-        for path in site.shipped(watched.place.path.name, found):
+        for path in target.shipped(watched.place.path.name, found):
             del found[path]
     return found
 
@@ -185,6 +189,6 @@ def _take_lines(file: Path) -> list[str]:
     text = b""
     with suppress(OSError):
         text = userfiles.read_file(file, BLOCKED_BYTES_MAX)
-        with userfiles.entry(file, follow=False) as (directory, name):
+        with userfiles.open_parent(file, follow=False) as (directory, name):
             os.unlink(name, dir_fd=directory)
     return [os.fsdecode(line) for line in text.split(b"\n") if line and b"\0" not in line]

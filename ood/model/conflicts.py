@@ -20,8 +20,8 @@ PUBLIC = ("settings.httpPort", "settings.httpsPort")
 
 
 def check_conflicts(document: Document) -> None:
-    """:raises InvalidError: with all errors of :func:`conflicts`."""
-    faults = conflicts(document)
+    """:raises InvalidError: with all errors of :func:`find_conflicts`."""
+    faults = find_conflicts(document)
     if faults:
         raise InvalidError(faults)
 
@@ -46,9 +46,9 @@ def check_change(
     """
     for app in () if stored else after.apps.values():
         check_new_zones(before, app)
-    faults = conflicts(after, root=root, machine=machine)
+    faults = find_conflicts(after, root=root, machine=machine)
     if faults:
-        known = set(conflicts(before, root=root, machine=machine))
+        known = set(find_conflicts(before, root=root, machine=machine))
         new = [fault for fault in faults if fault not in known]
         if new:
             raise InvalidError(new)
@@ -65,7 +65,7 @@ def check_listeners(settings: Settings, *, root: bool) -> None:
         raise InvalidError(faults)
 
 
-def conflicts(
+def find_conflicts(
     document: Document, *, root: bool | None = None, machine: Set[str] = frozenset()
 ) -> list[Fault]:
     """Return conflicts of names and ports, circular dependencies, and incompatible settings.
@@ -216,11 +216,11 @@ def _route_faults(name: str, app: App, apps: Mapping[str, App]) -> list[Fault]:
             problem = f"there is no app {route.app}"
         elif route.app == name:
             problem = f"routes to {name} itself"
-        elif not apps[route.app].is_site:
+        elif not apps[route.app].serves_http:
             problem = f"{route.app} can't receive requests: it has the type {apps[route.app].type}"
         else:
             continue
-        others = sorted(other for other, one in apps.items() if one.is_site and other != name)
+        others = sorted(other for other, one in apps.items() if one.serves_http and other != name)
         allowed = f"{'other ' if route.app == name else ''}apps: {', '.join(others) or 'none'}"
         faults.append(Fault(f"apps.{name}.routes.{path}", problem, allowed))
     return faults
@@ -239,14 +239,14 @@ def _app_faults(name: str, app: App) -> list[Fault]:
         faults.append(Fault(f"apps.{name}.tls", problem, "terminate"))
     if app.basic_auth_paths and not app.basic_auth:
         problem = "protects nothing: basicAuth has no users"
-        right = f"with a user (ood password {quote(name)} USER), or unset"
-        faults.append(Fault(f"apps.{name}.basicAuthPaths", problem, right))
+        allowed = f"with a user (ood password {quote(name)} USER), or unset"
+        faults.append(Fault(f"apps.{name}.basicAuthPaths", problem, allowed))
     for path, rule in app.rules.items():
         unknown = sorted({*(rule.basic_auth or ())} - {*app.basic_auth})
         if unknown:
             problem = f"lists {unknown[0]}, who has no password"
-            right = f"a user (ood password {quote(name)} USER), or off"
-            faults.append(Fault(f"apps.{name}.rules.{path}", problem, right))
+            allowed = f"a user (ood password {quote(name)} USER), or off"
+            faults.append(Fault(f"apps.{name}.rules.{path}", problem, allowed))
         if rule.rate_limit_burst is not None and not rule.rate_limit:
             problem = "has a rateLimitBurst without a rateLimit"
             faults.append(Fault(f"apps.{name}.rules.{path}", problem, "set rateLimit as well"))
@@ -273,7 +273,7 @@ class _Forwarding:
         self.self_upstreams: dict[str, list[tuple[str, str]]] = {}
         for name, app in apps.items():
             for upstream in app.upstreams:
-                target = upstream.place()
+                target = upstream.parsed_address()
                 if target.port in public and (_is_loopback(target) or target.host in machine):
                     self.self_upstreams.setdefault(name, []).append((upstream.address, ""))
                 elif target.port in ports and _reaches_own_ports(target):
@@ -281,13 +281,13 @@ class _Forwarding:
                         (upstream.address, ports[target.port])
                     )
 
-    def loops(self, site: str, path: str) -> Iterator[tuple[str, str]]:
-        """Yield the app and upstream that close each loop for a request to ``site``."""
-        return self._follow(site, site, path, [], set())
+    def loops(self, origin: str, path: str) -> Iterator[tuple[str, str]]:
+        """Yield the app and upstream that close each loop for a request to ``origin``."""
+        return self._follow(origin, origin, path, [], set())
 
     def _follow(
         self,
-        site: str,
+        origin: str,
         name: str,
         path: str,
         passed: list[tuple[str, str]],
@@ -299,10 +299,10 @@ class _Forwarding:
         passed.append((name, path))
         app, path = self._routed(name, path)
         for address, entered in self.self_upstreams.get(app, ()):
-            if (entered or site, path) in passed:
+            if (entered or origin, path) in passed:
                 yield app, address
             else:
-                yield from self._follow(site, entered or site, path, passed, known)
+                yield from self._follow(origin, entered or origin, path, passed, known)
         passed.pop()
 
     def _routed(self, name: str, path: str) -> tuple[str, str]:
@@ -330,7 +330,7 @@ def loop_faults(apps: Mapping[str, App], public: Set[int], machine: Set[str]) ->
     found = {
         loop
         for name, app in apps.items()
-        if app.is_site
+        if app.serves_http
         for path in ("/", *app.routes)
         for loop in forwarding.loops(name, path)
     }
@@ -356,7 +356,7 @@ def _is_loopback(target: UpstreamAddress) -> bool:
 
 def local_upstream_ports(app: App) -> set[int]:
     """Return the ports of an app's upstreams on this machine's loopback address."""
-    targets = (upstream.place() for upstream in app.upstreams)
+    targets = (upstream.parsed_address() for upstream in app.upstreams)
     return {target.port for target in targets if target.port and _is_loopback(target)}
 
 

@@ -8,7 +8,7 @@ from shlex import quote
 import msgspec
 
 
-class Gap(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class DataGap(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Something that a site needs, and that a copy lacks, or that a command has left out.
 
     :ivar app: the site; empty for the service's own settings.
@@ -21,7 +21,7 @@ class Gap(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     hint: str = ""
 
 
-class Replaced(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class ReplacementResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Result of replacing a site's data.
 
     :ivar copy: name of the copy with its previous data; empty if it had none.
@@ -33,23 +33,23 @@ class Replaced(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     copy: str = ""
     undo: str = ""
     notes: tuple[str, ...] = ()
-    gaps: tuple[Gap, ...] = ()
+    gaps: tuple[DataGap, ...] = ()
 
 
-class Adaptation(str):
+class AdaptationRemark(str):
     """A remark on a load that costs no data, such as on a substitute for a collation."""
 
     __slots__ = ()
 
 
-def split_remarks(app: str, remarks: Iterable[str]) -> tuple[list[str], list[Gap]]:
+def split_remarks(app: str, remarks: Iterable[str]) -> tuple[list[str], list[DataGap]]:
     """Split an engine's remarks into notes and gaps. Only adaptations are harmless."""
     notes, gaps = [], []
     for remark in remarks:
-        if isinstance(remark, Adaptation):
+        if isinstance(remark, AdaptationRemark):
             notes.append(str(remark))
         else:
-            gaps.append(Gap(app=app, text=remark))
+            gaps.append(DataGap(app=app, text=remark))
     return notes, gaps
 
 
@@ -61,7 +61,7 @@ MANUAL = "manual"
 """The kind of a snapshot that the administrator has asked for. It is kept until it is deleted."""
 
 
-class Occasion(msgspec.Struct, frozen=True, kw_only=True):
+class SnapshotOccasion(msgspec.Struct, frozen=True, kw_only=True):
     """A command that keeps copies. All of them get its name, so that one command undoes it.
 
     :ivar reason: the command, as in "before the restore".
@@ -85,7 +85,7 @@ class Occasion(msgspec.Struct, frozen=True, kw_only=True):
         return name == self.name or name in self.attempts
 
 
-class KeptCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class Snapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A copy of a site from before an update, or before its data was replaced.
 
     :ivar name: its name; the copies that one command makes of a site and its parts share it.
@@ -119,15 +119,15 @@ class KeptCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     order: str = ""
     apps: tuple[str, ...] = ()
     partial: bool = False
-    gaps: tuple[Gap, ...] = ()
+    gaps: tuple[DataGap, ...] = ()
     fuller: str = ""
     doubtful: bool = False
     in_progress: bool = False
-    failures: tuple[Gap, ...] = ()
+    failures: tuple[DataGap, ...] = ()
     excluded: tuple[str, ...] = ()
     has_losses: bool = False
 
 
-def rollback_command(app: str, copy: str) -> str:
+def rollback_command(app: str, snapshot: str) -> str:
     """Return the command that returns a site to a copy."""
-    return f"ood rollback {quote(app)} --snapshot {quote(copy)}"
+    return f"ood rollback {quote(app)} --snapshot {quote(snapshot)}"

@@ -75,7 +75,7 @@ class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return known or f"the process {self.reason}"
 
 
-class Resizing(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class ScalingEvent(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A change that ood made to an app's worker count.
 
     :ivar time: RFC 3339 in UTC with milliseconds.
@@ -90,7 +90,7 @@ class Resizing(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     reason: str
 
 
-class Refusal(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class SandboxDenial(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Something that a confined app tried, and was not allowed to do.
 
     :ivar time: RFC 3339 in UTC with milliseconds.
@@ -120,7 +120,7 @@ class DeathList(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     deaths: tuple[DeathReport, ...] = ()
     pattern: str = ""
-    resizings: tuple[Resizing, ...] = ()
-    refusals: tuple[Refusal, ...] = ()
+    resizings: tuple[ScalingEvent, ...] = ()
+    refusals: tuple[SandboxDenial, ...] = ()
     needs: tuple[str, ...] = ()
     symptoms: tuple[str, ...] = ()

@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
-from ood.common.ports import first_port
-from ood.model.apps.types import LASTING, NODE, PROGRAMS, PROXY, SITES
+from ood.common.ports import first_port_to_try
+from ood.model.apps.types import HTTP_TYPES, LONG_RUNNING, NODE, PROGRAMS, PROXY
 from ood.model.http.rules import Maintenance, headers_with
 from ood.model.services import Service
 from ood.model.settings.app import AppSettings
@@ -69,12 +69,12 @@ class App(AppSettings, frozen=True, dict=True):
     @property
     def has_workers(self) -> bool:
         """Whether it has workers that ood keeps running."""
-        return self.type in LASTING
+        return self.type in LONG_RUNNING
 
     @property
-    def is_site(self) -> bool:
+    def serves_http(self) -> bool:
         """Whether visitors can reach it."""
-        return self.type in SITES
+        return self.type in HTTP_TYPES
 
     @property
     def env_port(self) -> int:
@@ -118,24 +118,22 @@ class App(AppSettings, frozen=True, dict=True):
         """Whether the app may scale to zero workers while idle."""
         return self.worker_range()[0] == 0
 
-    def with_rule(self, path: str, site: App) -> App:
+    def with_rule(self, path: str, app: App) -> App:
         """Return the settings for a path that has a rule, given those of the enclosing path.
 
-        :param site: the whole site's settings.
+        :param app: the whole site's settings.
         """
-        rule = site.rules[path]
+        rule = app.rules[path]
         changes: dict[str, Any] = {"rules": {}, "headers": headers_with(self.headers, rule.headers)}
         if rule.allow is not None or rule.deny is not None:
             changes |= {"allow": rule.allow or (), "deny": rule.deny or ()}
         if rule.basic_auth is not None:
-            users = {user: site.basic_auth[user] for user in rule.basic_auth}
+            users = {user: app.basic_auth[user] for user in rule.basic_auth}
             changes |= {"basic_auth": users, "basic_auth_paths": ()}
             start = path.rstrip("/") + "/"
-            inner = (
-                entry for entry in site.basic_auth_paths if entry.rstrip("/").startswith(start)
-            )
+            inner = (entry for entry in app.basic_auth_paths if entry.rstrip("/").startswith(start))
             if not users and (deeper := tuple(inner)):  # the longer path wins
-                changes |= {"basic_auth": site.basic_auth, "basic_auth_paths": deeper}
+                changes |= {"basic_auth": app.basic_auth, "basic_auth_paths": deeper}
         if rule.rate_limit is not None:
             burst = rule.rate_limit_burst
             changes |= {"rate_limit": rule.rate_limit or None, "rate_limit_burst": burst}
@@ -164,15 +162,17 @@ class App(AppSettings, frozen=True, dict=True):
         return tuple(source for source in self.redirects if not source.startswith("/"))
 
     @property
-    def guards_paths(self) -> bool:
+    def restricts_paths(self) -> bool:
         """Whether it admits other clients at some paths than at others."""
-        return bool(self.basic_auth_paths) or any(rule.is_guard for rule in self.rules.values())
+        return bool(self.basic_auth_paths) or any(
+            rule.is_access_rule for rule in self.rules.values()
+        )
 
     @property
-    def is_guarded(self) -> bool:
+    def restricts_access(self) -> bool:
         """Whether it may refuse a client."""
         limits = (self.basic_auth, self.allow, self.deny, self.client_ca, self.rate_limit)
-        return any(limits) or self.maintenance is not None or self.guards_paths
+        return any(limits) or self.maintenance is not None or self.restricts_paths
 
     def stickiness(self) -> str:
         if self.type == PROXY and self.sticky == "off":
@@ -192,7 +192,7 @@ class App(AppSettings, frozen=True, dict=True):
         """Return the host names that this app, called ``name``, answers to."""
         known = self._hosts.get(name)
         if known is None:
-            known = self._hosts[name] = self._host_names(name) if self.is_site else ()
+            known = self._hosts[name] = self._host_names(name) if self.serves_http else ()
         return known
 
     def main_host(self, name: str) -> str:
@@ -231,7 +231,7 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             raise unknown_app(name, self.apps)
         return app
 
-    def parts(self, name: str) -> tuple[str, ...]:
+    def components(self, name: str) -> tuple[str, ...]:
         """Return the apps that are parts of the site ``name``."""
         return tuple(one for one, app in self.apps.items() if app.part_of == name != one)
 
@@ -239,31 +239,33 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Return the present names of renamed apps, by their former ones."""
         return {former: name for name, app in self.apps.items() for former in app.former_names}
 
-    def enclosing(self, name: str) -> tuple[App, ...]:
+    def ancestors(self, name: str) -> tuple[App, ...]:
         """Return the site that the app ``name`` is a part of, that site's site, and so on.
 
         One that doesn't exist counts as :data:`CLOSED`, since its guards are unknown.
         """
-        return tuple(self.apps.get(site, CLOSED) for site in self._above(name))
+        return tuple(self.apps.get(parent, CLOSED) for parent in self._above(name))
 
-    def missing_site(self, name: str) -> str:
+    def missing_parent(self, name: str) -> str:
         """Return the name of the enclosing site of ``name`` that doesn't exist, if there is one."""
-        return next((site for site in self._above(name) if site not in self.apps), "")
+        return next((parent for parent in self._above(name) if parent not in self.apps), "")
 
     def _above(self, name: str) -> list[str]:
         names = [name]
-        while (site := self.apps.get(names[-1], CLOSED).part_of) and site not in names:
-            names.append(site)
+        while (parent := self.apps.get(names[-1], CLOSED).part_of) and parent not in names:
+            names.append(parent)
         return names[1:]
 
-    def inherits_guards(self, name: str) -> bool:
+    def inherits_access_rules(self, name: str) -> bool:
         """Whether the app ``name`` is a part of a site that may refuse a client."""
-        return self.apps[name].is_site and any(site.is_guarded for site in self.enclosing(name))
+        return self.apps[name].serves_http and any(
+            parent.restricts_access for parent in self.ancestors(name)
+        )
 
     def proxied_because(self, name: str) -> tuple[str, ...]:
         """Return the keys that make ood proxy every request of the app ``name``."""
         keys = self.apps[name].proxied_because()
-        return (*keys, "partOf") if self.inherits_guards(name) else keys
+        return (*keys, "partOf") if self.inherits_access_rules(name) else keys
 
     def with_app(self, name: str, app: App) -> Document:
         return msgspec.structs.replace(self, apps={**self.apps, name: app})
@@ -272,13 +274,13 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         apps = {other: app for other, app in self.apps.items() if other != name}
         return msgspec.structs.replace(self, apps=apps)
 
-    def sites(self) -> Document:
+    def only_http_apps(self) -> Document:
         """Return the document with only the apps that serve visitors."""
-        apps = {name: app for name, app in self.apps.items() if app.is_site}
+        apps = {name: app for name, app in self.apps.items() if app.serves_http}
         others = self.apps.keys() - apps.keys()
         for name in [name for name, app in apps.items() if app.part_of in others]:
-            site = next((above for above in self._above(name) if above not in others), None)
-            apps[name] = msgspec.structs.replace(apps[name], part_of=site)
+            parent = next((above for above in self._above(name) if above not in others), None)
+            apps[name] = msgspec.structs.replace(apps[name], part_of=parent)
         return msgspec.structs.replace(self, apps=apps)
 
 
@@ -298,13 +300,15 @@ def free_port(document: Document, is_free: Callable[[int], bool] = lambda _: Tru
     :param is_free: tests whether a port is available.
     """
     taken = {app.port for app in document.apps.values()}
-    candidates = (port for port in range(first_port(FIRST_APP_PORT), 65536) if port not in taken)
+    candidates = (
+        port for port in range(first_port_to_try(FIRST_APP_PORT), 65536) if port not in taken
+    )
     return next(port for port in candidates if is_free(port))
 
 
-def urls(name: str, document: Document, root: bool) -> tuple[str, ...]:
+def app_urls(name: str, document: Document, root: bool) -> tuple[str, ...]:
     app = document.apps[name]
-    if not app.is_site:
+    if not app.serves_http:
         return ()
     http, https = document.settings.ports(root=root)
     scheme, number, usual = "http", http, HTTP_PORT

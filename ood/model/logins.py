@@ -85,7 +85,7 @@ class ClientProgram(msgspec.Struct, frozen=True, kw_only=True):
     layout: LayoutQuery | None = None
 
 
-class Connections(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class ConnectionUsage(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A site's connections to a server that it shares with others.
 
     :ivar title: the kind of server, such as ``PostgreSQL``.

@@ -28,7 +28,7 @@ KINDS = (NODE, DIRECTORY, INSTALL, BUILD, RELEASE, START, DATABASE, VARIABLE, SE
 NONE = "none"
 """The value of a command's setting that skips its step."""
 SKIP = "skipDetected"
-"""The setting that turns entries off by their :attr:`Entry.key`."""
+"""The setting that turns entries off by their :attr:`PlanEntry.key`."""
 SKIPPABLE = (DATABASE, VARIABLE, SECRET, EDIT)
 COMMANDS = ("installCommand", "buildCommand", "releaseCommand", "startCommand")
 PLAN_SETTINGS = (*COMMANDS, SKIP, "sourceAnalysis")
@@ -38,7 +38,7 @@ SUGGESTIONS_PRINTED = 3
 """Suggestions that a deployment prints; nobody reads more, and ``ood plan`` has them all."""
 
 
-class Entry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class PlanEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """One thing that ood does to an app.
 
     :ivar kind: node, directory, install, build, release, start, database, variable, secret, edit
@@ -84,10 +84,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar suggestions: what it doesn't apply, warnings first.
     """
 
-    entries: tuple[Entry, ...] = ()
+    entries: tuple[PlanEntry, ...] = ()
     suggestions: tuple[Suggestion, ...] = ()
 
-    def entry(self, key: str) -> Entry | None:
+    def entry(self, key: str) -> PlanEntry | None:
         return next((entry for entry in self.entries if entry.key == key), None)
 
 
@@ -99,22 +99,22 @@ class PlanChanges(Plan, frozen=True, kw_only=True):
     :ivar part: the linked app whose plan it is; empty for the app that is being deployed.
     """
 
-    removed: tuple[Entry, ...] = ()
+    removed: tuple[PlanEntry, ...] = ()
     omitted: int = 0
     part: str = ""
 
 
-def merged(*parts: Plan) -> Plan:
+def merge_plans(*plans: Plan) -> Plan:
     """Join the plans for several subjects; of entries with the same key, the last one counts."""
-    entries = {entry.key: entry for part in parts for entry in part.entries}
-    suggestions = dict.fromkeys(one for part in parts for one in part.suggestions)
+    entries = {entry.key: entry for plan in plans for entry in plan.entries}
+    suggestions = dict.fromkeys(one for plan in plans for one in plan.suggestions)
     return Plan(
         entries=tuple(sorted(entries.values(), key=lambda entry: KINDS.index(entry.kind))),
         suggestions=tuple(sorted(suggestions, key=lambda one: not one.warning)),
     )
 
 
-def completed(plan: Plan, earlier: Plan) -> Plan:
+def fill_pending_entries(plan: Plan, earlier: Plan) -> Plan:
     """Give pending entries without a value the one that an earlier build has found."""
     known = {entry.key: entry.value for entry in earlier.entries}
     entries = (
@@ -126,7 +126,7 @@ def completed(plan: Plan, earlier: Plan) -> Plan:
     return msgspec.structs.replace(plan, entries=tuple(entries))
 
 
-def changes(before: Plan, after: Plan) -> PlanChanges:
+def diff_plans(before: Plan, after: Plan) -> PlanChanges:
     """Compare two plans. Evidence that has moved is no change, nor is a value that is pending."""
     old, new = ({entry.key: entry for entry in plan.entries} for plan in (before, after))
     known = {one.text for one in before.suggestions}

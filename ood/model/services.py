@@ -48,7 +48,7 @@ LOOPBACK = "127.0.0.1"
 _IPV4_ID = re.compile(r"\d{1,3}(_\d{1,3}){3}\Z")
 
 
-class Check(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class HealthCheck(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A health check of a service's servers.
 
     :ivar type: ``tcp`` connects, ``http`` and ``https`` fetch ``path``, ``udp`` sends a datagram,
@@ -142,7 +142,7 @@ class Service(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     mark: int = 0
     flags: tuple[str, ...] = ()
     drain: int = DRAIN_SECONDS
-    check: Check | None = None
+    check: HealthCheck | None = None
     proxy_protocol: int = 0
 
     @property
@@ -244,7 +244,7 @@ def wire_bytes(text: str) -> bytes:
     return b"".join(parts)
 
 
-def address(host: str) -> IPv4Address | IPv6Address | None:
+def parse_ip(host: str) -> IPv4Address | IPv6Address | None:
     """Parse an address; return None if it is invalid or unusable."""
     try:
         parsed = ip_address(host)
@@ -255,12 +255,12 @@ def address(host: str) -> IPv4Address | IPv6Address | None:
     return parsed
 
 
-def shortest(host: str) -> str:
+def normalize_ip(host: str) -> str:
     """Return an address in its shortest form, as in ids; return other text unchanged."""
-    return str(address(host) or host)
+    return str(parse_ip(host) or host)
 
 
-def packed(host: str) -> bytes:
+def pack_ip(host: str) -> bytes:
     """Return a valid host's address as 4 or 16 bytes."""
     return ip_address(host).packed
 
@@ -272,7 +272,7 @@ def host_id(host: str) -> str:
 def host_of_id(text: str) -> str | None:
     """Reverse :func:`host_id`; return None if that is impossible."""
     host = text.replace("_", "." if _IPV4_ID.match(text) else ":")
-    parsed = address(host)
+    parsed = parse_ip(host)
     return host if parsed is not None and str(parsed) == host else None
 
 

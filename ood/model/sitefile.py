@@ -37,7 +37,7 @@ _PASSWORD = re.compile(r"://[^/@\s]*:[^/@\s]+@")
 
 
 @dataclass(frozen=True)
-class SiteFile:
+class ProjectConfig:
     """:ivar name: the file's name; empty if there is none.
     :ivar config: the accepted configuration, as it would be stored.
     :ivar notes: what was ignored, and why.
@@ -48,7 +48,7 @@ class SiteFile:
     notes: tuple[str, ...] = ()
 
 
-def read_site_file(app: str, text: Callable[[str], str | None]) -> SiteFile:
+def read_project_config(app: str, text: Callable[[str], str | None]) -> ProjectConfig:
     """Read the site file of ``app``.
 
     :param text: returns the content of a file of the release; None if there is none.
@@ -60,10 +60,10 @@ def read_site_file(app: str, text: Callable[[str], str | None]) -> SiteFile:
     content = text(PACKAGE_FILE)
     if content is not None and f'"{PACKAGE_KEY}"' in content:
         return _read(app, PACKAGE_FILE, content, PACKAGE_KEY)
-    return SiteFile()
+    return ProjectConfig()
 
 
-def _read(app: str, name: str, content: str, within: str) -> SiteFile:
+def _read(app: str, name: str, content: str, within: str) -> ProjectConfig:
     unread = content.find("\ufffd")
     if unread >= 0 and not within:
         where = position(content, unread)
@@ -72,11 +72,11 @@ def _read(app: str, name: str, content: str, within: str) -> SiteFile:
         value, key_positions = parse_json(content), positions(content)
     except TextError as error:
         if within:
-            return SiteFile()  # the code that needs package.json reports its errors
+            return ProjectConfig()  # the code that needs package.json reports its errors
         raise InvalidError([Fault(f"{name}, {error.position}", error.problem)]) from None
     value = value.get(within) if within and isinstance(value, dict) else value
     if within and not isinstance(value, dict):
-        return SiteFile()
+        return ProjectConfig()
     if not isinstance(value, dict):
         raise InvalidError([Fault(name, "is not an object", "an object with app settings")])
     prefix = f"{within}." if within else ""
@@ -85,7 +85,7 @@ def _read(app: str, name: str, content: str, within: str) -> SiteFile:
 
 def _checked(
     app: str, name: str, values: Mapping[str, Any], position_of: Callable[[str], Position | None]
-) -> SiteFile:
+) -> ProjectConfig:
     config: dict[str, Any] = {}
     faults: list[Fault] = []
     notes = []
@@ -106,7 +106,7 @@ def _checked(
             config[key] = plain
     if faults:
         raise InvalidError(faults)
-    return SiteFile(name, config, tuple(notes))
+    return ProjectConfig(name, config, tuple(notes))
 
 
 def _why_forbidden(app: str, key: str, value: Any) -> str:
@@ -118,7 +118,7 @@ def _why_forbidden(app: str, key: str, value: Any) -> str:
         return f"only the server's administrator can change it; {by_hand}"
     if key == "interpreter" and value not in WITHIN_RELEASE:
         return f"that program is not part of the release; {by_hand}"
-    outside = next(filter(escapes, _paths(key, value)), "")
+    outside = next(filter(escapes_release, _paths(key, value)), "")
     if outside:
         return f"{outside} is not part of the release; {by_hand}"
     foreign = [host for host in _hosts(key, value) if not _is_own_host(app, host)]
@@ -140,7 +140,7 @@ def _paths(key: str, value: Any) -> Iterable[str]:
     return list(value.values() if isinstance(value, Mapping) else value)
 
 
-def escapes(path: str) -> bool:
+def escapes_release(path: str) -> bool:
     return path.startswith("/") or posixpath.normpath(path).split("/")[0] == ".."
 
 
@@ -150,7 +150,7 @@ def _hosts(key: str, value: Any) -> list[str]:
     return [one for one in value if not one.startswith("/")] if key == "redirects" else []
 
 
-def exported(name: str, values: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
+def export_project_config(name: str, values: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
     """Return the configuration of the app ``name`` for its own file.
 
     :param values: values that differ from their default.

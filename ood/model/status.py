@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import msgspec
 
-from ood.model.copies import Replaced
+from ood.model.copies import ReplacementResult
 from ood.model.monitoring.problems import Problem
 from ood.model.remarks import NOT_READY, not_ready_text
-from ood.model.security.findings import Finding
+from ood.model.security.findings import SecurityFinding
 
 CERTIFICATE_STATES = ("valid", "due", "expired", "pending", "failed")
 """``valid``; ``due``: will be renewed soon, or a renewal failed; ``expired``; ``pending``: is being
@@ -328,8 +328,8 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     preview_of: str = ""
     preview_branch: str = ""
     preview_expires: str = ""
-    replaced: Replaced | None = None
-    findings: tuple[Finding, ...] = ()
+    replaced: ReplacementResult | None = None
+    findings: tuple[SecurityFinding, ...] = ()
     problems: tuple[Problem, ...] = ()
     coded_trouble: tuple[Remark, ...] = ()
 
@@ -369,7 +369,7 @@ STEPS_SECONDS = ((3, 60), (24, 300), (7 * 24, 1800), (HOURS_MAX, 7200))
 """Seconds between points by hours of history: 372 points at most, which suits a chart."""
 
 
-class Point(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class HistoryPoint(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Statistics of an app for a period.
 
     :ivar time: its start, in seconds since 1970.
@@ -390,17 +390,17 @@ class Point(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     memory_bytes: int
 
 
-class History(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class StatsHistory(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar step_seconds: length of each point's period.
     :ivar points: oldest first; periods in which nothing ran are left out.
     :ivar current: the seconds since the last full minute; None if nothing ran.
     """
 
     step_seconds: int
-    points: tuple[Point, ...]
-    current: Point | None = None
+    points: tuple[HistoryPoint, ...]
+    current: HistoryPoint | None = None
 
 
-def step_for(hours: int) -> int:
+def history_step_seconds(hours: int) -> int:
     """Return the seconds between points for a history of ``hours``."""
     return next(seconds for most, seconds in STEPS_SECONDS if hours <= most)

@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from ood.errors import Fault, InvalidError
 from ood.model.apps.program import TIMEZONE
 from ood.model.document import App, Document
-from ood.model.values.kinds import show
+from ood.model.values.kinds import show_value
 
 
 def unknown_zones(app: App) -> dict[str, str]:
@@ -32,7 +32,7 @@ def _is_known(zone: str) -> bool:
 def check_new_zones(stored: Document, app: App) -> None:
     """:raises InvalidError: ``app`` has an unknown zone that isn't stored yet."""
     faults = [
-        Fault(key, f"{show(zone)} is not a known time zone", TIMEZONE.allowed)
+        Fault(key, f"{show_value(zone)} is not a known time zone", TIMEZONE.allowed)
         for key, zone in unknown_zones(app).items()
         if not any(zone in unknown_zones(other).values() for other in stored.apps.values())
     ]

@@ -11,7 +11,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from ood.net.closing import close_held
+from ood.net.closing import close_in_background
 
 ACCEPTS_PER_TURN = 64
 """Maximum connections accepted per reactor turn, so that other sockets aren't starved."""
@@ -81,6 +81,8 @@ class Acceptor:
         if self._sock.fileno() >= 0:
             self._reactor.removeReader(self)
             if self._sock.family == socket.AF_UNIX:
-                close_held((self._sock.detach(),))  # waiting clients may have sent descriptors
+                close_in_background(
+                    (self._sock.detach(),)
+                )  # waiting clients may have sent descriptors
             else:
                 self._sock.close()

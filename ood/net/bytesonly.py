@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import socket
 
-from ood.net.closing import HeldSocket, close_held
+from ood.net.closing import UntrustedSocket, close_in_background
 from ood.net.fdchannel import ANCILLARY_BYTES, descriptors_in
 from ood.net.listen import RawSocket
 
@@ -16,14 +16,14 @@ SO_PASSRIGHTS = 83
 """Whether descriptors can be sent to a socket (Linux 6.16); Python has no name for it."""
 
 
-class BytesOnlySocket(HeldSocket):
+class BytesOnlySocket(UntrustedSocket):
     """A Unix stream that yields only bytes, and discards descriptors."""
 
     def recv(self, bufsize: int, flags: int = 0, /) -> bytes:
         flags |= socket.MSG_CMSG_CLOEXEC
         data, ancillary, _, _ = self.recvmsg(bufsize, ANCILLARY_BYTES, flags)
         if ancillary:
-            close_held(descriptors_in(ancillary))
+            close_in_background(descriptors_in(ancillary))
         return data
 
 

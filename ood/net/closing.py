@@ -85,13 +85,13 @@ class _Closer:
 _closer = _Closer()
 
 
-def close_held(descriptors: Iterable[int]) -> None:
+def close_in_background(descriptors: Iterable[int]) -> None:
     """Close descriptors in the background."""
     if found := tuple(descriptors):
         _closer.close(found)
 
 
-class HeldSocket(RawSocket):
+class UntrustedSocket(RawSocket):
     """A socket that a site's process also holds, or once held."""
 
     def close(self) -> None:
@@ -101,8 +101,8 @@ class HeldSocket(RawSocket):
             _closer.close((descriptor,))
 
 
-def held(sock: RawSocket) -> HeldSocket:
-    """Convert ``sock`` to a :class:`HeldSocket`, detaching the original."""
-    if isinstance(sock, HeldSocket):
+def as_untrusted(sock: RawSocket) -> UntrustedSocket:
+    """Convert ``sock`` to a :class:`UntrustedSocket`, detaching the original."""
+    if isinstance(sock, UntrustedSocket):
         return sock
-    return HeldSocket(int(sock.family), int(sock.type), sock.proto, sock.detach())
+    return UntrustedSocket(int(sock.family), int(sock.type), sock.proto, sock.detach())

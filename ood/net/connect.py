@@ -84,7 +84,7 @@ def has_failed(sock: socket.socket) -> bool:
     return bool(state.poll(0))
 
 
-def accepts(port: int, owner: int | None = None) -> bool:
+def is_listening(port: int, owner: int | None = None) -> bool:
     """Whether ``owner``, or anyone, listens on ``port``; loopback answers immediately."""
     sock = connect_local(port, owner)
     if sock is None:
@@ -103,7 +103,7 @@ KEEPALIVE_PROBES = 4
 """Unanswered probes after which the connection is reset: after two minutes in total."""
 
 
-def keep_alive(sock: socket.socket, seconds: int | None = None) -> None:
+def enable_tcp_keepalive(sock: socket.socket, seconds: int | None = None) -> None:
     """Close a TCP connection when its peer has disappeared; does nothing for other sockets.
 
     :param sock: the connection, or a listening socket.

@@ -18,7 +18,7 @@ from twisted.internet.interfaces import (
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from ood.net.closing import close_held
+from ood.net.closing import close_in_background
 
 READ_BYTES = 65_536
 """Read size: the same as libuv's, and as the longest message."""
@@ -36,17 +36,17 @@ ANCILLARY_BYTES = socket.CMSG_SPACE(253 * 4)
 """Room for the kernel's maximum number of descriptors (SCM_MAX_FD). The kernel would close any that
 don't fit, blocking this process on lingering sockets.
 """
-_RIGHTS = (socket.SOL_SOCKET, socket.SCM_RIGHTS)
+_SCM_RIGHTS = (socket.SOL_SOCKET, socket.SCM_RIGHTS)
 _pack = struct.Struct("i").pack
 
-Received = Callable[[bytes, list[int]], None]
+ReceiveCallback = Callable[[bytes, list[int]], None]
 
 
 def descriptors_in(ancillary: Sequence[tuple[int, int, bytes]]) -> list[int]:
     """Return the descriptors that came along with a read."""
     found: list[int] = []
     for level, kind, data in ancillary:
-        if (level, kind) == _RIGHTS:
+        if (level, kind) == _SCM_RIGHTS:
             found += struct.unpack(f"{len(data) // 4}i", data[: len(data) // 4 * 4])
     return found
 
@@ -72,7 +72,7 @@ class FdChannel:
         reactor: IReactorFDSet,
         clock: IReactorTime,
         sock: socket.socket,
-        received: Received,
+        received: ReceiveCallback,
         lost: Callable[[], None],
         *,
         queue_bytes: int = QUEUE_BYTES_MAX,
@@ -129,7 +129,7 @@ class FdChannel:
         if self._queue or not self.open:
             return self.open and self._enqueue(data, fd)
         try:
-            sent = self._sendmsg((data,), ((*_RIGHTS, _pack(fd)),) if fd >= 0 else ())
+            sent = self._sendmsg((data,), ((*_SCM_RIGHTS, _pack(fd)),) if fd >= 0 else ())
         except OSError as error:
             return self._not_sent(error, data, fd)
         return sent == len(data) or self._enqueue(data[sent:], -1)
@@ -143,11 +143,11 @@ class FdChannel:
         if self.full or self._queued_bytes + len(data) > self._queue_bytes_max:
             return False
         try:
-            copy = os.dup(fd) if fd >= 0 else -1
+            duplicate = os.dup(fd) if fd >= 0 else -1
         except OSError:
             return False
         first = not self._queue
-        self._queue.append((data, copy))
+        self._queue.append((data, duplicate))
         self._queued_bytes += len(data)
         if first:
             self.blocked_changed(True)
@@ -169,14 +169,14 @@ class FdChannel:
         while self._queue:
             data, fd = self._queue[0]
             try:
-                sent = self._sendmsg((data,), ((*_RIGHTS, _pack(fd)),) if fd >= 0 else ())
+                sent = self._sendmsg((data,), ((*_SCM_RIGHTS, _pack(fd)),) if fd >= 0 else ())
             except OSError as error:
                 self._still_blocked(error)
                 return
             self._queue.popleft()
             self._queued_bytes -= sent
             if fd >= 0:
-                close_held((fd,))
+                close_in_background((fd,))
             if sent < len(data):
                 self._queue.appendleft((data[sent:], -1))
         self._reactor.removeWriter(self)
@@ -200,7 +200,7 @@ class FdChannel:
             return
         descriptors = descriptors_in(ancillary)
         if not data or flags & socket.MSG_CTRUNC or len(descriptors) > MESSAGE_DESCRIPTORS_MAX:
-            close_held(descriptors)
+            close_in_background(descriptors)
             self._end()
             return
         self.received(data, descriptors)
@@ -229,6 +229,6 @@ class FdChannel:
         if self._retry is not None:
             self._retry.cancel()
             self._retry = None
-        close_held(fd for _, fd in self._queue if fd >= 0)
+        close_in_background(fd for _, fd in self._queue if fd >= 0)
         self._queue.clear()
-        close_held((self._sock.detach(),))
+        close_in_background((self._sock.detach(),))

@@ -9,21 +9,21 @@ from typing import Protocol
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.lines import Lines, TooLongError
-from ood.interfaces import Refused
+from ood.common.lines import LineSplitter, TooLongError
+from ood.interfaces import OnRefused
 from ood.net.bytesonly import refuse_descriptors
-from ood.net.closing import close_held, held
+from ood.net.closing import as_untrusted, close_in_background
 from ood.net.fdchannel import FdChannel
 from ood.net.handoffmessages import (
     MESSAGE_BYTES_MAX,
     Ack,
     InvalidMessageError,
     Nack,
-    check,
-    connection,
+    check_protocol,
+    connection_message,
 )
 from ood.net.ktls import KtlsSocket
-from ood.net.messagecost import MessageCost, metered
+from ood.net.messagecost import MessageCost, with_cost_limit
 
 LOOSE_DESCRIPTORS_MAX = 32
 """Maximum descriptors awaiting their message. They arrive with its first byte, so are few."""
@@ -36,13 +36,13 @@ REST_SECONDS = 1.0
 BLOCKED = 1 << 50
 """Load of a process that stopped reading: any other one is preferred."""
 
-Entry = tuple[socket.socket, Refused | None, int]
+PendingHandoff = tuple[socket.socket, OnRefused | None, int]
 """A connection that was handed over: its socket, a callback if no process takes it (None just
 closes it), and the number of earlier attempts.
 """
 
 
-class Handoffs:
+class HandoffTracker:
     """The connections that were handed to a process.
 
     :ivar load: the process with the lowest load gets the next connection.
@@ -51,9 +51,9 @@ class Handoffs:
 
     def __init__(self) -> None:
         self.load = 0
-        self.pending: dict[int, Entry] = {}
+        self.pending: dict[int, PendingHandoff] = {}
 
-    def add(self, number: int, entry: Entry) -> None:
+    def add(self, number: int, entry: PendingHandoff) -> None:
         self.pending[number] = entry
         self.load += UNACKNOWLEDGED + 1
 
@@ -61,20 +61,20 @@ class Handoffs:
         """Close our copies of connections that the process has acknowledged."""
         entries = [self.pending.pop(number) for number in numbers if number in self.pending]
         self.load -= UNACKNOWLEDGED * len(entries)
-        close_held(sock.detach() for sock, _, _ in entries)
+        close_in_background(sock.detach() for sock, _, _ in entries)
 
-    def take_back(self, number: int) -> Entry | None:
+    def take_back(self, number: int) -> PendingHandoff | None:
         """Return a connection that the process did not take."""
         entry = self.pending.pop(number, None)
         if entry is None:
             return None
         # its own count may or may not include this connection
         self.load -= UNACKNOWLEDGED + (self.load % UNACKNOWLEDGED > 0)
-        return _held(entry)
+        return _untrusted(entry)
 
-    def take_all(self) -> list[Entry]:
+    def take_all(self) -> list[PendingHandoff]:
         """Return and forget unacknowledged connections, because the process has exited."""
-        entries = [_held(entry) for entry in self.pending.values()]
+        entries = [_untrusted(entry) for entry in self.pending.values()]
         self.pending.clear()
         return entries
 
@@ -87,9 +87,9 @@ class Handoffs:
         self.load += connections - self.load % UNACKNOWLEDGED
 
 
-def _held(entry: Entry) -> Entry:
+def _untrusted(entry: PendingHandoff) -> PendingHandoff:
     sock, refused, tries = entry
-    return held(sock), refused, tries
+    return as_untrusted(sock), refused, tries
 
 
 class ChannelOwner(Protocol):
@@ -101,7 +101,7 @@ class ChannelOwner(Protocol):
         :raises InvalidMessageError: it violates the protocol.
         """
 
-    def refused(self, entry: Entry, *, full: bool) -> None:
+    def refused(self, entry: PendingHandoff, *, full: bool) -> None:
         """The process refused a connection, of which nothing was read.
 
         :param full: whether it had no free file descriptor.
@@ -117,7 +117,7 @@ class ChannelOwner(Protocol):
         """The process broke the protocol, and counts as lost."""
 
 
-class HandoffChannel(Handoffs):
+class HandoffChannel(HandoffTracker):
     """A channel to a process that runs the guard.
 
     :param cost: the message cost shared by all processes of the worker.
@@ -138,19 +138,21 @@ class HandoffChannel(Handoffs):
         self._owner = owner
         self.send: Callable[..., bool] = channel.send
         self.given = self.settled = 0
-        self.lines = Lines(MESSAGE_BYTES_MAX)
+        self.lines = LineSplitter(MESSAGE_BYTES_MAX)
         self.descriptors: list[int] = []
         self._head = self._ktls_head = b""
-        channel.received = metered(self._received, cost or MessageCost(), clock, self._misbehaved)
+        channel.received = with_cost_limit(
+            self._received, cost or MessageCost(), clock, self._misbehaved
+        )
         channel.lost = self._lost
         channel.blocked_changed = self.blocked_changed
 
-    def aim(self, server: int | None) -> None:
+    def select_server(self, server: int | None) -> None:
         """Choose which of the process's servers gets future connections."""
-        self._head = b"" if server is None else connection(server)
-        self._ktls_head = b"" if server is None else connection(server, ktls=True)
+        self._head = b"" if server is None else connection_message(server)
+        self._ktls_head = b"" if server is None else connection_message(server, ktls=True)
 
-    def give(self, sock: socket.socket, refused: Refused | None, tries: int = 0) -> bool:
+    def give(self, sock: socket.socket, refused: OnRefused | None, tries: int = 0) -> bool:
         """Hand ``sock`` over; return False if that is impossible, and nothing happened.
 
         This is the hot path: a few microseconds.
@@ -165,7 +167,7 @@ class HandoffChannel(Handoffs):
 
     def give_to(self, server: int, sock: socket.socket) -> bool:
         """Hand ``sock`` to another server of the process; if it refuses, the socket is closed."""
-        if not self.send(connection(server), sock.fileno()):
+        if not self.send(connection_message(server), sock.fileno()):
             return False
         self.given += 1
         self.add(self.given, (sock, None, TRIES_MAX))
@@ -197,7 +199,7 @@ class HandoffChannel(Handoffs):
 
     def close(self) -> None:
         self._channel.close()
-        close_held(self.descriptors)
+        close_in_background(self.descriptors)
         self.descriptors.clear()
 
     # -- from the process
@@ -227,7 +229,7 @@ class HandoffChannel(Handoffs):
         """Handle a message about connections; return False for any other message."""
         match message:
             case Ack(n=number):
-                check(
+                check_protocol(
                     self.settled <= number <= self.given,
                     "acknowledges connections that it didn't receive",
                 )
@@ -235,7 +237,7 @@ class HandoffChannel(Handoffs):
                 self.settled = number
                 self._owner.acknowledged()
             case Nack(n=number, full=full):
-                check(self.settled < number <= self.given, "nack out of order")
+                check_protocol(self.settled < number <= self.given, "nack out of order")
                 entry = self.take_back(number)
                 if entry is not None:
                     self._owner.refused(entry, full=full)

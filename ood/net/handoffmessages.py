@@ -50,7 +50,7 @@ def decode(line: bytes, kinds: Mapping[str, type[msgspec.Struct]] = KINDS) -> ms
         raise InvalidMessageError(str(error)) from None
 
 
-def connection(server: int, *, ktls: bool = False) -> bytes:
+def connection_message(server: int, *, ktls: bool = False) -> bytes:
     """Return the two bytes that announce a connection for server ``server``.
 
     :param ktls: whether the connection uses kernel TLS.
@@ -58,7 +58,7 @@ def connection(server: int, *, ktls: bool = False) -> bytes:
     return bytes((ord("T" if ktls else "C"), 64 + server))
 
 
-def check(condition: bool, problem: str) -> None:
+def check_protocol(condition: bool, problem: str) -> None:
     """Check a requirement of the protocol.
 
     :raises InvalidMessageError: ``condition`` is false.

@@ -26,8 +26,8 @@ from twisted.web.iweb import IAgentEndpointFactory, IPolicyForHTTPS
 from zope.interface import implementer
 
 from ood.common.waiting import Waiters
-from ood.net.connect import keep_alive
-from ood.net.responses import causes, whole_body
+from ood.net.connect import enable_tcp_keepalive
+from ood.net.responses import read_whole_body, unwrap_errors
 
 SILENT_SECONDS = 20
 """Time without a TCP acknowledgement after which a connection is closed."""
@@ -92,7 +92,7 @@ def escape_url(url: str) -> str:
 
 def tls_problem(error: Exception) -> str:
     """Return OpenSSL's reasons for a failed request; empty if TLS wasn't the cause."""
-    for cause in causes(error):
+    for cause in unwrap_errors(error):
         if isinstance(cause, SSL.Error):
             reasons = cause.args[0] if cause.args and isinstance(cause.args[0], list) else ()
             return "; ".join(str(one[-1]) for one in reasons) or "TLS failed"
@@ -124,7 +124,7 @@ class _Tls(TLSMemoryBIOFactory):
 
     def registerProtocol(self, p: Any) -> None:
         super().registerProtocol(p)  # type: ignore[no-untyped-call]
-        keep_alive(p.transport.getHandle(), SILENT_SECONDS)
+        enable_tcp_keepalive(p.transport.getHandle(), SILENT_SECONDS)
         self._track(p, True)
 
     def unregisterProtocol(self, p: Any) -> None:
@@ -181,7 +181,7 @@ class HttpsConnections:
         :raises TooLongError: its body is longer than ``bytes_max``.
         """
         response = await self.request(method, url, headers, body)
-        return Response(response.code, response.headers, await whole_body(response, bytes_max))
+        return Response(response.code, response.headers, await read_whole_body(response, bytes_max))
 
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         host = uri.host.decode("ascii")
@@ -197,7 +197,7 @@ class HttpsConnections:
         if not self._hosts:
             self._closing.release()
 
-    def cut(self, host: str) -> None:
+    def disconnect(self, host: str) -> None:
         for connection, peer_host in tuple(self._hosts.items()):
             if peer_host == host:
                 connection.abortConnection()

@@ -22,7 +22,7 @@ def interface_address(name: str) -> str | None:
     return None
 
 
-def addresses() -> Iterator[str]:
+def machine_addresses() -> Iterator[str]:
     """Yield every IP address of this machine."""
     for interface in psutil.net_if_addrs().values():
         for entry in interface:

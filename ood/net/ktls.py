@@ -7,7 +7,7 @@ import socket
 from contextlib import suppress
 
 from ood.interfaces import Backend
-from ood.net.closing import HeldSocket
+from ood.net.closing import UntrustedSocket
 from ood.net.listen import RawSocket
 
 SOL_TLS = 282
@@ -16,7 +16,7 @@ _ALERT = b"\x15"
 _CLOSE_NOTIFY = b"\x01\x00"
 
 
-class KtlsSocket(HeldSocket):
+class KtlsSocket(UntrustedSocket):
     """A socket whose TLS records the kernel encrypts.
 
     Closing it sends no close_notify, because the connection may continue in another process.

@@ -11,7 +11,7 @@ import msgspec
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 from twisted.logger import Logger
 
-from ood.net.closing import close_held
+from ood.net.closing import close_in_background
 from ood.net.fdchannel import FdChannel
 
 QUEUE_BYTES_MAX = 256 << 20
@@ -28,7 +28,7 @@ Sent = TypeVar("Sent", bound=msgspec.Struct)
 Received = TypeVar("Received", bound=msgspec.Struct)
 
 
-class Link(Generic[Sent, Received]):
+class MessageLink(Generic[Sent, Received]):
     """One end of a link.
 
     :param received: called with each message and the socket that came with it, if one did, which
@@ -117,5 +117,5 @@ class Link(Generic[Sent, Received]):
     def close(self) -> None:
         """Close the link; ``lost`` is not called."""
         self._channel.close()
-        close_held(self._descriptors)
+        close_in_background(self._descriptors)
         self._descriptors.clear()

@@ -7,7 +7,7 @@ from time import thread_time
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.net.fdchannel import Received
+from ood.net.fdchannel import ReceiveCallback
 
 WINDOW_SECONDS = 5.0
 """Period over which costs are summed, so that a single burst doesn't count as a flood."""
@@ -47,9 +47,12 @@ class MessageCost:
         return ""
 
 
-def metered(
-    received: Received, cost: MessageCost, clock: IReactorTime, exceeded: Callable[[str], None]
-) -> Received:
+def with_cost_limit(
+    received: ReceiveCallback,
+    cost: MessageCost,
+    clock: IReactorTime,
+    exceeded: Callable[[str], None],
+) -> ReceiveCallback:
     """Wrap ``received`` so that its cost is added to ``cost``.
 
     :param exceeded: called with the reason when a limit is exceeded.

@@ -8,22 +8,22 @@ from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 
 
-class Side(Protocol):
+class RelayEnd(Protocol):
     """One of two connections, each of which sends what the other one receives.
 
     It reads only as fast as the other one can send, and ends with it.
     """
 
     def __init__(self) -> None:
-        self._other: Side | None = None
+        self._other: RelayEnd | None = None
         self._early: list[bytes] = []
 
-    def join(self, other: Side) -> None:
+    def join(self, other: RelayEnd) -> None:
         """Start relaying data in both directions."""
         for source, target in ((self, other), (other, self)):
             source._relay_to(target)
 
-    def _relay_to(self, other: Side) -> None:
+    def _relay_to(self, other: RelayEnd) -> None:
         if not other.connected:
             self.end()
             return
@@ -62,13 +62,13 @@ class Side(Protocol):
             other.end()
 
 
-class WaitingSide(Side):
+class PausedRelayEnd(RelayEnd):
     """A connection from which nothing is read until it has joined another one.
 
     :param all_open: contains this side while it is open.
     """
 
-    def __init__(self, all_open: set[Side]) -> None:
+    def __init__(self, all_open: set[RelayEnd]) -> None:
         super().__init__()
         self._all_open = all_open
 

@@ -18,7 +18,7 @@ from twisted.web.http import PotentialDataLoss
 
 from ood.common.waiting import Waiters
 
-Received = Callable[[bytes], "Deferred[None] | None"]
+ChunkCallback = Callable[[bytes], "Deferred[None] | None"]
 """Called with a piece of a body; the next one follows when its Deferred has fired."""
 
 
@@ -43,7 +43,7 @@ class _Body(Protocol):
         self._end = reason
         self._changed.release()
 
-    async def pass_to(self, received: Received) -> None:
+    async def pass_to(self, received: ChunkCallback) -> None:
         producer: Any = self.transport
         try:
             while self._pieces or self._end is None:
@@ -62,7 +62,7 @@ class _Body(Protocol):
             self._end.raiseException()
 
 
-async def receive_body(response: Any, received: Received) -> None:
+async def receive_body(response: Any, received: ChunkCallback) -> None:
     """Pass on the body of a response until it ends.
 
     If ``received`` raises an error, or this is cancelled, the connection is closed.
@@ -72,7 +72,7 @@ async def receive_body(response: Any, received: Received) -> None:
     await body.pass_to(received)
 
 
-async def whole_body(response: Any, bytes_max: int) -> bytes:
+async def read_whole_body(response: Any, bytes_max: int) -> bytes:
     """:raises TooLongError: the body is longer than ``bytes_max``; the rest is not received."""
     whole = bytearray()
 
@@ -97,6 +97,6 @@ class _Discard(Protocol):
         self.transport.loseConnection()
 
 
-def causes(error: Exception) -> list[BaseException]:
+def unwrap_errors(error: Exception) -> list[BaseException]:
     """Return the errors that Twisted's client has wrapped in ``error``, or that error itself."""
     return [reason.value for reason in getattr(error, "reasons", ())] or [error]

@@ -13,7 +13,7 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from ood.interfaces import Backend
-from ood.net.closing import HeldSocket, close_held
+from ood.net.closing import UntrustedSocket, close_in_background
 from ood.net.fdchannel import ANCILLARY_BYTES, descriptors_in
 from ood.net.listen import RawSocket
 
@@ -30,7 +30,7 @@ _FLAGS = socket.MSG_DONTWAIT | socket.MSG_CMSG_CLOEXEC
 _ROOT = 0
 
 
-class ReturnedSocket(HeldSocket):
+class ReturnedSocket(UntrustedSocket):
     """A client connection that a worker gave back.
 
     :ivar read_before: number of bytes read from it before its return.
@@ -41,12 +41,12 @@ class ReturnedSocket(HeldSocket):
     preferred_worker: Backend | None = None
 
 
-def unread_bytes(sock: socket.socket) -> int:
+def count_unread_bytes(sock: socket.socket) -> int:
     answer = fcntl.ioctl(sock.fileno(), _FIONREAD, b"\0\0\0\0")
     return int(struct.unpack("i", answer)[0])
 
 
-def read_bytes(sock: socket.socket) -> int:
+def count_read_bytes(sock: socket.socket) -> int:
     """Return how many bytes were read from ``sock`` since it was accepted.
 
     :raises OSError: it isn't a TCP socket, or the kernel is too old.
@@ -55,10 +55,10 @@ def read_bytes(sock: socket.socket) -> int:
     if len(info) < _INFO_BYTES:
         raise OSError("the kernel does not count received bytes")
     received: int = struct.unpack_from("Q", info, RECEIVED_OFFSET)[0]
-    return received - unread_bytes(sock)
+    return received - count_unread_bytes(sock)
 
 
-def untouched(sock: socket.socket) -> bool:
+def is_unread(sock: socket.socket) -> bool:
     """Whether nothing was read from ``sock`` since ood handed it over.
 
     A worker that died may have read the beginning of a request; another worker would then take the
@@ -66,12 +66,12 @@ def untouched(sock: socket.socket) -> bool:
     """
     before = getattr(sock, "read_before", 0)
     try:
-        return 0 <= read_bytes(sock) - before <= FIN
+        return 0 <= count_read_bytes(sock) - before <= FIN
     except OSError:
         return False
 
 
-def returned_socket(sock: socket.socket, ports: Collection[int]) -> ReturnedSocket | None:
+def verify_returned_socket(sock: socket.socket, ports: Collection[int]) -> ReturnedSocket | None:
     """Return ``sock`` if it is a client's connection to one of ``ports``, else None.
 
     On success ``sock`` itself is detached.
@@ -83,7 +83,7 @@ def returned_socket(sock: socket.socket, ports: Collection[int]) -> ReturnedSock
         sock.getpeername()
         if sock.getsockname()[1] not in ports:
             return None
-        before = read_bytes(sock)
+        before = count_read_bytes(sock)
     except OSError:
         return None
     returned = ReturnedSocket(fileno=sock.detach())
@@ -130,7 +130,7 @@ def receive_visitor(stream: RawSocket) -> tuple[bytes, Visitor | None]:
     try:
         return data, _visitor_of_descriptor(descriptors[0]) if descriptors else None
     finally:
-        close_held(descriptors)
+        close_in_background(descriptors)
 
 
 def _visitor_of_descriptor(descriptor: int) -> Visitor | None:

@@ -22,7 +22,7 @@ from twisted.python.failure import Failure
 from zope.interface import classImplements
 
 from ood.common.handshake import Handshake, WriteFirstError
-from ood.net.closing import HeldSocket
+from ood.net.closing import UntrustedSocket
 from ood.net.listen import RawSocket
 
 READ_BYTES: Final = 16_384
@@ -226,7 +226,7 @@ class Stream:
         and closes the file, and the result tracks how much is left to send.
         """
         sock: object = self.sock
-        if not isinstance(sock, RawSocket) or isinstance(sock, HeldSocket):
+        if not isinstance(sock, RawSocket) or isinstance(sock, UntrustedSocket):
             return None  # a site with a copy can make it blocking at any time
         os.set_blocking(self._fd, False)  # there is no MSG_DONTWAIT for sendfile()
         part = FilePart(file, start, length)

@@ -27,7 +27,7 @@ stopping.
 _pack = Struct("i").pack
 
 
-def name_of(sock: socket.socket) -> str:
+def fdstore_name(sock: socket.socket) -> str:
     """Return the name under which systemd stores ``sock``: letters, digits and hyphens."""
     family = "ipv6" if sock.family == socket.AF_INET6 else "ipv4"
     return f"ood-{family}-{sock.getsockname()[1]}"
@@ -74,7 +74,7 @@ class SystemdNotifier:
 
     def keep(self, sock: socket.socket) -> None:
         """Store ``sock``; harmless if it is stored already."""
-        self._notify(f"FDSTORE=1\nFDNAME={name_of(sock)}", sock.fileno())
+        self._notify(f"FDSTORE=1\nFDNAME={fdstore_name(sock)}", sock.fileno())
 
     def give_back(self, sock: socket.socket) -> None:
         """Take back a socket after :meth:`keep`, because the start with these ports failed.
@@ -92,7 +92,7 @@ class SystemdNotifier:
         self._kept.clear()
 
     def _release(self, sock: socket.socket) -> None:
-        self._notify(f"FDSTOREREMOVE=1\nFDNAME={name_of(sock)}")
+        self._notify(f"FDSTOREREMOVE=1\nFDNAME={fdstore_name(sock)}")
         sock.close()
 
     def ready(self) -> None:
@@ -106,8 +106,8 @@ class SystemdNotifier:
     def _notify(self, message: str, *descriptors: int) -> None:
         if not self._address:
             return
-        rights = b"".join(map(_pack, descriptors))
-        ancillary = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, rights)] if rights else []
+        packed = b"".join(map(_pack, descriptors))
+        ancillary = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, packed)] if packed else []
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
                 sock.sendmsg([message.encode()], ancillary, 0, self._address)

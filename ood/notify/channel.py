@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from ood.common.background import Background
-from ood.common.clock import Throttle, stamp
+from ood.common.clock import Throttle, to_rfc3339
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.common.waiting import Waiters
 from ood.model.monitoring.notify import Event, NotifyTarget
@@ -31,7 +31,7 @@ FAILURES_COUNTED = 2
 LOG_AGAIN_SECONDS = 600.0
 """Interval between log lines about failures of the same target."""
 
-Send = Callable[[NotifyTarget, Notification], Awaitable[None]]
+SendNotification = Callable[[NotifyTarget, Notification], Awaitable[None]]
 
 
 class Outbox(msgspec.Struct, frozen=True):
@@ -45,7 +45,7 @@ class Outbox(msgspec.Struct, frozen=True):
     failures: int = 0
 
 
-class TargetQueue:
+class ChannelQueue:
     """Sends nothing until :meth:`start`. Without space for its file, it works from memory.
 
     :param path: keeps the outbox between runs.
@@ -63,7 +63,7 @@ class TargetQueue:
         clock: IReactorTime,
         background: Background,
         *,
-        send: Send,
+        send: SendNotification,
         explain: Callable[[Notification], Notification],
         now: Callable[[], datetime],
     ) -> None:
@@ -116,7 +116,7 @@ class TargetQueue:
             self._background.run(f"notifying {self.target.shown}", self._run())
 
     def _keep(self, messages: tuple[Notification, ...]) -> None:
-        oldest = stamp(self._now() - KEPT_FOR)
+        oldest = to_rfc3339(self._now() - KEPT_FOR)
         kept = tuple(batch for batch in messages if batch.event.time >= oldest)[-QUEUE_MAX:]
         if lost := len(messages) - len(kept):
             text = "dropped undelivered messages to {target}: {lost}"
@@ -161,12 +161,14 @@ class TargetQueue:
             if not error.retryable and self.target.email and batch.logs:
                 return await self._attempt(replace(batch, logs={}))  # logs can look like spam
             # No second attempt would show that nobody has heard of the problem.
-            self.note(str(error), is_final=not error.retryable and batch.event.kind == "problem")
+            self.record_attempt(
+                str(error), is_final=not error.retryable and batch.event.kind == "problem"
+            )
             return not error.retryable
-        self.note("")
+        self.record_attempt("")
         return True
 
-    def note(self, error: str, *, is_final: bool = False) -> None:
+    def record_attempt(self, error: str, *, is_final: bool = False) -> None:
         """Record the result of an attempt to reach the target; after a success, retry at once.
 
         :param is_final: whether this error alone makes it a failing target.

@@ -36,7 +36,7 @@ REASON_CHARACTERS_MAX = 400
 SENDMAIL_PATH = "/usr/sbin:/usr/lib"
 """Where sendmail is, besides PATH."""
 
-Job = Mapping[str, Any]
+DeliveryJob = Mapping[str, Any]
 
 
 class DeliveryError(Exception):
@@ -51,7 +51,7 @@ class RejectedError(DeliveryError):
     status = os.EX_DATAERR
 
 
-def compose(job: Job, sender: str) -> bytes:
+def compose_email(job: DeliveryJob, sender: str) -> bytes:
     """Return the e-mail in ASCII, with lines that end in LF."""
     mail = EmailMessage(policy.default.clone(refold_source="none"))
     mail["From"] = f"ood <{sender}>"
@@ -70,7 +70,7 @@ def compose(job: Job, sender: str) -> bytes:
 # -- SMTP
 
 
-def send_by_smtp(job: Job) -> None:
+def send_by_smtp(job: DeliveryJob) -> None:
     server = job["smtp"]
     name = f"{server['host']}:{server['port']}"
     user = server.get("user", "")
@@ -79,7 +79,9 @@ def send_by_smtp(job: Job) -> None:
         with closing(_connect(server, name, sender)) as connection:
             if user:
                 _log_in(connection, user, server["password"], name)
-            connection.sendmail(sender, [job["to"]], compose(job, sender).replace(b"\n", b"\r\n"))
+            connection.sendmail(
+                sender, [job["to"]], compose_email(job, sender).replace(b"\n", b"\r\n")
+            )
             with suppress(OSError):  # it has taken the message
                 connection.quit()
     except OSError as error:
@@ -95,7 +97,7 @@ def _greeting(sender: str) -> str:
     return name if is_qualified else sender.rpartition("@")[2]
 
 
-def _connect(server: Job, name: str, sender: str) -> smtplib.SMTP:
+def _connect(server: DeliveryJob, name: str, sender: str) -> smtplib.SMTP:
     options = {"host": server["host"], "port": server["port"], "timeout": STEP_SECONDS}
     options["local_hostname"] = _greeting(sender)
     try:
@@ -194,12 +196,12 @@ def _check(program: str, status: int | None, output: str) -> None:
         raise DeliveryError(f"{program} {fault}{': ' if output else ''}{output}")
 
 
-def send_by_sendmail(job: Job) -> None:
+def send_by_sendmail(job: DeliveryJob) -> None:
     """Hand the message over; a test also has to leave the mail server's queue."""
     program = shutil.which("sendmail") or shutil.which("sendmail", path=SENDMAIL_PATH)
     if program is None:
         raise DeliveryError("this server has no sendmail")
-    mail = compose(job, job["sender"] or f"{os.environ['USER']}@{_mail_name()}")
+    mail = compose_email(job, job["sender"] or f"{os.environ['USER']}@{_mail_name()}")
     argv = [program, "-oi", *(("-f", job["sender"]) if job["sender"] else ())]
     if os.path.basename(os.path.realpath(program)).startswith("exim"):
         _send_by_exim(job, argv, mail)
@@ -218,7 +220,7 @@ def _mail_name() -> str:
     return socket.getfqdn()
 
 
-def _send_by_exim(job: Job, argv: Sequence[str], mail: bytes) -> None:
+def _send_by_exim(job: DeliveryJob, argv: Sequence[str], mail: bytes) -> None:
     status, output = _run([argv[0], "-bv", job["to"]])
     if status == 2:
         raise DeliveryError(f"Exim on this server can't send to this address: {output}")
@@ -233,7 +235,7 @@ def _send_by_exim(job: Job, argv: Sequence[str], mail: bytes) -> None:
         raise _stuck("Exim", outcomes.get("==", ""))
 
 
-def _send_by_postfix(job: Job, argv: Sequence[str], mail: bytes) -> None:
+def _send_by_postfix(job: DeliveryJob, argv: Sequence[str], mail: bytes) -> None:
     postconf, postqueue = (f"{os.path.dirname(argv[0])}/post{name}" for name in ("conf", "queue"))
 
     def setting(name: str) -> list[str]:
@@ -278,7 +280,7 @@ def _stuck(server: str, reason: str) -> DeliveryError:
 # -- Apprise
 
 
-def send_by_apprise(job: Job) -> None:
+def send_by_apprise(job: DeliveryJob) -> None:
     """Give apprise its URL in a file in memory, which no list of processes shows."""
     config = os.memfd_create("apprise")
     os.write(config, f"{job['apprise']}\n".encode())

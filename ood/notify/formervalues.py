@@ -9,7 +9,7 @@ import msgspec
 
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.model.document import Document
-from ood.notify.core.secrets import secrets_of
+from ood.notify.core.secrets import secrets_to_mask
 
 VALUES_MAX = 100
 """Values to keep for one app: all of its variables may be replaced at once."""
@@ -21,7 +21,7 @@ class _Record(msgspec.Struct, frozen=True):
     apps: dict[str, tuple[Variable, ...]] = {}
 
 
-class FormerValues:
+class FormerSecrets:
     """:param path: a file that only ood can read."""
 
     def __init__(self, path: Path, document: Document) -> None:
@@ -34,17 +34,19 @@ class FormerValues:
     def converge(self, document: Document) -> None:
         before, self._document = self._document, document
         for name, app in before.apps.items():
-            self.note(name, app.env)
+            self.remember(name, app.env)
         renamed = document.former_names()
         kept = {renamed.get(name, name): own for name, own in self._file.record.apps.items()}
         self._file.change(apps={name: kept[name] for name in kept if name in document.apps})
 
-    def note(self, name: str, env: Mapping[str, str]) -> None:
+    def remember(self, name: str, env: Mapping[str, str]) -> None:
         """Keep the secrets among an app's variables that differ from its saved ones."""
         app = self._document.apps.get(name)
         if app is None or app.env == env:
             return
-        other = [pair for pair in env.items() if pair not in app.env.items() and secrets_of([pair])]
+        other = [
+            pair for pair in env.items() if pair not in app.env.items() and secrets_to_mask([pair])
+        ]
         if other:
             kept = (*(pair for pair in self.of(name) if pair not in other), *other)
             self._file.change(apps={**self._file.record.apps, name: kept[-VALUES_MAX:]})

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from ood.common.clock import stamp
+from ood.common.clock import to_rfc3339
 from ood.common.recordfile import RecordFile
 from ood.events import EventBus
 from ood.text.durations import rough_duration
@@ -20,7 +20,7 @@ TOLD_PER_HOUR_MAX = 3
 """Most outages to report per hour; systemd restarts a crashing service every second."""
 
 
-class Run(msgspec.Struct, frozen=True):
+class RunMarker(msgspec.Struct, frozen=True):
     """Exists while the service runs. The file's time is its last sign of life.
 
     :ivar boot: identifies the machine's boot.
@@ -31,7 +31,7 @@ class Run(msgspec.Struct, frozen=True):
     told: tuple[datetime, ...] = ()
 
 
-class Outages:
+class OutageDetector:
     def __init__(self, path: Path, events: EventBus) -> None:
         self._path = path
         self._events = events
@@ -42,7 +42,7 @@ class Outages:
             last = datetime.fromtimestamp(self._path.stat().st_mtime, timezone.utc)
         except OSError:
             last = None
-        file, boot = RecordFile(self._path, Run), BOOT_ID.read_text("ascii").strip()
+        file, boot = RecordFile(self._path, RunMarker), BOOT_ID.read_text("ascii").strip()
         told = tuple(time for time in file.record.told if abs(now - time) < timedelta(hours=1))
         if last is not None and len(told) < TOLD_PER_HOUR_MAX:
             told = (*told, now)
@@ -65,7 +65,12 @@ class Outages:
                 "won't be reported."
             )
         command = f"journalctl {'--boot=-1' if rebooted else '-u ood'} -e"
-        data = {"since": stamp(last), "seconds": seconds, "rebooted": rebooted, "command": command}
+        data = {
+            "since": to_rfc3339(last),
+            "seconds": seconds,
+            "rebooted": rebooted,
+            "command": command,
+        }
         self._events.publish("outage", text, "", **data)
 
     def touch(self) -> None:

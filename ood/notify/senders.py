@@ -17,7 +17,7 @@ import msgspec
 from twisted.internet.defer import CancelledError, Deferred, TimeoutError
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.background import cancellable
+from ood.common.background import with_plain_cancellation
 from ood.errors import OodError
 from ood.model.monitoring.notify import NotifyTarget
 from ood.notify.core import message
@@ -60,11 +60,11 @@ class SendError(Exception):
         self.retryable = retryable
 
 
-Request = Callable[[str, bytes | None], Deferred[int]]
+SendRequest = Callable[[str, bytes | None], Deferred[int]]
 """``request(url, body)``: post JSON, or get without a body; fires with the answer's status."""
 
 
-class Sender:
+class NotificationSender:
     """:param run: runs a program.
     :param host: this machine's name.
     :param request: makes an HTTP request; by default Twisted's client, loaded on first use.
@@ -76,7 +76,7 @@ class Sender:
         clock: IReactorTime,
         run: Callable[[tuple[str, ...], Mapping[str, str], bytes, float], Awaitable[CommandResult]],
         host: str,
-        request: Request | None = None,
+        request: SendRequest | None = None,
     ) -> None:
         self._reactor = reactor
         self._clock = clock
@@ -85,7 +85,7 @@ class Sender:
         self._given_request = request
 
     @cached_property
-    def _request(self) -> Request:
+    def _request(self) -> SendRequest:
         return self._given_request or _web_client(self._reactor)
 
     async def send(self, target: NotifyTarget, batch: Notification) -> None:
@@ -93,7 +93,9 @@ class Sender:
         if target.command:
             await self._run_program(target, batch)
         elif target.webhook:
-            await self.call(target.webhook, json.dumps(message.chat(batch, self._host)).encode())
+            await self.call(
+                target.webhook, json.dumps(message.webhook_body(batch, self._host)).encode()
+            )
         else:
             await self._run_courier(target, batch)
 
@@ -103,7 +105,7 @@ class Sender:
         """:raises SendError: the request failed."""
         try:
             request = _web_client(self._reactor, headers) if headers else self._request
-            answer = cancellable(request(url, body))
+            answer = with_plain_cancellation(request(url, body))
             status = await answer.addTimeout(POST_SECONDS, self._clock)
         except CancelledError:
             raise  # ood is being stopped
@@ -117,8 +119,8 @@ class Sender:
             raise SendError(f"it responded with status {status}", retryable=retryable)
 
     async def _run_program(self, target: NotifyTarget, batch: Notification) -> None:
-        body = json.dumps(message.fields(batch, self._host)).encode()
-        env = message.environment(batch, self._host)
+        body = json.dumps(message.event_fields(batch, self._host)).encode()
+        env = message.program_environment(batch, self._host)
         done = await self._run(target.command, env, body, COMMAND_SECONDS)
         if fault := done.describe_failure(target.command[0]):
             raise SendError(fault, retryable=done.status == os.EX_TEMPFAIL)
@@ -136,10 +138,10 @@ class Sender:
         if target.apprise:
             if not has_apprise():
                 raise SendError("apprise isn't installed", retryable=True)
-            text = message.sentence(batch, host).removeprefix(f"[{host}] ")
+            text = message.chat_text(batch, host).removeprefix(f"[{host}] ")
             subject, text = f"ood on {host}", message.without_mentions(text)
         else:
-            subject, text = message.subject(batch, host), message.letter(batch, host)
+            subject, text = message.email_subject(batch, host), message.email_body(batch, host)
         job = {
             "apprise": target.apprise,
             "smtp": target.smtp,
@@ -174,12 +176,12 @@ def _kind(error: BaseException) -> str:
     return KINDS.get(name, name)
 
 
-def _web_client(reactor: Any, more_headers: Mapping[str, str] = {}) -> Request:
+def _web_client(reactor: Any, more_headers: Mapping[str, str] = {}) -> SendRequest:
     """Import the HTTP client, which most services never need."""
     from twisted.web.client import Agent  # noqa: PLC0415
 
     from ood.net.httpsclient import escape_url, send_request  # noqa: PLC0415
-    from ood.net.responses import TooLongError, discard_body, whole_body  # noqa: PLC0415
+    from ood.net.responses import TooLongError, discard_body, read_whole_body  # noqa: PLC0415
 
     agent = Agent(reactor)  # type: ignore[no-untyped-call]
 
@@ -193,7 +195,9 @@ def _web_client(reactor: Any, more_headers: Mapping[str, str] = {}) -> Request:
             discard_body(response)
             return code
         with suppress(TooLongError):
-            return IGNORED_PINGS.get((await whole_body(response, PING_BYTES_MAX)).strip(), code)
+            return IGNORED_PINGS.get(
+                (await read_whole_body(response, PING_BYTES_MAX)).strip(), code
+            )
         return code
 
     return lambda url, body: Deferred.fromCoroutine(request(url, body))

@@ -16,18 +16,18 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from zope.interface import implementer
 
 from ood.common.background import Background
-from ood.common.clock import Periodic, stamp, wall_time
+from ood.common.clock import PeriodicCall, to_rfc3339, wall_time
 from ood.events import Event, EventBus
-from ood.interfaces import INotifier, Notified
+from ood.interfaces import INotifier, NotificationResult
 from ood.model.document import Document
-from ood.model.monitoring.notify import NotifyTarget, TargetStatus, status_of
+from ood.model.monitoring.notify import NotifyTarget, TargetStatus, target_status
 from ood.model.monitoring.problems import BEGAN, Problem, Trouble
-from ood.notify.channel import TargetQueue
+from ood.notify.channel import ChannelQueue
 from ood.notify.core import selection
 from ood.notify.core.coalesce import Notification
-from ood.notify.core.message import Evidence, explained
-from ood.notify.outages import Outages
-from ood.notify.senders import Sender, SendError
+from ood.notify.core.message import AppDiagnostics, with_diagnostics
+from ood.notify.outages import OutageDetector
+from ood.notify.senders import NotificationSender, SendError
 
 FINISH_SECONDS = 5.0
 """Time for sending the last messages when the service stops; the rest wait for its next start."""
@@ -40,7 +40,7 @@ UNDELIVERED = "notification"
 
 
 @dataclass(frozen=True)
-class Surroundings:
+class NotifierDependencies:
     """What the notifier asks the other parts.
 
     :ivar evidence: returns what is known about an app.
@@ -52,7 +52,7 @@ class Surroundings:
     :ivar obstacle: returns why no visitor can be served; empty if all can.
     """
 
-    evidence: Callable[[str], Evidence] = lambda _: Evidence()
+    evidence: Callable[[str], AppDiagnostics] = lambda _: AppDiagnostics()
     problems: Callable[[], Iterable[Problem]] = tuple
     announced: Callable[[], Iterable[Problem]] = tuple
     is_explained: Callable[[str], bool] = lambda _: False
@@ -74,26 +74,26 @@ class Notifier(Service):
         directory: Path,
         clock: IReactorTime,
         events: EventBus,
-        sender: Sender,
+        sender: NotificationSender,
         *,
         pace: IReactorTime,
-        around: Surroundings,
+        deps: NotifierDependencies,
         now: Callable[[], datetime] = wall_time,
     ) -> None:
         self._directory = directory
         self._clock = clock
         self._pace = pace
         self._sender = sender
-        self._around = around
+        self._deps = deps
         self._now = now
         self._background = Background()
         self._targets: tuple[NotifyTarget, ...] = ()
-        self._queues: dict[str, TargetQueue] = {}
-        self._echoes = selection.Echoes()
-        self._deaths = selection.Deaths(around.is_explained, around.is_busy)
+        self._queues: dict[str, ChannelQueue] = {}
+        self._duplicates = selection.DuplicateDetector()
+        self._deaths = selection.DelayedDeaths(deps.is_explained, deps.is_busy)
         self._holding: IDelayedCall | None = None
-        self._outages = Outages(directory / "running", events)
-        self._beats = Periodic(pace, BEAT_SECONDS, self._beat)
+        self._outages = OutageDetector(directory / "running", events)
+        self._beats = PeriodicCall(pace, BEAT_SECONDS, self._beat)
         self._end = events.subscribe(self._take)
 
     def startService(self) -> None:
@@ -105,7 +105,7 @@ class Notifier(Service):
         self._outages.begin(self._now())
         for queue in self._queues.values():
             queue.start()
-        self._beats.now()
+        self._beats.call_now()
 
     def converge(self, document: Document) -> None:
         """Apply the targets in ``document``; messages to removed ones are dropped."""
@@ -126,46 +126,46 @@ class Notifier(Service):
                 queue.target = target
                 queue.retry()
 
-    def _catch_up(self, queue: TargetQueue) -> None:
+    def _catch_up(self, queue: ChannelQueue) -> None:
         """Tell a new target of the problems that are already open."""
-        for problem in self._around.announced():
+        for problem in self._deps.announced():
             event = Event(
                 id=0,
-                time=stamp(self._now()),
+                time=to_rfc3339(self._now()),
                 kind="problem",
                 app=problem.apps[0] if len(problem.apps) == 1 else "",
                 text=problem.text,
                 data={"outcome": BEGAN, "problem": msgspec.to_builtins(problem)},
             )
-            is_wanted = not queue.target.heartbeat and selection.wants(queue.target, event)
+            is_wanted = not queue.target.heartbeat and selection.wants_event(queue.target, event)
             if is_wanted and not problem.silenced_until:
                 queue.take(event)
 
-    def _queue_for(self, target: NotifyTarget) -> TargetQueue:
-        queue: TargetQueue = TargetQueue(
+    def _queue_for(self, target: NotifyTarget) -> ChannelQueue:
+        queue: ChannelQueue = ChannelQueue(
             target,
             self._directory / f"{target.id}.json",
             self._pace,
             self._background,
             send=self._sender.send,
-            explain=lambda batch: explained(batch, self._around.evidence, queue.target.apps),
+            explain=lambda batch: with_diagnostics(batch, self._deps.evidence, queue.target.apps),
             now=self._now,
         )
         return queue
 
-    def _recipients(self) -> list[TargetQueue]:
+    def _recipients(self) -> list[ChannelQueue]:
         return [queue for queue in self._queues.values() if not queue.target.heartbeat]
 
     # -- events
 
     def _take(self, event: Event) -> None:
-        if not self._queues or self._around.is_temporary(event.app):
+        if not self._queues or self._deps.is_temporary(event.app):
             return
         now, problem = self._pace.seconds(), selection.problem_of(event)
-        is_echo = self._echoes.take(event, now)
+        is_duplicate = self._duplicates.take(event, now)
         for queue in self._recipients():
             is_own = problem is not None and problem.subject == _subject(queue.target)
-            if not is_own and selection.wants(queue.target, event, is_echo=is_echo):
+            if not is_own and selection.wants_event(queue.target, event, is_duplicate=is_duplicate):
                 queue.take(event)
         self._deaths.take(event, now)
         if self._holding is None:
@@ -176,7 +176,7 @@ class Notifier(Service):
         self._holding = None
         for death in self._deaths.ready(until):
             for queue in self._recipients():
-                if selection.wants_held(queue.target, death):
+                if selection.wants_delayed_death(queue.target, death):
                     queue.take(death)
         if (due := self._deaths.due()) is not None:
             delay = max(0.0, due - self._pace.seconds())
@@ -193,15 +193,15 @@ class Notifier(Service):
 
     def _is_well(self) -> bool:
         """Whether ood takes connections, and has no problem that it can tell nobody about."""
-        if self._around.obstacle():
+        if self._deps.obstacle():
             return False
         working = [queue.target for queue in self._recipients() if not queue.is_failing]
         own = {_subject(target) for target in self._targets if target.heartbeat}
         return all(
             problem.silenced_until
             or problem.subject in own
-            or any(selection.hears(target, problem) for target in working)
-            for problem in self._around.problems()
+            or any(selection.receives_problem(target, problem) for target in working)
+            for problem in self._deps.problems()
         )
 
     # -- the targets' state
@@ -224,19 +224,19 @@ class Notifier(Service):
 
     def statuses(self) -> list[TargetStatus]:
         return [
-            status_of(queue.target, len(queue.outbox.waiting), queue.outbox.error)
+            target_status(queue.target, len(queue.outbox.waiting), queue.outbox.error)
             for queue in self._queues.values()
         ]
 
-    def test(self) -> Deferred[list[Notified]]:
+    def test(self) -> Deferred[list[NotificationResult]]:
         return gatherResults([self.test_target(queue.target) for queue in self._queues.values()])
 
-    def test_target(self, target: NotifyTarget) -> Deferred[Notified]:
+    def test_target(self, target: NotifyTarget) -> Deferred[NotificationResult]:
         return self._background.start(self._try(target))
 
-    async def _try(self, target: NotifyTarget) -> Notified:
+    async def _try(self, target: NotifyTarget) -> NotificationResult:
         text = "This is a test of ood's notifications."
-        event = Event(id=0, time=stamp(self._now()), kind="test", app="", text=text)
+        event = Event(id=0, time=to_rfc3339(self._now()), kind="test", app="", text=text)
         error = ""
         try:
             if target.heartbeat:
@@ -247,8 +247,8 @@ class Notifier(Service):
             error = str(failure)
         queue = self._queues.get(target.id)
         if queue is not None and queue.target == target:
-            queue.note(error)
-        return Notified(target=target.shown, error=error, id=target.id)
+            queue.record_attempt(error)
+        return NotificationResult(target=target.shown, error=error, id=target.id)
 
     def stopService(self) -> Deferred[None]:
         """Send the remaining messages, with a timeout; return a Deferred that fires when done."""

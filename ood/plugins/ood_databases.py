@@ -13,12 +13,12 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.plugin import IPlugin
 from zope.interface import implementer
 
-from ood.data.clients import Clients
-from ood.data.engines.mariadb_instance import ClonesMariadb, SharedMariadb
+from ood.data.clients import ClientRunner
+from ood.data.engines.mariadb_instance import MariadbCloneServer, MariadbProductionEngine
 from ood.data.engines.mariadb_server import USER, ManagedMariadb, SystemMariadb
 from ood.data.engines.mongodb import MongodbEngine
 from ood.data.engines.postgres import ADMINISTRATOR, ManagedPostgres, SystemPostgres
-from ood.data.engines.postgres_instance import ClonesPostgres, SharedPostgres
+from ood.data.engines.postgres_instance import PostgresCloneServer, PostgresProductionEngine
 from ood.data.engines.redis import RedisEngine
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
 
@@ -41,16 +41,16 @@ def _postgres(reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEn
     user = ADMINISTRATOR if os.geteuid() == 0 else None
     is_system = user and SYSTEMD.is_dir()
     server = SystemPostgres() if is_system else ManagedPostgres(reactor, clock, directory, user)
-    for_clones = partial(ClonesPostgres, reactor, clock, user=user)
-    return SharedPostgres(Clients(reactor), server, for_clones)
+    for_clones = partial(PostgresCloneServer, reactor, clock, user=user)
+    return PostgresProductionEngine(ClientRunner(reactor), server, for_clones)
 
 
 def _mariadb(reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEngine:
     user = USER if os.geteuid() == 0 else None
     is_system = user and SYSTEMD.is_dir()
     server = SystemMariadb() if is_system else ManagedMariadb(reactor, clock, directory, user)
-    for_clones = partial(ClonesMariadb, reactor, clock, user=user)
-    return SharedMariadb(Clients(reactor), server, directory, clock, for_clones)
+    for_clones = partial(MariadbCloneServer, reactor, clock, user=user)
+    return MariadbProductionEngine(ClientRunner(reactor), server, directory, clock, for_clones)
 
 
 postgres = Maker("postgres", _postgres)

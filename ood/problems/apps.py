@@ -20,13 +20,13 @@ from ood.model.monitoring.notify import Event
 from ood.model.monitoring.problems import (
     AWAITS_RESPONSE,
     NO_UPSTREAM_LEFT,
-    Relation,
     Trouble,
-    sentence,
+    TroubleRelation,
+    with_full_stop,
 )
-from ood.model.security.findings import HOLE, Finding
+from ood.model.security.findings import VULNERABILITY, SecurityFinding
 from ood.model.status import AppStatus, TaskStatus, WorkerStatus
-from ood.problems.service import Problems
+from ood.problems.service import ProblemService
 
 APPS_PER_LOOK = 48
 """Statuses to read in one look, in about 5 ms. With more apps, they take turns."""
@@ -45,9 +45,9 @@ UNTIL_ANSWERED = " This lasts until it answers a request."
 """Part of a cause that no check sees. Such a server is used again after a time, even if dead."""
 
 
-class AppTroubles:
+class AppStatusSource:
     """:param elsewhere: returns the texts in an app's status that other sources report.
-    :param masked: returns a text without an app's secrets. A cause is kept and repeated, even after
+    :param mask_secrets: returns a text without an app's secrets. A cause is kept and repeated, even after
         they have been changed or the app is gone, when nobody could recognize them.
     """
 
@@ -56,15 +56,15 @@ class AppTroubles:
         store: IStore,
         controller: Controller,
         elsewhere: Callable[[str], Collection[str]],
-        problems: Problems,
-        masked: Callable[[str, str], str],
+        problems: ProblemService,
+        mask_secrets: Callable[[str, str], str],
     ) -> None:
         self._store = store
         self._controller = controller
         self._elsewhere = elsewhere
-        self._masked = masked
+        self._mask_secrets = mask_secrets
         self._problems = problems
-        self._suspects = {app: None for problem in problems.lasting() for app in problem.apps}
+        self._suspects = {app: None for problem in problems.unresolved() for app in problem.apps}
         self._answers: dict[str, dict[str, int]] = {}  # of servers when they were last out
         self._turns: deque[str] = deque()
         self._found: dict[str, list[Trouble]] = {}
@@ -111,7 +111,7 @@ class AppTroubles:
             deaths = partial(self._deaths, name, f"{task.kind}.{task.name}")
             crashes += _of_task(status, task, deaths) if task.running else ()
         for crash in crashes:
-            yield replace(crash, cause=self._masked(name, crash.cause))
+            yield replace(crash, cause=self._mask_secrets(name, crash.cause))
 
     def _deaths(self, name: str, task: str) -> list[DeathReport]:
         return [death for death in self._controller.deaths(name).deaths if death.task == task]
@@ -125,7 +125,7 @@ class AppTroubles:
             if beginning := dead.get(address):
                 self._answers.setdefault(name, {})[address] = server.requests
                 texts = (text for text in status.trouble if text.startswith(beginning))
-                cause = sentence(f"{name}: {next(texts, beginning)}")
+                cause = with_full_stop(f"{name}: {next(texts, beginning)}")
                 codes = []
                 if "online" not in states:
                     cause += " No other server is left, so the app is down."
@@ -161,7 +161,9 @@ def _joined(troubles: Iterable[Trouble]) -> Iterable[Trouble]:
         if len(group) == 1:
             yield group[0]
             continue
-        group.sort(key=lambda trouble: (trouble.relation is not Relation.CAUSE, trouble.apps))
+        group.sort(
+            key=lambda trouble: (trouble.relation is not TroubleRelation.CAUSE, trouble.apps)
+        )
         apps = tuple(sorted({app for trouble in group for app in trouble.apps}))
         yield replace(group[0], apps=apps, cause=group[0].cause + _shared_by(apps))
 
@@ -171,10 +173,14 @@ def _findings(status: AppStatus, *, leads: bool) -> Iterator[Trouble]:
 
     :param leads: whether this machine reports the holes, which all machines know of.
     """
-    groups: dict[str, list[Finding]] = {}
+    groups: dict[str, list[SecurityFinding]] = {}
     for finding in status.findings:
-        if finding.urgent and (leads or finding.kind != HOLE):
-            subject = f"{finding.subject} in {status.name}" if finding.kind == HOLE else status.name
+        if finding.urgent and (leads or finding.kind != VULNERABILITY):
+            subject = (
+                f"{finding.subject} in {status.name}"
+                if finding.kind == VULNERABILITY
+                else status.name
+            )
             groups.setdefault(subject, []).append(finding)
     for subject, group in groups.items():
         yield Trouble(
@@ -203,7 +209,7 @@ def _upstream(name: str, address: str, cause: str, codes: Collection[str]) -> Tr
         apps=(name,),
         cause=cause,
         command=f"ood status {quote(name)}",
-        relation=Relation.CAUSE if NO_UPSTREAM_LEFT in codes else Relation.NONE,
+        relation=TroubleRelation.CAUSE if NO_UPSTREAM_LEFT in codes else TroubleRelation.NONE,
         codes=tuple(codes),
     )
 
@@ -219,9 +225,9 @@ def _faults(status: AppStatus, elsewhere: Collection[str]) -> Iterator[Trouble]:
             kind="app",
             subject=status.name,
             apps=(status.name,),
-            cause=sentence(f"{status.name}: {'; '.join(texts)}"),
+            cause=with_full_stop(f"{status.name}: {'; '.join(texts)}"),
             command=f"ood status {quote(status.name)}",
-            relation=Relation.CAUSE if is_down else Relation.NONE,
+            relation=TroubleRelation.CAUSE if is_down else TroubleRelation.NONE,
         )
 
 
@@ -231,7 +237,7 @@ def _is_down(worker: WorkerStatus) -> bool:
     return worker.state in GIVEN_UP or worker.state == "waiting-restart"
 
 
-def keeps_dying(deaths: Sequence[DeathReport], now: datetime) -> bool:
+def is_crash_loop(deaths: Sequence[DeathReport], now: datetime) -> bool:
     """Whether workers that come up well die again and again; ``deaths`` are newest first."""
     times: list[datetime] = []
     for death in deaths:
@@ -258,7 +264,7 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
         )
         reason = down[0].reason
         seconds = 0.0 if any(worker.state in GIVEN_UP for worker in down) else RESTARTING_SECONDS
-    elif any(worker.restarts for worker in status.workers) and keeps_dying(
+    elif any(worker.restarts for worker in status.workers) and is_crash_loop(
         list(deaths()), wall_time()
     ):
         text, reason, seconds = (
@@ -275,10 +281,10 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
         kind="crash",
         subject=name,
         apps=(name,),
-        cause=sentence(f"{text}: {reason}" if reason else text),
+        cause=with_full_stop(f"{text}: {reason}" if reason else text),
         command=f"ood why {quote(name)}",
         after_seconds=seconds,
-        relation=Relation.SYMPTOM,
+        relation=TroubleRelation.SYMPTOM,
     )
 
 
@@ -293,5 +299,5 @@ def _of_task(
     for trouble in islice(chain(_crashes(own, deaths), _faults(own, ())), 1):
         command = f"ood why {quote(app.name)}"
         yield replace(
-            trouble, kind="task", apps=(app.name,), command=command, relation=Relation.NONE
+            trouble, kind="task", apps=(app.name,), command=command, relation=TroubleRelation.NONE
         )

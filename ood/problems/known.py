@@ -11,10 +11,10 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import wall_time
 from ood.interfaces import IStore
-from ood.model.apps.tasks import add_command
+from ood.model.apps.tasks import add_task_command
 from ood.model.data.backups import LATE, TROUBLES, BackupStatus
 from ood.model.document import App
-from ood.model.monitoring.problems import Problem, Relation, Trouble, sentence
+from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation, with_full_stop
 from ood.model.status import CertificateStatus
 from ood.model.timezones import unknown_zones
 
@@ -24,7 +24,7 @@ UNSAVED_SECONDS = 60.0
 """Time in which a full disk is found, which is the usual cause."""
 DATABASE_SECONDS = 60.0
 """Time in which a database server that is down becomes a problem."""
-_FAILED_SITE = re.compile(r"(?:^|; )([^:;]+): ")
+_FAILED_APP = re.compile(r"(?:^|; )([^:;]+): ")
 """The error of a backup names each site that wasn't saved."""
 UNASKED_BACKUP_SECONDS = 5 * 3600.0
 """Backups that ood makes unasked are a problem once all of a night's attempts have failed."""
@@ -32,7 +32,7 @@ CERTIFICATES_PER_SECOND = 8
 """Many certificates are read less often, so that the cost doesn't grow with their number."""
 
 
-def unsaved(store: IStore, lasting: Iterable[Problem]) -> Iterator[Trouble]:
+def unsaved_config_troubles(store: IStore, lasting: Iterable[Problem]) -> Iterator[Trouble]:
     """Report that the configuration can't be saved, unless a problem with a disk explains it."""
     if store.unsaved and not any(problem.kind == "disk" for problem in lasting):
         yield Trouble(
@@ -44,7 +44,7 @@ def unsaved(store: IStore, lasting: Iterable[Problem]) -> Iterator[Trouble]:
         )
 
 
-def data(apps: Iterable[str], faults: Callable[[str], Sequence[str]]) -> Iterator[Trouble]:
+def data_troubles(apps: Iterable[str], faults: Callable[[str], Sequence[str]]) -> Iterator[Trouble]:
     """Report sites whose data is half replaced, even stopped ones."""
     for name in apps:
         for fault in faults(name):
@@ -52,20 +52,24 @@ def data(apps: Iterable[str], faults: Callable[[str], Sequence[str]]) -> Iterato
                 kind="data",
                 subject=name,
                 apps=(name,),
-                cause=sentence(f"{name}: {fault}"),
+                cause=with_full_stop(f"{name}: {fault}"),
                 command=f"ood status {quote(name)}",
-                relation=Relation.CAUSE,
+                relation=TroubleRelation.CAUSE,
             )
 
 
-def time_zones(apps: Mapping[str, App], is_mine: Callable[[str], bool]) -> Iterator[Trouble]:
+def time_zone_troubles(
+    apps: Mapping[str, App], is_mine: Callable[[str], bool]
+) -> Iterator[Trouble]:
     """Report stored zones that this machine doesn't know, as after a system upgrade."""
     for name, app in apps.items():
         for key, zone in unknown_zones(app).items() if is_mine(name) else ():
             job = key.partition(".")[2]
             command = f"ood config -a {quote(name)} -s timezone ZONE"
             if job:  # its command may have a secret
-                command = add_command(name, job, "COMMAND", app.cron_jobs[job].schedule, "ZONE")
+                command = add_task_command(
+                    name, job, "COMMAND", app.cron_jobs[job].schedule, "ZONE"
+                )
             yield Trouble(
                 kind="setting",
                 subject=f"{key} of {name}",
@@ -76,22 +80,22 @@ def time_zones(apps: Mapping[str, App], is_mine: Callable[[str], bool]) -> Itera
             )
 
 
-def unusable_settings(faults: Mapping[str, str]) -> Iterator[Trouble]:
+def setting_troubles(faults: Mapping[str, str]) -> Iterator[Trouble]:
     """:param faults: by key, why the service has started without a setting's feature, if so."""
     for key, fault in faults.items():
         if fault:
-            cause = f"{sentence(f'The setting {key} is unusable: {fault}')} Then restart ood."
+            cause = f"{with_full_stop(f'The setting {key} is unusable: {fault}')} Then restart ood."
             yield Trouble(kind="setting", subject=key, cause=cause, command="systemctl restart ood")
 
 
-def for_all_apps(texts: Sequence[str]) -> Iterator[Trouble]:
+def service_troubles(texts: Sequence[str]) -> Iterator[Trouble]:
     """:param texts: what every app's status repeats, such as edges that keep exiting."""
     if texts:
-        cause = sentence(f"All apps: {'; '.join(texts)}")
+        cause = with_full_stop(f"All apps: {'; '.join(texts)}")
         yield Trouble(kind="service", subject="ood", cause=cause, command="ood doctor")
 
 
-def backups(
+def backup_troubles(
     status: BackupStatus, has_database: Callable[[str], bool] = lambda _: False
 ) -> Iterator[Trouble]:
     """Report backups that fail or are late. A database server that is down may be the cause."""
@@ -99,10 +103,10 @@ def backups(
         return
     hint = f" ({status.hint})" if status.hint else ""
     what = "are overdue" if status.state == LATE else f"have failed: {status.error}{hint}"
-    cause = f"{sentence(f'Backups {what}')} {_last_good(status)}"
+    cause = f"{with_full_stop(f'Backups {what}')} {_last_good(status)}"
     is_test = status.state != LATE and status.good and status.good == status.tried
-    sites = () if status.state == LATE else tuple(_FAILED_SITE.findall(status.error))
-    behind = sites if all(map(has_database, sites)) else ()
+    apps = () if status.state == LATE else tuple(_FAILED_APP.findall(status.error))
+    behind = apps if all(map(has_database, apps)) else ()
     seconds = DATABASE_SECONDS if behind else 0.0
     yield Trouble(
         kind="backup",
@@ -129,18 +133,20 @@ def _last_good(status: BackupStatus) -> str:
     return "No backup has succeeded yet."
 
 
-def balancer(down: Iterable[tuple[str, str, str]]) -> Iterator[Trouble]:
+def balancer_troubles(down: Iterable[tuple[str, str, str]]) -> Iterator[Trouble]:
     """:param down: service, server and reason for each server that fails its checks."""
     for service, server, reason in down:
         yield Trouble(
             kind="balancer",
             subject=f"{server} of {service}",
-            cause=sentence(f"Server {server} of load balancer service {service} is down: {reason}"),
+            cause=with_full_stop(
+                f"Server {server} of load balancer service {service} is down: {reason}"
+            ),
             command=f"ood lb show-servers {quote(service)}",
         )
 
 
-class Certificates:
+class CertificateSource:
     """Reports certificates that are missing, can't be renewed, or expire soon.
 
     :param is_mine: whether an app is started, and this machine reports for it.
@@ -176,7 +182,7 @@ class Certificates:
                     kind="certificate",
                     subject=status.name,
                     apps=apps,
-                    cause=sentence(f"The certificate for {status.name} {fault}"),
+                    cause=with_full_stop(f"The certificate for {status.name} {fault}"),
                     command=f"ood cert show {quote(status.name)}",
                 )
 

@@ -14,8 +14,8 @@ from datetime import datetime, timedelta
 import msgspec
 from msgspec.structs import replace
 
-from ood.common.clock import stamp
-from ood.model.monitoring.problems import BEGAN, ENDED, LASTS, Problem, Relation, Trouble
+from ood.common.clock import to_rfc3339
+from ood.model.monitoring.problems import BEGAN, ENDED, LASTS, Problem, Trouble, TroubleRelation
 
 SETTLE_SECONDS = 10.0
 """Age at which a problem is announced; what is over sooner needs nobody."""
@@ -39,7 +39,7 @@ ID_DIGITS = 8
 
 
 @dataclass(frozen=True)
-class Moment:
+class ClockReading:
     """:ivar seconds: of the monotonic clock.
     :ivar time: of the wall clock.
     """
@@ -48,7 +48,7 @@ class Moment:
     time: datetime
 
 
-class Entry(msgspec.Struct, kw_only=True):
+class LedgerEntry(msgspec.Struct, kw_only=True):
     """A problem that lasts, or that ended so recently that it may return.
 
     :ivar source: the name of the source that reported it last.
@@ -61,7 +61,7 @@ class Entry(msgspec.Struct, kw_only=True):
 
     problem: Problem
     source: str
-    relation: Relation
+    relation: TroubleRelation
     told: datetime | None = None
     told_cause: str = ""
     told_as_warning: bool = False
@@ -69,48 +69,52 @@ class Entry(msgspec.Struct, kw_only=True):
     returns: int = 0
 
 
-class Record(msgspec.Struct, kw_only=True):
+class LedgerRecord(msgspec.Struct, kw_only=True):
     """What outlasts a restart, by the problems' ids.
 
     :ivar past: announced problems that are over, oldest first; ``told`` is the time of that news.
     :ivar silences: their ends. They also apply to a problem that returns.
     """
 
-    entries: dict[str, Entry] = {}
-    past: list[Entry] = []
+    entries: dict[str, LedgerEntry] = {}
+    past: list[LedgerEntry] = []
     silences: dict[str, datetime] = {}
 
 
-Reports = Mapping[str, Sequence[Trouble] | None]
+SourceReports = Mapping[str, Sequence[Trouble] | None]
 """Troubles by source; None for a source that can't tell now."""
 
 
-class Ledger:
+class ProblemLedger:
     """:param machine: makes ids differ between the machines of a cluster.
     :param at_rest: whether an app is meant not to work now, so that no symptom of it begins.
     :ivar changed: set when ``record`` has changed in more than its wording.
     """
 
     def __init__(
-        self, record: Record, start: Moment, machine: str, at_rest: Callable[[str], bool]
+        self,
+        record: LedgerRecord,
+        start: ClockReading,
+        machine: str,
+        at_rest: Callable[[str], bool],
     ) -> None:
         self.record = record
         self.changed = False
         self._start = start
         self._machine = machine
         self._at_rest = at_rest
-        self._seen: dict[tuple[str, str], Moment] = {}
+        self._seen: dict[tuple[str, str], ClockReading] = {}
         self._entered: dict[str, float] = {}
         self._turned: dict[str, float] = {}  # when each entry last began or ended
         self._explained: dict[str, float] = {}  # until when, by app
 
-    def lasting(self) -> list[Problem]:
+    def unresolved(self) -> list[Problem]:
         problems = (entry.problem for entry in self.record.entries.values())
         lasting = [self._shown(problem) for problem in problems if problem.ended is None]
         return sorted(lasting, key=lambda problem: problem.since)
 
     def announced(self) -> list[Problem]:
-        return [problem for problem in self.lasting() if self.record.entries[problem.id].told]
+        return [problem for problem in self.unresolved() if self.record.entries[problem.id].told]
 
     def explains(self, app: str, *, besides: str = "") -> bool:
         """Return whether a problem, or one that has only just ended, says why an app fails.
@@ -118,7 +122,7 @@ class Ledger:
         :param besides: a kind of problem that doesn't count.
         """
         return any(
-            entry.relation is not Relation.NONE
+            entry.relation is not TroubleRelation.NONE
             and app in entry.problem.apps
             and entry.problem.kind != besides
             for entry in self.record.entries.values()
@@ -140,7 +144,7 @@ class Ledger:
         self.changed = True
         return self._shown(entry.problem)
 
-    def update(self, reports: Reports, now: Moment) -> list[tuple[str, Problem]]:
+    def update(self, reports: SourceReports, now: ClockReading) -> list[tuple[str, Problem]]:
         """Compare the sources' reports with the list; return the news, as outcome and problem."""
         troubles = list(self._admitted(reports))
         self._seen = {
@@ -163,22 +167,24 @@ class Ledger:
         return list(self._news(now))
 
     def _id(self, trouble: Trouble) -> str:
-        kind = "" if trouble.relation is Relation.SYMPTOM else trouble.kind
+        kind = "" if trouble.relation is TroubleRelation.SYMPTOM else trouble.kind
         key = "\0".join((self._machine, kind, trouble.subject))
         return hashlib.sha256(key.encode(errors="replace")).hexdigest()[:ID_DIGITS]
 
-    def _is_lasting(self, id_: str) -> bool:
+    def _is_unresolved(self, id_: str) -> bool:
         entry = self.record.entries.get(id_)
         return entry is not None and entry.problem.ended is None
 
-    def _admitted(self, reports: Reports) -> Iterator[tuple[str, Trouble]]:
+    def _admitted(self, reports: SourceReports) -> Iterator[tuple[str, Trouble]]:
         for source, troubles in reports.items():
             for trouble in troubles or ():
-                resting = trouble.relation is Relation.SYMPTOM and self._at_rest(trouble.subject)
-                if not resting or self._is_lasting(self._id(trouble)):
+                resting = trouble.relation is TroubleRelation.SYMPTOM and self._at_rest(
+                    trouble.subject
+                )
+                if not resting or self._is_unresolved(self._id(trouble)):
                     yield source, trouble
 
-    def _is_ripe(self, trouble: Trouble, now: Moment) -> bool:
+    def _is_ripe(self, trouble: Trouble, now: ClockReading) -> bool:
         """Whether it has lasted. A crash whose end isn't announced yet goes on with any death."""
         age, id_ = (
             now.seconds - self._seen[trouble.kind, trouble.subject].seconds,
@@ -186,15 +192,17 @@ class Ledger:
         )
         entry = self.record.entries.get(id_)
         goes_on = entry is not None and entry.told_kind == trouble.kind == CRASH
-        return age >= trouble.after_seconds or goes_on or self._is_lasting(id_)
+        return age >= trouble.after_seconds or goes_on or self._is_unresolved(id_)
 
-    def _explain(self, troubles: Iterable[Trouble], reports: Reports, now: Moment) -> None:
+    def _explain(
+        self, troubles: Iterable[Trouble], reports: SourceReports, now: ClockReading
+    ) -> None:
         """Note the apps whose symptoms have a known cause."""
-        apps = [trouble.apps for trouble in troubles if trouble.relation is Relation.CAUSE]
+        apps = [trouble.apps for trouble in troubles if trouble.relation is TroubleRelation.CAUSE]
         apps += [
             entry.problem.apps
             for entry in self.record.entries.values()
-            if entry.relation is Relation.CAUSE and reports.get(entry.source, ()) is None
+            if entry.relation is TroubleRelation.CAUSE and reports.get(entry.source, ()) is None
         ]
         self._explained = {app: end for app, end in self._explained.items() if end > now.seconds}
         for names in apps:
@@ -202,18 +210,18 @@ class Ledger:
 
     def _is_folded(self, trouble: Trouble, id_: str) -> bool:
         """Return whether a cause stands for a symptom. One that was announced awaits its end."""
-        is_told = self._is_lasting(id_) and self.record.entries[id_].told
+        is_told = self._is_unresolved(id_) and self.record.entries[id_].told
         if is_told:
             return False
-        if trouble.relation is not Relation.SYMPTOM:
+        if trouble.relation is not TroubleRelation.SYMPTOM:
             return bool(trouble.behind) and all(app in self._explained for app in trouble.behind)
         behind = (self.explains(app, besides=trouble.kind) for app in trouble.behind)
         return trouble.subject in self._explained or any(behind)
 
-    def _last(self, id_: str) -> Entry | None:
+    def _last(self, id_: str) -> LedgerEntry | None:
         return next((past for past in reversed(self.record.past) if past.problem.id == id_), None)
 
-    def _enter(self, id_: str, source: str, trouble: Trouble, now: Moment) -> None:
+    def _enter(self, id_: str, source: str, trouble: Trouble, now: ClockReading) -> None:
         entry = self.record.entries.get(id_)
         seen = self._seen[trouble.kind, trouble.subject]
         problem = Problem(
@@ -221,7 +229,7 @@ class Ledger:
             kind=trouble.kind,
             subject=trouble.subject,
             apps=trouble.apps,
-            since=entry.problem.since if entry else trouble.since or stamp(seen.time),
+            since=entry.problem.since if entry else trouble.since or to_rfc3339(seen.time),
             cause=trouble.cause,
             command=trouble.command,
             codes=trouble.codes,
@@ -232,7 +240,7 @@ class Ledger:
                 self.record.silences.pop(id_, None)
             recent = last and last.told and now.time - last.told < RETURN_WITHIN
             returns = last.returns + 1 if last and recent else 0
-            entry = Entry(problem=problem, source=source, relation=trouble.relation)
+            entry = LedgerEntry(problem=problem, source=source, relation=trouble.relation)
             entry.returns = returns
             self.record.entries[id_] = entry
             self._entered[id_] = now.seconds
@@ -241,12 +249,12 @@ class Ledger:
             self._turn(id_, now)
         entry.problem, entry.source, entry.relation = problem, source, trouble.relation
 
-    def _leave(self, entry: Entry, now: Moment) -> None:
+    def _leave(self, entry: LedgerEntry, now: ClockReading) -> None:
         if entry.problem.ended is None:
-            entry.problem = replace(entry.problem, ended=stamp(now.time))
+            entry.problem = replace(entry.problem, ended=to_rfc3339(now.time))
             self._turn(entry.problem.id, now)
 
-    def _turn(self, id_: str, now: Moment) -> None:
+    def _turn(self, id_: str, now: ClockReading) -> None:
         self._turned[id_] = now.seconds
         self.changed = True
 
@@ -256,7 +264,7 @@ class Ledger:
         self._turned.pop(id_, None)
         self.changed = True
 
-    def _news(self, now: Moment) -> Iterator[tuple[str, Problem]]:
+    def _news(self, now: ClockReading) -> Iterator[tuple[str, Problem]]:
         for id_, entry in list(self.record.entries.items()):
             outcome = self._due(entry, now)
             if not outcome:
@@ -267,7 +275,7 @@ class Ledger:
             entry.told, self.changed = now.time, True
             if outcome != ENDED:
                 entry.told_cause, entry.told_kind = entry.problem.cause, entry.problem.kind
-                entry.told_as_warning = entry.relation is Relation.NONE
+                entry.told_as_warning = entry.relation is TroubleRelation.NONE
             else:
                 entry.problem = replace(
                     entry.problem, cause=entry.told_cause or entry.problem.cause
@@ -276,7 +284,7 @@ class Ledger:
                 self.record.past = [*self.record.past, entry][-ENDED_KEPT:]
             yield outcome, self._shown(entry.problem)
 
-    def _due(self, entry: Entry, now: Moment) -> str:
+    def _due(self, entry: LedgerEntry, now: ClockReading) -> str:
         """Return the outcome to announce now, if any."""
         id_ = entry.problem.id
         if entry.problem.ended:
@@ -288,19 +296,19 @@ class Ledger:
             return ""
         if entry.told is None:
             age = now.seconds - self._entered.get(id_, self._start.seconds)
-            symptom = entry.relation is Relation.SYMPTOM
+            symptom = entry.relation is TroubleRelation.SYMPTOM
             return BEGAN if age >= (SYMPTOM_SETTLE_SECONDS if symptom else SETTLE_SECONDS) else ""
         if self._is_worse(entry, now):
             return BEGAN
         return LASTS if abs(now.time - entry.told) >= REMIND_AFTER else ""
 
-    def _is_worse(self, entry: Entry, now: Moment) -> bool:
+    def _is_worse(self, entry: LedgerEntry, now: ClockReading) -> bool:
         """Whether a warning has come true, or a site that still ran is down now."""
         if entry.problem.kind == CRASH and entry.told_kind not in ("", CRASH):
             seen = self._seen.get((CRASH, entry.problem.subject), now)
             return now.seconds - seen.seconds >= SYMPTOM_SETTLE_SECONDS
-        return entry.told_as_warning and entry.relation is Relation.CAUSE
+        return entry.told_as_warning and entry.relation is TroubleRelation.CAUSE
 
     def _shown(self, problem: Problem) -> Problem:
         until = self.record.silences.get(problem.id)
-        return problem if until is None else replace(problem, silenced_until=stamp(until))
+        return problem if until is None else replace(problem, silenced_until=to_rfc3339(until))

@@ -9,8 +9,8 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from ood.common.background import BackgroundService
-from ood.common.clock import Periodic
-from ood.common.speed import watch_clock
+from ood.common.clock import PeriodicCall
+from ood.common.speed import monitoring_clock
 from ood.errors import UnavailableError
 from ood.model.monitoring.problems import Trouble
 
@@ -18,7 +18,7 @@ HANG_SECONDS = 60.0
 """A look that takes longer hangs, as on a dead network disk."""
 
 
-class Probe(BackgroundService):
+class PeriodicProbe(BackgroundService):
     """Runs a check periodically, never two at once; called as a source, it returns the last result.
 
     :param clock: the real clock.
@@ -33,7 +33,7 @@ class Probe(BackgroundService):
         super().__init__()
         self._clock = clock
         self._look = look
-        self._periodic = Periodic(watch_clock(clock), seconds, self._begin)
+        self._periodic = PeriodicCall(monitoring_clock(clock), seconds, self._begin)
         self._began: float | None = None
         self._found: tuple[Trouble, ...] | None = None
         self._error = ""

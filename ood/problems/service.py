@@ -19,10 +19,10 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.common.atomic import replace_file
-from ood.common.clock import Periodic, wall_time
+from ood.common.clock import PeriodicCall, wall_time
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
-from ood.common.speed import watch_clock
-from ood.errors import NotFoundError, without_logins
+from ood.common.speed import monitoring_clock
+from ood.errors import NotFoundError, mask_credentials
 from ood.events import EventBus
 from ood.interfaces.problems import IProblems
 from ood.model.monitoring.problems import (
@@ -31,12 +31,12 @@ from ood.model.monitoring.problems import (
     LASTS,
     Problem,
     ProblemList,
-    Relation,
-    Source,
+    ProblemSource,
     Trouble,
+    TroubleRelation,
 )
-from ood.problems.ledger import Ledger, Moment, Record
-from ood.problems.wording import display_name, resolved
+from ood.problems.ledger import ClockReading, LedgerRecord, ProblemLedger
+from ood.problems.wording import display_name, resolution_text
 
 LOOK_SECONDS = 5.0
 """Interval between looks at the sources: a small part of the two minutes to an announcement."""
@@ -49,7 +49,7 @@ _PREFIXES = {BEGAN: "", LASTS: "Still unresolved: "}
 
 
 @implementer(IProblems)
-class Problems(MultiService):
+class ProblemService(MultiService):
     """:param path: keeps the list between runs.
     :param at_rest: whether an app is meant not to work now, so that no symptom of it begins.
     :param closed: how the admin has put an app out of service, to follow its name; or empty.
@@ -71,19 +71,19 @@ class Problems(MultiService):
         temporary: Container[str] = (),
     ) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
-        self.clock = watch_clock(clock)
+        self.clock = monitoring_clock(clock)
         self._path = path
         self._events = events
         self._now = now
         self._closed, self._temporary = closed, temporary
-        record = RecordFile(path, Record, LIST_BYTES_MAX).record
-        self._ledger = Ledger(record, self._moment(), socket.gethostname(), at_rest)
-        self._sources: dict[str, Source] = {}
+        record = RecordFile(path, LedgerRecord, LIST_BYTES_MAX).record
+        self._ledger = ProblemLedger(record, self._moment(), socket.gethostname(), at_rest)
+        self._sources: dict[str, ProblemSource] = {}
         self._failing: set[str] = set()
-        self._periodic = Periodic(self.clock, LOOK_SECONDS, self._compare)
+        self._periodic = PeriodicCall(self.clock, LOOK_SECONDS, self._compare)
         self._index()
 
-    def add(self, name: str, source: Source) -> None:
+    def add(self, name: str, source: ProblemSource) -> None:
         """Add a source. One that is a service starts and stops with the list.
 
         :param name: what it watches, to follow "ood can't check". It is stored with the source's
@@ -104,12 +104,12 @@ class Problems(MultiService):
         stopped: Deferred[None] = super().stopService()  # type: ignore[no-untyped-call]
         return stopped
 
-    def look(self) -> ProblemList:
+    def refresh(self) -> ProblemList:
         if self.running:
             self._compare()
         return ProblemList(problems=self._lasting, ended=tuple(self._ledger.ended()))
 
-    def lasting(self) -> tuple[Problem, ...]:
+    def unresolved(self) -> tuple[Problem, ...]:
         return self._lasting
 
     def announced(self) -> list[Problem]:
@@ -133,8 +133,8 @@ class Problems(MultiService):
         self._save()
         return silenced
 
-    def _moment(self) -> Moment:
-        return Moment(self.clock.seconds(), self._now())
+    def _moment(self) -> ClockReading:
+        return ClockReading(self.clock.seconds(), self._now())
 
     def _compare(self) -> None:
         failures: list[Trouble] = []
@@ -155,11 +155,11 @@ class Problems(MultiService):
         """Announce a resolved problem, with a caveat if its apps are out of service."""
         states = [self._closed(app) for app in problem.apps]
         if not states or not all(states):
-            return resolved(problem)
+            return resolution_text(problem)
         why = (
             f"{problem.apps[0]} {states[0]}" if len(states) == 1 else "the apps are out of service"
         )
-        return resolved(problem, why)
+        return resolution_text(problem, why)
 
     def _ask(self, name: str, failures: list[Trouble]) -> list[Trouble] | None:
         try:
@@ -167,7 +167,7 @@ class Problems(MultiService):
             troubles = (
                 None
                 if found is None
-                else [_printable(trouble) for trouble in found if not self._is_wanted(trouble)]
+                else [_printable(trouble) for trouble in found if not self._is_expected(trouble)]
             )
         except Exception as error:
             if name not in self._failing:
@@ -186,14 +186,14 @@ class Problems(MultiService):
         self._failing.discard(name)
         return troubles
 
-    def _is_wanted(self, trouble: Trouble) -> bool:
+    def _is_expected(self, trouble: Trouble) -> bool:
         """Whether it only says that an app doesn't work, which is temporary or out of service."""
         if trouble.subject in self._temporary:
             return True
-        return trouble.relation is Relation.SYMPTOM and bool(self._closed(trouble.subject))
+        return trouble.relation is TroubleRelation.SYMPTOM and bool(self._closed(trouble.subject))
 
     def _index(self) -> None:
-        self._lasting = tuple(self._ledger.lasting())
+        self._lasting = tuple(self._ledger.unresolved())
         self._by_app: dict[str, list[Problem]] = {}
         for problem in self._lasting:
             for app in problem.apps:
@@ -211,7 +211,7 @@ class Problems(MultiService):
 
 def _printable(trouble: Trouble) -> Trouble:
     """Return a trouble whose cause is one bounded line, without passwords or control codes."""
-    cause = without_logins(trouble.cause)[:CAUSE_LENGTH_MAX]
+    cause = mask_credentials(trouble.cause)[:CAUSE_LENGTH_MAX]
     if not cause.isprintable():
         cause = "".join(letter if letter.isprintable() else " " for letter in cause)
     return msgspec.structs.replace(trouble, cause=cause)

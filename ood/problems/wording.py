@@ -26,7 +26,7 @@ def display_name(stored: str) -> str:
     return re.sub(r"\w+", lambda word: _TERMS.get(word[0], word[0]), stored)
 
 
-def resolved(problem: Problem, caveat: str = "") -> str:
+def resolution_text(problem: Problem, caveat: str = "") -> str:
     """Announce the end of a problem. The first sentence becomes the subject of the email.
 
     It doesn't claim that the subject works: that may have other problems, or have been removed.

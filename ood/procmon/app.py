@@ -14,26 +14,26 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from ood.common.waiting import Obstacle
+from ood.common.waiting import UnavailableReason
 from ood.errors import OodError, WorkerError
 from ood.interfaces import IApp
 from ood.model.death import DeathList
 from ood.model.deployment.verification import Verification
-from ood.model.document import App, Document, urls
+from ood.model.document import App, Document, app_urls
 from ood.model.status import AppStatus
 from ood.procmon.baseapp import RUNTIME_KEYS, BaseApp
 from ood.procmon.context import MonitorContext
-from ood.procmon.core.join import Hosts
+from ood.procmon.core.join import RoutingConfig
 from ood.procmon.endpoints.extras import ExtraPorts
 from ood.procmon.jobs.app import JobApp
-from ood.procmon.jobs.tasks import Task, Tasks
+from ood.procmon.jobs.tasks import AppTasks, Task
 from ood.procmon.leftovers import OLD_PROCESSES
 from ood.procmon.report import app_status
-from ood.procmon.rolling.restart import Restart, start_seconds
-from ood.procmon.rolling.trust import Trust
-from ood.procmon.watch import Watch, watch_key
+from ood.procmon.rolling.restart import RollingRestart, start_timeout_seconds
+from ood.procmon.rolling.trust import ProvenSettings
+from ood.procmon.watch import AppFileWatcher, watch_key
 from ood.procmon.workers.launcher import Launcher
-from ood.procmon.workers.slot import Slot, Spare
+from ood.procmon.workers.slot import Slot, SpareWorker
 from ood.procmon.workers.worker import Worker
 
 
@@ -90,7 +90,7 @@ class NodeApp(BaseApp):
         context: MonitorContext,
         name: str,
         settings: App,
-        hosts: Hosts,
+        hosts: RoutingConfig,
         when_gone: Callable[[], None] = lambda: None,
         *,
         dependencies: Callable[[], list[str]] = list,
@@ -99,18 +99,18 @@ class NodeApp(BaseApp):
     ) -> None:
         super().__init__(context, name, settings, hosts, when_gone, task=task)
         self.launcher = Launcher(self, parent)
-        self.tasks = Tasks(self, self._create_task)
+        self.tasks = AppTasks(self, self._create_task)
         self.slots: dict[int, Slot] = {}
-        self.spare = Spare(self.launcher)
+        self.spare = SpareWorker(self.launcher)
         self.extra_ports = ExtraPorts(context.reactor, context.clock, self.pool.on_port, self.log)
         self.work: tuple[str, ...] = ()
         self.restarting = False
-        self.rolling: Restart | None = None
+        self.rolling: RollingRestart | None = None
         self._requests: dict[Deferred[None], _RestartRequest] = {}
         self._replacements: dict[Worker, str] = {}
-        self._trust = Trust(self, self.slots)
+        self._trust = ProvenSettings(self, self.slots)
         self._dependencies = dependencies
-        self._watch: Watch | None = None
+        self._watch: AppFileWatcher | None = None
         self._urls: tuple[str, ...] = ()
         self._keeping_spare = False
 
@@ -152,8 +152,8 @@ class NodeApp(BaseApp):
 
     # -- the wanted state
 
-    def converge(self, document: Document, hosts: Hosts) -> None:
-        self._urls = urls(self.name, document, os.getuid() == 0)
+    def converge(self, document: Document, hosts: RoutingConfig) -> None:
+        self._urls = app_urls(self.name, document, os.getuid() == 0)
         first = not self._converged
         self.tasks.converge(document.apps[self.name])
         super().converge(document, hosts)
@@ -187,7 +187,7 @@ class NodeApp(BaseApp):
         if self.asleep:
             self.resize(1, reason)
 
-    def _reconfigure(self, settings: App, hosts: Hosts) -> None:
+    def _reconfigure(self, settings: App, hosts: RoutingConfig) -> None:
         self._reconcile(settings, hosts)
         if not settings.running and self.rolling is not None:
             self.rolling.stop("the app was stopped")
@@ -195,9 +195,11 @@ class NodeApp(BaseApp):
             self._watch.stop()
             self._watch = None
         if self._watch is None and watch_key(settings) is not None:
-            self._watch = Watch(self, lambda: self.roll(coalesce=False, cause="watch"))
+            self._watch = AppFileWatcher(
+                self, lambda: self.rolling_restart(coalesce=False, cause="watch")
+            )
 
-    def _reconcile(self, settings: App, hosts: Hosts) -> None:
+    def _reconcile(self, settings: App, hosts: RoutingConfig) -> None:
         """Start or stop workers to reach the desired number.
 
         The highest numbers go first, because apps often give number 0 the tasks that only one
@@ -292,7 +294,7 @@ class NodeApp(BaseApp):
             hint = f"start it: ood start {quote(self.name)}"
             return fail(WorkerError(f"{self.name} is stopped", hint))
         if not self.asleep:
-            return self.roll(candidate, verification=verification)
+            return self.rolling_restart(candidate, verification=verification)
         if candidate is not None:
             return self._wake_with(candidate, verification)
         self.tasks.restart(self.settings)
@@ -308,9 +310,9 @@ class NodeApp(BaseApp):
                 slot.fill()
             return failure
 
-        return self.roll(candidate, verification=verification).addErrback(failed)
+        return self.rolling_restart(candidate, verification=verification).addErrback(failed)
 
-    def roll(
+    def rolling_restart(
         self,
         candidate: App | None = None,
         *,
@@ -370,7 +372,7 @@ class NodeApp(BaseApp):
         try:
             self._check_running()
             trusted = self._trust.covers(target)
-            self.rolling = Restart(
+            self.rolling = RollingRestart(
                 self.launcher, self.slots, target, trusted=trusted, verification=oldest.verification
             )
             self._trust.remember(await self.rolling.run())
@@ -417,7 +419,7 @@ class NodeApp(BaseApp):
         if slot is None or slot.worker is not worker or not slot.is_online:
             return  # it has been replaced already
         self.log(why)
-        self.rolling = Restart(self.launcher, self.slots, slot.settings(), trusted=True)
+        self.rolling = RollingRestart(self.launcher, self.slots, slot.settings(), trusted=True)
         try:
             await self.rolling.run_one(slot)
         except OodError as error:
@@ -439,7 +441,7 @@ class NodeApp(BaseApp):
                 self.publish("recovered", f"{self.name} is responding again")
         self.pool.asleep = self.asleep
         if self.asleep:
-            self.pool.waking_seconds = start_seconds(self.settings)
+            self.pool.waking_seconds = start_timeout_seconds(self.settings)
         elif self.is_online:
             self.pool.waking_seconds = 0
         self.pool.changed()
@@ -463,9 +465,9 @@ class NodeApp(BaseApp):
             servers = endpoint.servers
             ports |= {server.port for server in servers.additional()} | (servers.ports() & opened)
         if ports:  # on a neighbour's port, root's listener would get that site's visitors
-            ports -= self.context.confiner.ports.of_other_workers(self.name)
+            ports -= self.context.sandboxer.ports.of_other_workers(self.name)
         self.extra_ports.update(sorted(ports), privileged=self.privileged(), public=opened)
-        self.context.confiner.ports.set_additional(self.key, self.extra_ports.ports - opened)
+        self.context.sandboxer.ports.set_additional(self.key, self.extra_ports.ports - opened)
 
     def _keep_spare(self) -> None:
         if self._keeping_spare:
@@ -485,17 +487,17 @@ class NodeApp(BaseApp):
         self._stop_tracing()
         self.servers.close()
         self.extra_ports.close()
-        self.context.confiner.ports.set_additional(self.key, frozenset())
+        self.context.sandboxer.ports.set_additional(self.key, frozenset())
         if self.gone:
             self.launcher.close()
             self._when_gone()
 
-    def _obstacle(self) -> Obstacle | None:
+    def _obstacle(self) -> UnavailableReason | None:
         slots = self.slots.values()
         if not self.settings.running:
-            return Obstacle(f"{self.name} is stopped")
+            return UnavailableReason(f"{self.name} is stopped")
         if not slots or not all(slot.is_unavailable for slot in slots):
             return None
         delays = [slot.restart_delay for slot in slots if slot.restart_delay is not None]
         reason = f"{self.name} isn't running: its worker {next(iter(slots)).reason}"
-        return Obstacle(reason, math.ceil(min(delays)) if delays else 0)
+        return UnavailableReason(reason, math.ceil(min(delays)) if delays else 0)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import RecordList
-from ood.model.death import Resizing
+from ood.model.death import ScalingEvent
 from ood.model.document import App
 
 RESIZINGS_KEPT = 20
 """Changes to keep for ``ood why``."""
 
 
-class AppSize:
+class WorkerCount:
     """The desired number of workers for an app, and its history.
 
     The number survives a restart of the service, so a sleeping app stays asleep.
@@ -23,7 +23,7 @@ class AppSize:
     """
 
     def __init__(self, path: Path, settings: App) -> None:
-        self._kept = RecordList(path, Resizing, RESIZINGS_KEPT)
+        self._kept = RecordList(path, ScalingEvent, RESIZINGS_KEPT)
         self._settings: App | None = None
         self.forget = self._kept.forget
         self.count = max(settings.worker_range()[0], 1)
@@ -63,9 +63,9 @@ class AppSize:
 
     def record(self, before: int, reason: str) -> None:
         """Record why the number changed from ``before``."""
-        now = stamp(wall_time())
-        self._kept.append(Resizing(time=now, workers=self.count, before=before, reason=reason))
+        now = to_rfc3339(wall_time())
+        self._kept.append(ScalingEvent(time=now, workers=self.count, before=before, reason=reason))
 
-    def changes(self) -> tuple[Resizing, ...]:
+    def changes(self) -> tuple[ScalingEvent, ...]:
         """Return the last changes, newest first."""
         return self._kept.newest_first()

@@ -12,31 +12,26 @@ import msgspec
 from twisted.internet.interfaces import IDelayedCall
 
 from ood.common.clock import Condition, wall_time
-from ood.common.waiting import Obstacle, Waiters
+from ood.common.waiting import UnavailableReason, Waiters
 from ood.errors import OodError, Remedy, WorkerError
 from ood.interfaces import Backend
-from ood.model.death import DeathReport, Refusal
+from ood.model.death import DeathReport, SandboxDenial
 from ood.model.document import App, Document
 from ood.model.settings.key import fields_where
-from ood.model.values.node_versions import GUARDED_SINCE
-from ood.net.returned import returned_socket
-from ood.procmon.appsize import AppSize
+from ood.model.values.node_versions import PRELOAD_MAJOR_MIN
+from ood.net.returned import verify_returned_socket
+from ood.procmon.appsize import WorkerCount
 from ood.procmon.context import MonitorContext
 from ood.procmon.core import join
 from ood.procmon.core.advice import AS_WORKER, MORE_TIME
 from ood.procmon.core.causes import NO_PORT
 from ood.procmon.core.ending import Ending
-from ood.procmon.crashes.history import CrashHistory, cause_of
-from ood.procmon.crashes.record import (
-    CrashFacts,
-    Death,
-    describe_seconds,
-    signal_name,
-)
-from ood.procmon.crashes.refusals import Refusals
-from ood.procmon.datafiles import DataFiles
+from ood.procmon.crashes.history import CrashHistory, explain_death
+from ood.procmon.crashes.record import CrashFacts, WorkerDeath, describe_seconds, signal_name
+from ood.procmon.crashes.refusals import SandboxRefusals
+from ood.procmon.datafiles import DataFileDetector
 from ood.procmon.endpoints.joined import JoinedEndpoint
-from ood.procmon.endpoints.joinlistener import directory_name
+from ood.procmon.endpoints.joinlistener import socket_directory_name
 from ood.procmon.endpoints.node_ipc import SharedServers
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.procmon.upgrade import program_key
@@ -91,7 +86,7 @@ class BaseApp(ABC):
         context: MonitorContext,
         name: str,
         settings: App,
-        hosts: join.Hosts,
+        hosts: join.RoutingConfig,
         when_gone: Callable[[], None],
         *,
         task: str = "",
@@ -101,15 +96,15 @@ class BaseApp(ABC):
         self.log_prefix = f"[{task}] " if task else ""
         self.settings = settings
         self.hosts = hosts
-        self.pool = EndpointPool(self._obstacle, self._notify_edge)
+        self.pool = EndpointPool(self._obstacle, self._notify_proxy)
         self.connect = self.pool.connect
         self.servers = SharedServers(self.privileged)
         self.crashes = CrashHistory(name, self._file("deaths"))
-        self.refusals = Refusals(
-            name, self._file("refusals"), context.confiner, context.clock, self._report_refusal
+        self.refusals = SandboxRefusals(
+            name, self._file("refusals"), context.sandboxer, context.clock, self._report_refusal
         )
-        self.size = AppSize(self._file("resizings"), settings)
-        self.data_files = DataFiles(
+        self.size = WorkerCount(self._file("resizings"), settings)
+        self.data_files = DataFileDetector(
             self._file("datafiles"), lambda: self._is_undecided(self.settings), self.log
         )
         self.tracing: IDelayedCall | None = None
@@ -125,14 +120,14 @@ class BaseApp(ABC):
         self._converged = False
 
     def _file(self, directory: str) -> Path:
-        return record_file(self.context.run, directory, self.key)
+        return state_file_path(self.context.run, directory, self.key)
 
     @abstractmethod
     def changed(self) -> None:
         """Update everything that depends on the workers' states and servers."""
 
     @abstractmethod
-    def _obstacle(self) -> Obstacle | None:
+    def _obstacle(self) -> UnavailableReason | None:
         """Return the reason why requests should not wait for a worker, or None."""
 
     def pending_dependencies(self) -> list[str]:
@@ -146,20 +141,20 @@ class BaseApp(ABC):
         name = self.name if self.settings.has_workers else self.key
         return "" if permits is None else permits.awaited(name)
 
-    def converge(self, document: Document, hosts: join.Hosts) -> None:
+    def converge(self, document: Document, hosts: join.RoutingConfig) -> None:
         self.follow(document.apps[self.name], hosts)
 
-    def follow(self, settings: App, hosts: join.Hosts) -> None:
+    def follow(self, settings: App, hosts: join.RoutingConfig) -> None:
         """Apply ``settings``; do nothing if nothing has changed."""
         if not self._converged or (settings, hosts) != (self.settings, self.hosts):
             self._converged = True
             self._reconfigure(settings, hosts)
 
     @abstractmethod
-    def _reconfigure(self, settings: App, hosts: join.Hosts) -> None:
+    def _reconfigure(self, settings: App, hosts: join.RoutingConfig) -> None:
         """Start and stop workers for new settings."""
 
-    def _apply(self, settings: App, hosts: join.Hosts) -> None:
+    def _apply(self, settings: App, hosts: join.RoutingConfig) -> None:
         """Adopt new settings, and clear errors caused by the old ones."""
         if settings != self.settings:
             self.failure = None
@@ -221,12 +216,12 @@ class BaseApp(ABC):
         text = f"worker {instance} of {self.name} is {state}"
         self.publish("worker", text, instance=instance, pid=pid, state=state, **data)
 
-    def _report_refusal(self, refusal: Refusal) -> None:
+    def _report_refusal(self, refusal: SandboxDenial) -> None:
         self.log(f"{refusal.explanation}; see: ood why {quote(self.name)}")
 
     # -- deaths
 
-    def record_death(self, death: Death) -> DeathReport:
+    def record_death(self, death: WorkerDeath) -> DeathReport:
         """Record a death and report it; return the report."""
         report = self.crashes.append(death, self.settings.release or "")
         self.publish(
@@ -267,12 +262,12 @@ class BaseApp(ABC):
         self.failure = error
         self.settling.fail(error)
 
-    def start_failure(self, instance: int, error: OodError) -> Death:
+    def start_failure(self, instance: int, error: OodError) -> WorkerDeath:
         """Return the record of a worker that could not be started."""
         facts = CrashFacts(release=self.settings.release or "", cwd=self.settings.cwd)
         error.name_app(self.name)
         reason = f"could not be started: {error}"
-        return Death(
+        return WorkerDeath(
             wall_time(),
             instance,
             None,
@@ -283,7 +278,7 @@ class BaseApp(ABC):
             spawn_failure=(error.message, error.remedies),
         )
 
-    def error_for(self, death: Death, *, was_online: bool) -> WorkerError:
+    def error_for(self, death: WorkerDeath, *, was_online: bool) -> WorkerError:
         """Return the error to show to the user whose command waited for the worker."""
         if death.spawn_failure is not None:
             reason, advice = death.spawn_failure
@@ -294,18 +289,18 @@ class BaseApp(ABC):
         message = f"{self.name}: {worker} (process {death.pid}) {death.reason}"
         if death.ending is Ending.EXITED:
             # ood's own reasons for ending a worker already contain the time
-            unseen = was_online or not self.settings.is_site
+            unseen = was_online or not self.settings.serves_http
             before = "" if unseen else ", before it responded"
             message += f" after {describe_seconds(death.uptime_seconds)}{before}"
-            if detail := cause_of(self.name, death).detail:
+            if detail := explain_death(self.name, death).detail:
                 message += f": {detail}"
         # Only its own log lines: those of other workers or earlier releases would mislead.
         remedies = [Remedy("see", f"ood why {quote(self.name)}")]
         if death.code is None and death.signal is None and death.ending is Ending.NOT_LISTENING:
-            cause = cause_of(self.name, death)
+            cause = explain_death(self.name, death)
             if cause.kind != NO_PORT:
                 message += f": {cause.detail}"
-            elif not death.other_ports and death.evidence.site.serves:
+            elif not death.other_ports and death.evidence.app_facts.serves:
                 command = MORE_TIME.format(app=self.name)
                 remedies.insert(0, Remedy("if it is just slow to start", command))
             elif not death.other_ports:
@@ -315,19 +310,19 @@ class BaseApp(ABC):
 
     # -- the guard
 
-    def guard_unsupported(self, settings: App) -> bool:
+    def preload_unsupported(self, settings: App) -> bool:
         """Whether the guard is known not to work with ``settings``."""
         node = self.context.runtime.version(settings)
-        if node is not None and node[0] < GUARDED_SINCE:
+        if node is not None and node[0] < PRELOAD_MAJOR_MIN:
             return True
         return self._unsupported is not None and not needs_new_workers(self._unsupported, settings)
 
-    def guard_failed(self, settings: App, why: str) -> bool:
+    def preload_failed(self, settings: App, why: str) -> bool:
         """Record that the guard fails in this app's Node; return whether there is a fallback."""
         if self.settings.handoff == "guard":
             self.log(f"the preload module doesn't work here ({why}), but handoff is set to guard")
             return False
-        if not self.guard_unsupported(settings):
+        if not self.preload_unsupported(settings):
             self._unsupported = settings
             self.log(
                 f"the preload module doesn't work here ({why}); using the Node.js cluster channel "
@@ -337,21 +332,21 @@ class BaseApp(ABC):
 
     # -- connections
 
-    def _notify_edge(self) -> None:
-        if self.context.edge is not None:
-            self.context.edge.workers_changed(self.name)
+    def _notify_proxy(self) -> None:
+        if self.context.proxy is not None:
+            self.context.proxy.workers_changed(self.name)
 
     def connection_returned(self, sock: socket.socket, recipient: Backend | None) -> None:
         """Pass an idle client connection that a worker returned on to ``recipient``."""
         ports = self.context.public_ports | {self.settings.port}
-        returned = returned_socket(sock, ports)
-        edge = self.context.edge
-        if returned is None or edge is None:
+        returned = verify_returned_socket(sock, ports)
+        proxy = self.context.proxy
+        if returned is None or proxy is None:
             sock.close()
             return
         returned.preferred_worker = recipient
-        edge.adopt(self.name, returned)
+        proxy.adopt(self.name, returned)
 
 
-def record_file(run: Path, directory: str, key: str) -> Path:
-    return run / directory / f"{directory_name(key.replace('/', '+'), 0)}.json"
+def state_file_path(run: Path, directory: str, key: str) -> Path:
+    return run / directory / f"{socket_directory_name(key.replace('/', '+'), 0)}.json"

@@ -18,21 +18,21 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.common.background import Background, deferred, to_the_end
+from ood.common.background import Background, deferred, run_shielded
 from ood.common.clock import Condition
-from ood.common.lines import Lines, TooLongError
-from ood.common.paths import socket_address
+from ood.common.lines import LineSplitter, TooLongError
+from ood.common.paths import short_socket_address
 from ood.errors import OodError
-from ood.interfaces import ICommands
-from ood.model.apps.run_protocol import SIGNALLED, CommandEnd, CommandOrder
+from ood.interfaces import IRunningCommands
+from ood.model.apps.run_protocol import SIGNALLED, RunRequest, RunResult
 from ood.net.accept import Acceptor
 from ood.net.fdchannel import FdChannel, close_all
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.context import MonitorContext
-from ood.procmon.endpoints.joinlistener import listen, peer
+from ood.procmon.endpoints.joinlistener import listen_unix, peer_credentials
 from ood.procmon.workers.launcher import Launcher
-from ood.system.memoryguard import Consumer
-from ood.system.process import RootProcess, Streams
+from ood.system.memoryguard import MemoryConsumer
+from ood.system.process import RootProcess, StandardStreams
 from ood.system.processtree import ProcessTree
 
 ORDER_BYTES_MAX = 2 << 20
@@ -46,8 +46,8 @@ Prepare = Callable[[str], Awaitable[BaseApp]]
 """``prepare(name)`` returns an app when its Node and data are in place."""
 
 
-@implementer(ICommands)
-class Commands(Service):
+@implementer(IRunningCommands)
+class CommandService(Service):
     """:param path: the socket, in a directory of its own.
     :param busy_releases: returns the releases in which an app's jobs run.
     """
@@ -75,8 +75,8 @@ class Commands(Service):
         try:
             self._path.parent.mkdir(mode=0o700, exist_ok=True)
             self._path.unlink(missing_ok=True)
-            with socket_address(self._path) as address:
-                sock = listen(Path(address))
+            with short_socket_address(self._path) as address:
+                sock = listen_unix(Path(address))
         except OSError as error:  # sites must start on a full disk, too
             self.log.warn("ood run can't be used: {error}", error=error)
             return
@@ -87,7 +87,7 @@ class Commands(Service):
         if self._acceptor is not None:
             self._acceptor.close()
         for session in self._sessions:
-            session.outcome = CommandEnd(
+            session.outcome = RunResult(
                 error="the command was stopped because ood is shutting down"
             )
         return self._background.stop()
@@ -116,7 +116,7 @@ class Commands(Service):
     # -- clients
 
     def _accepted(self, sock: socket.socket) -> None:
-        if peer(sock)[1] not in {0, os.getuid()}:
+        if peer_credentials(sock)[1] not in {0, os.getuid()}:
             sock.close()
             return
         self._background.run("a command", self._serve(_Session(self._context, sock)))
@@ -141,16 +141,16 @@ class _Session:
         self._clock = context.clock
         self._changes = Condition(context.clock)
         self._channel = FdChannel(context.reactor, context.clock, sock, self._received, self._lost)
-        self._lines = Lines(ORDER_BYTES_MAX)
-        self._order: CommandOrder | None = None
+        self._lines = LineSplitter(ORDER_BYTES_MAX)
+        self._order: RunRequest | None = None
         self._descriptors: list[int] = []
         self._root = RootProcess()
         self._root.changed = self._changes.notify
         self.app = self.release = ""
-        self.outcome: CommandEnd | None = None
+        self.outcome: RunResult | None = None
 
     def end(self, why: str) -> None:
-        self.outcome = self.outcome or CommandEnd(error=why)
+        self.outcome = self.outcome or RunResult(error=why)
         self._changes.notify()
 
     async def run(self, prepare: Prepare) -> None:
@@ -162,18 +162,18 @@ class _Session:
                 if self.outcome is None:  # else it was cancelled meanwhile
                     await self._execute(app, self._order)
         except OodError as error:
-            self.outcome = CommandEnd(error=error.message, hint=error.hint)
+            self.outcome = RunResult(error=error.message, hint=error.hint)
         finally:
             self._close_descriptors()
-            failed = CommandEnd(error="the command failed", hint="see the service's log")
+            failed = RunResult(error="the command failed", hint="see the service's log")
             self._channel.send(msgspec.json.encode(self.outcome or failed) + b"\n")
             self._channel.close()
 
-    async def _execute(self, app: BaseApp, order: CommandOrder) -> None:
+    async def _execute(self, app: BaseApp, order: RunRequest) -> None:
         stdin, stdout, stderr = self._descriptors[:3]
-        root, streams = self._root, Streams(stdin, stdout, stderr, order.terminal)
+        root, streams = self._root, StandardStreams(stdin, stdout, stderr, order.terminal)
         tree = Launcher(app).start_command(order.arguments, order.env, root, streams)
-        consumer = Consumer(app.name, tree, app.settings.memory_limit)
+        consumer = MemoryConsumer(app.name, tree, app.settings.memory_limit)
         app.context.memory.consumers.add(consumer)
         try:
             self._close_descriptors()
@@ -182,10 +182,10 @@ class _Session:
             status = SIGNALLED + root.signal if root.signal else root.code or 0
             why = (consumer.killed or consumer.killed_by_kernel()) if status else None
             error, hint = (f"the command was killed: {why.text}", why.advice) if why else ("", "")
-            self.outcome = self.outcome or CommandEnd(status=status, error=error, hint=hint)
+            self.outcome = self.outcome or RunResult(status=status, error=error, hint=hint)
         finally:
             app.context.memory.consumers.discard(consumer)
-            await to_the_end(self._end_processes(tree))
+            await run_shielded(self._end_processes(tree))
 
     async def _end_processes(self, tree: ProcessTree) -> None:
         deadline = self._clock.seconds() + STOP_SECONDS
@@ -212,7 +212,7 @@ class _Session:
             self.end(f"the request is invalid: {error}")
 
     def _take_order(self, line: bytes) -> None:
-        order = msgspec.json.decode(line, type=CommandOrder)  # noqa: TID251 - ood's own client
+        order = msgspec.json.decode(line, type=RunRequest)  # noqa: TID251 - ood's own client
         if len(self._descriptors) != 3 or not order.arguments:
             raise msgspec.DecodeError("it needs a command and three descriptors")
         self._order = order

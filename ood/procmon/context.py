@@ -15,18 +15,18 @@ from ood.analyzer.service import Analyzer
 from ood.common.background import Background
 from ood.detect.facts import Facts
 from ood.events import EventBus
-from ood.interfaces import IEdge
+from ood.interfaces import IProxy
 from ood.model.document import App
-from ood.procmon.crashes.stacks import Stacks
+from ood.procmon.crashes.stacks import StackInspector
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.logs import Logs
-from ood.procmon.permits import Permits
+from ood.procmon.permits import StartPermits
 from ood.procmon.upgrade import InheritedWorkers
 from ood.system.command import NodeRuntime
-from ood.system.confinement.confiner import Confiner
-from ood.system.machine import Machine, OomKills, machine
-from ood.system.memoryguard import MemoryGuard
-from ood.system.resources import Resources, Versions
+from ood.system.confinement.confiner import Sandboxer
+from ood.system.machine import FreeResources, KernelOomCounter, free_resources
+from ood.system.memoryguard import OomKiller
+from ood.system.resources import AppVersionCache, ResourceSampler
 from ood.traffic.traffic import Traffic
 
 
@@ -37,7 +37,7 @@ class MonitorContext:
     :ivar reactor: starts processes and watches descriptors.
     :ivar run: the directory of sockets and of the guard's copy.
     :ivar store: holds the descriptors that workers need to outlive this service.
-    :ivar confiner: decides what confined apps may do.
+    :ivar sandboxer: decides what confined apps may do.
     :ivar inherited_workers: workers that the previous service left running.
     :ivar logins: returns the values for placeholders of an app's databases.
     :ivar analyzer: has the facts about apps' source code.
@@ -46,8 +46,8 @@ class MonitorContext:
     :ivar between_workers: called with an app, the settings of a worker that has ended and of the
         one that is about to take its place, and whether the app has no others.
     :ivar inherited: the service's own environment.
-    :ivar guard: path of the guard's entry file, once it is installed.
-    :ivar edge: the proxy, once it is set.
+    :ivar preload_path: path of the guard's entry file, once it is installed.
+    :ivar proxy: the proxy, once it is set.
     :ivar permits: None on a standalone machine.
     :ivar public_ports: ports for clients' connections.
     :ivar taken_ports: ports that workers listen on.
@@ -61,9 +61,9 @@ class MonitorContext:
     store: FdStore
     traffic: Traffic
     runtime: NodeRuntime
-    memory: MemoryGuard
+    memory: OomKiller
     events: EventBus
-    confiner: Confiner
+    sandboxer: Sandboxer
     inherited_workers: InheritedWorkers
     logins: Callable[[str], Mapping[str, str]]
     analyzer: Analyzer
@@ -71,20 +71,20 @@ class MonitorContext:
     has_other_owner: Callable[[str, App], bool]
     between_workers: Callable[[str, App, App, bool], Awaitable[None]]
     inherited: Mapping[str, str] = field(default_factory=lambda: os.environ)
-    guard: str = ""
-    edge: IEdge | None = None
-    permits: Permits | None = None
+    preload_path: str = ""
+    proxy: IProxy | None = None
+    permits: StartPermits | None = None
     public_ports: frozenset[int] = frozenset()
     taken_ports: set[int] = field(default_factory=set)
-    machine: Callable[[], Machine] = machine
+    machine: Callable[[], FreeResources] = machine
     rng: random.Random = field(default_factory=random.Random)
 
     def __post_init__(self) -> None:
         self.background = Background()
-        self.resources = Resources(self.clock)
-        self.versions = Versions()
-        self.stacks = Stacks(self.reactor, self.clock)
-        self.oom = OomKills()
+        self.resources = ResourceSampler(self.clock)
+        self.versions = AppVersionCache()
+        self.stacks = StackInspector(self.reactor, self.clock)
+        self.oom = KernelOomCounter()
 
     def facts(self, name: str, app: App) -> Facts:
         """Return an app's facts without delaying a restart; find missing ones for the next time."""

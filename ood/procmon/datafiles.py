@@ -15,7 +15,7 @@ import msgspec
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.model.document import App
 from ood.procmon.core.fileuse import PATHS_MAX, FileUse
-from ood.procmon.crashes.evidence import read_file
+from ood.procmon.crashes.evidence import read_worker_file
 
 REPORT_PREFIX = "files-"
 REPORT_BYTES_MAX = 2 << 20
@@ -25,18 +25,18 @@ CLEARED_MAX = 4 * PATHS_MAX
 UNWATCHED = "ood can't see which files its worker writes"
 
 
-def report_path(directory: Path, token: str) -> Path:
+def file_report_path(directory: Path, token: str) -> Path:
     return directory / (REPORT_PREFIX + hashlib.sha256(token.encode()).hexdigest()[:16])
 
 
-def remove_reports(directory: Path) -> None:
+def remove_file_reports(directory: Path) -> None:
     """Remove the reports of workers whose end ood hasn't seen, as after a power failure."""
     with suppress(OSError):
         for path in directory.glob(f"{REPORT_PREFIX}*"):
             path.unlink()
 
 
-class FileReport:
+class FileUseReport:
     """The report of one worker.
 
     :ivar has_served: whether the worker has been given requests.
@@ -53,11 +53,11 @@ class FileReport:
         self._offset = 0
 
     def refresh(self) -> None:
-        data = read_file(self.path, REPORT_BYTES_MAX - self._offset, self._offset)
+        data = read_worker_file(self.path, REPORT_BYTES_MAX - self._offset, self._offset)
         self._offset += self.use.feed(data)
 
 
-class Findings(msgspec.Struct, frozen=True):
+class DataFileFindings(msgspec.Struct, frozen=True):
     """:ivar release: the one in which ``store`` was found.
     :ivar at_startup: whether the app loads it when it starts.
     :ivar cleared: suspects that a worker's exit has not shown to be stores.
@@ -69,7 +69,7 @@ class Findings(msgspec.Struct, frozen=True):
     cleared: tuple[str, ...] = ()
 
 
-class DataFiles:
+class DataFileDetector:
     """What an app's workers have done with their files.
 
     :param path: keeps the findings between services.
@@ -79,10 +79,10 @@ class DataFiles:
     def __init__(
         self, path: Path, is_enforced: Callable[[], bool], log: Callable[[str], None]
     ) -> None:
-        self._kept = RecordFile(path, Findings, LIST_BYTES_MAX)
+        self._kept = RecordFile(path, DataFileFindings, LIST_BYTES_MAX)
         self._is_enforced = is_enforced
         self._log = log
-        self._reports: list[FileReport] = []  # oldest first
+        self._reports: list[FileUseReport] = []  # oldest first
         self.add = self._reports.append
         self.forget = self._kept.forget
 
@@ -99,7 +99,7 @@ class DataFiles:
     def _has_unwatched(self) -> bool:
         return any(report.has_served and not report.use.is_watched for report in self._reports)
 
-    def is_suspect(self, report: FileReport) -> bool:
+    def is_suspect(self, report: FileUseReport) -> bool:
         """Whether only a worker's exit can show that it has no store."""
         return self._is_enforced() and not report.use.suspects() <= {*self._kept.record.cleared}
 
@@ -117,7 +117,7 @@ class DataFiles:
                 self._found(store, report)
                 return
 
-    def _found(self, store: str, witness: FileReport) -> None:
+    def _found(self, store: str, witness: FileUseReport) -> None:
         at_startup = witness.use.starts_with(store)
         self._kept.change(store=store, release=witness.release, at_startup=at_startup, cleared=())
         if not self._is_enforced():
@@ -127,7 +127,7 @@ class DataFiles:
             missed_changes = report.use.mentions(store) and not report.use.store
             report.is_outdated = missed_changes or not report.has_served
 
-    def ended(self, report: FileReport, *, was_stopped: bool) -> None:
+    def ended(self, report: FileUseReport, *, was_stopped: bool) -> None:
         """Draw the last conclusions from a worker that has exited.
 
         :param was_stopped: whether it had the chance to save its data.

@@ -17,13 +17,13 @@ from ood.model.security.sandbox import (
     ON,
     PENDING,
     SHARED_TEMPORARY,
-    AppConfinement,
-    ConfinementStatus,
+    AppSandboxStatus,
+    SandboxStatus,
 )
 from ood.procmon.workers.worker import Worker
 from ood.system import processes
 from ood.system.confinement import overlayroot, privatetmp
-from ood.system.confinement.confiner import Confiner
+from ood.system.confinement.confiner import Sandboxer
 
 FIXED_AT_START = ("allowRead", "allowWrite", "allowRun")
 """A worker keeps these rights when the setting changes."""
@@ -31,7 +31,7 @@ EXCEPTIONS = (*FIXED_AT_START, "allowConnect", "installEnv")
 _PROC_MOUNT = re.compile(rb"^\S+ /proc proc (\S+)", re.MULTILINE)
 
 
-class Program(Protocol):
+class MonitoredApp(Protocol):
     name: str
     settings: App
 
@@ -39,43 +39,43 @@ class Program(Protocol):
     def all_workers(self) -> Sequence[Worker]: ...
 
 
-def in_force(
-    confiner: Confiner, apps: Iterable[Program], runs_here: Callable[[App], bool]
-) -> ConfinementStatus:
+def collect_sandbox_status(
+    sandboxer: Sandboxer, apps: Iterable[MonitoredApp], runs_here: Callable[[App], bool]
+) -> SandboxStatus:
     """Leave out the confined apps of other machines, whose users and files aren't here."""
     apps = [app for app in apps if runs_here(app.settings) or not app.settings.confine]
     has_clones = any(app.settings.clone_of and app.settings.confine for app in apps)
-    confiner.ports.repair()
-    return ConfinementStatus(
+    sandboxer.ports.repair()
+    return SandboxStatus(
         landlock=landlock.version(),
-        ports_fault=confiner.ports.fault if os.geteuid() == 0 else NOT_ROOT,
-        temporary_fault=privatetmp.fault(),
-        clones_fault=confiner.isolation_fault() if has_clones else "",
-        shares_processors=cgroups.shares_processors(),
+        ports_fault=sandboxer.ports.fault if os.geteuid() == 0 else NOT_ROOT,
+        temporary_fault=privatetmp.unavailable_reason(),
+        clones_fault=sandboxer.isolation_fault() if has_clones else "",
+        shares_processors=cgroups.has_cpu_controller(),
         hides_processes=_hides_processes(),
-        apps=tuple(_of_app(confiner, app) for app in apps),
+        apps=tuple(_of_app(sandboxer, app) for app in apps),
     )
 
 
-def _of_app(confiner: Confiner, app: Program) -> AppConfinement:
+def _of_app(sandboxer: Sandboxer, app: MonitoredApp) -> AppSandboxStatus:
     settings = app.settings
     running = [worker for worker in app.all_workers if not worker.root.exited]
-    state = ON if all(map(_is_confined, running)) else PENDING
+    state = ON if all(map(_is_sandboxed, running)) else PENDING
     in_use = (settings, *(worker.settings for worker in running))
-    return AppConfinement(
+    return AppSandboxStatus(
         name=app.name,
         state=state if settings.confine else OFF,
-        own_user=confiner.occupant(app.name, settings).user is not None,
+        own_user=sandboxer.firewall_subject(app.name, settings).user is not None,
         released=settings.release is not None,
-        sealed=all(confiner.programs(app.name, used) is not None for used in in_use),
+        sealed=all(sandboxer.programs(app.name, used) is not None for used in in_use),
         exceptions=tuple(_exceptions(in_use)),
-        host_temporary=_host_temporary(confiner, app) if settings.confine else SHARED_TEMPORARY,
+        host_temporary=_host_temporary(sandboxer, app) if settings.confine else SHARED_TEMPORARY,
     )
 
 
-def _host_temporary(confiner: Confiner, app: Program) -> tuple[str, ...]:
+def _host_temporary(sandboxer: Sandboxer, app: MonitoredApp) -> tuple[str, ...]:
     try:
-        private = confiner.examiner(app.name, app.settings).rights.private
+        private = sandboxer.examiner(app.name, app.settings).sandbox.private
     except WorkerError:  # its user is gone
         return ()
     return tuple(shared for shared in SHARED_TEMPORARY if shared not in private)
@@ -90,9 +90,13 @@ def _exceptions(in_use: Sequence[App]) -> Iterator[str]:
             yield f"{key} {','.join(values)}"
 
 
-def _is_confined(worker: Worker) -> bool:
+def _is_sandboxed(worker: Worker) -> bool:
     """Whether it was started confined; of that, the kernel shows only no_new_privs and mounts."""
-    if worker.settings.clone_of and not overlayroot.fault() and overlayroot.is_missing(worker.pid):
+    if (
+        worker.settings.clone_of
+        and not overlayroot.unavailable_reason()
+        and overlayroot.is_missing(worker.pid)
+    ):
         return False
     return worker.settings.confine and processes.status_field(worker.pid, "NoNewPrivs") != "0"
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from twisted.internet.defer import Deferred, DeferredList
 
 from ood.common import cgroups
-from ood.common.cgroups import worker_group
+from ood.common.cgroups import worker_cgroup
 from ood.common.clock import Condition
 from ood.model.document import App
 from ood.procmon.context import MonitorContext
@@ -29,7 +29,7 @@ OLD_PROCESSES = "its old processes to exit"
 
 
 @dataclass(frozen=True)
-class Leftover:
+class LeftoverProcess:
     """A process that an earlier ood, or one of its workers, has started.
 
     :ivar marker: file that its guard creates when it notices that ood is gone, and begins to
@@ -41,7 +41,7 @@ class Leftover:
     marker: Path
 
 
-class Leftovers:
+class LeftoverReaper:
     """Ends remaining processes of workers.
 
     :param ended: called when no process of an app is left.
@@ -76,7 +76,7 @@ class Leftovers:
         with suppress(OSError):
             (self._run / FLAG).unlink()
 
-    async def _end(self, name: str, app: App, leftovers: list[Leftover]) -> None:
+    async def _end(self, name: str, app: App, leftovers: list[LeftoverProcess]) -> None:
         pids = ", ".join(str(leftover.process.pid) for leftover in leftovers)
         self._context.logs.notice(
             name, f"ood was killed; stopping leftover processes first (process {pids})"
@@ -104,7 +104,7 @@ class Leftovers:
         )
 
 
-def _root(process: processes.Process, leftovers: list[Leftover]) -> int:
+def _root(process: processes.Process, leftovers: list[LeftoverProcess]) -> int:
     """Return the id of a process's worker: its session leader, or else the process itself."""
     leader = processes.read(process.session)
     if leader is None or any(leftover.process.pid == leader.pid for leftover in leftovers):
@@ -112,19 +112,21 @@ def _root(process: processes.Process, leftovers: list[Leftover]) -> int:
     return process.pid
 
 
-def _find_leftovers(run: Path, inherited: Sequence[SavedWorker]) -> Iterator[Leftover]:
+def _find_leftovers(run: Path, inherited: Sequence[SavedWorker]) -> Iterator[LeftoverProcess]:
     """Yield all processes with the run directory in their environment, except our own.
 
     A worker's child may have left the session, but its environment or control group still names
     ood.
     """
-    table = processes.table()
+    table = processes.read_table()
     own_pids = {
         process.pid for process in processes.family(table, [worker.pid for worker in inherited])
     }
     tokens = {worker.token for worker in inherited}
-    groups = [worker_group(worker.name, worker.token) for worker in inherited]
-    strays = {member: app for app, member in cgroups.strays([group for group in groups if group])}
+    groups = [worker_cgroup(worker.name, worker.token) for worker in inherited]
+    strays = {
+        member: app for app, member in cgroups.stray_processes([group for group in groups if group])
+    }
     pid = os.getpid()
     while pid in table:  # an app may have started this ood
         own_pids.add(pid)
@@ -136,4 +138,6 @@ def _find_leftovers(run: Path, inherited: Sequence[SavedWorker]) -> Iterator[Lef
         is_leftover = env.get("OOD_RUN") == str(run) and env.get("OOD_TOKEN") not in tokens
         if is_leftover or process.pid in strays:
             marker = Path(env.get("OOD_JOIN", run)).parent / f"ending-{process.pid}"
-            yield Leftover(env.get("OOD_APP") or strays.get(process.pid, ""), process, marker)
+            yield LeftoverProcess(
+                env.get("OOD_APP") or strays.get(process.pid, ""), process, marker
+            )

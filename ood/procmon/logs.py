@@ -14,11 +14,11 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.common.background import InThread, Pending
-from ood.common.clock import stamp, wall_time
-from ood.errors import without_logins
+from ood.common.background import InThread, PendingWork
+from ood.common.clock import to_rfc3339, wall_time
+from ood.errors import mask_credentials
 from ood.interfaces import ILogs
-from ood.logfile import TAIL_LINES_MAX, Follower, LogFile, compress, decode, encode, follow
+from ood.logfile import TAIL_LINES_MAX, Follower, LogFile, add_follower, compress, decode, encode
 from ood.model.status import LogLine
 
 RETRY_SECONDS = 1.0
@@ -69,12 +69,12 @@ class Logs(Service):
         self._in_thread = in_thread
         self._now = now
         self._apps: dict[str, _AppLog] = {}
-        self._compressing = Pending()
+        self._compressing = PendingWork()
 
     # -- writing
 
     def lines(self, app: str, instance: int, stream: str, texts: list[str]) -> None:
-        time = stamp(self._now())
+        time = to_rfc3339(self._now())
         entry = self._app(app)
         self._write(app, entry, encode(time, instance, stream, texts), len(texts))
         if entry.followers:
@@ -86,7 +86,7 @@ class Logs(Service):
 
     def notice(self, app: str, text: str) -> None:
         """Write a message from ood to an app's log."""
-        self.lines(app, OWN, "ood", without_logins(text).splitlines() or [""])
+        self.lines(app, OWN, "ood", mask_credentials(text).splitlines() or [""])
 
     def _app(self, app: str) -> _AppLog:
         if app not in self._apps:
@@ -115,7 +115,7 @@ class Logs(Service):
 
     def _loss_notice(self, entry: _AppLog) -> bytes:
         text = f"{entry.lost} lines were lost: {entry.problem}"
-        return encode(stamp(self._now()), OWN, "ood", [text])
+        return encode(to_rfc3339(self._now()), OWN, "ood", [text])
 
     def _notify(self, follower: Follower, lines: list[LogLine]) -> None:
         for line in lines:
@@ -125,7 +125,7 @@ class Logs(Service):
                 self.log.failure("a reader of a log failed")
 
     def _compress(self, path: Path) -> None:
-        _ = self._compressing.wait_for(self._in_thread(compress, path))
+        _ = self._compressing.track(self._in_thread(compress, path))
 
     # -- reading
 
@@ -141,7 +141,7 @@ class Logs(Service):
 
     def follow(self, app: str, callback: Follower) -> Callable[[], None]:
         """Call ``callback`` with each new line; return a function that unsubscribes."""
-        return follow(self._app(app).followers, callback)
+        return add_follower(self._app(app).followers, callback)
 
     def purge(self, app: str) -> Deferred[None]:
         """Remove all logs of an app, including its access log."""

@@ -17,10 +17,10 @@ from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
-from ood.common.atomic import remedy, replace_file
-from ood.common.clock import Condition, Periodic
+from ood.common.atomic import replace_file, write_error_remedy
+from ood.common.clock import Condition, PeriodicCall
 from ood.errors import ConflictError, OodError, StartupError
-from ood.interfaces import IEdge, ReservedRequests
+from ood.interfaces import IProxy, ReservedRequests
 from ood.model.apps.types import CRON, JOB, WORKER
 from ood.model.document import App, Document
 from ood.procmon.app import NodeApp
@@ -28,12 +28,12 @@ from ood.procmon.context import MonitorContext
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.procmon.jobs.app import JobApp
-from ood.procmon.leftovers import OLD_PROCESSES, Leftovers
-from ood.procmon.permits import Permits
+from ood.procmon.leftovers import OLD_PROCESSES, LeftoverReaper
+from ood.procmon.permits import StartPermits
 from ood.procmon.rebalancer import Rebalancer
-from ood.procmon.scaler import Scaler
-from ood.procmon.sleeper import Sleeper
-from ood.procmon.temporary import TemporaryFiles
+from ood.procmon.scaler import Autoscaler
+from ood.procmon.sleeper import IdleScaler
+from ood.procmon.temporary import TmpCleaner
 from ood.procmon.upgrade import SavedWorker
 from ood.procmon.watchdog import Watchdog
 from ood.system.confinement.watch import RulesetWatch
@@ -41,7 +41,7 @@ from ood.system.confinement.watch import RulesetWatch
 Program = NodeApp | JobApp
 STOP_SLACK_SECONDS = 10.0
 """Time allowed beyond the drain and the stop signal, for SIGKILL and reaping."""
-GUARD_ENTRY = "guard.cjs"
+PRELOAD_ENTRY = "guard.cjs"
 """The guard's file that is preloaded; it requires the others."""
 
 
@@ -64,27 +64,27 @@ class ProcessMonitor(Service):
         self.apps: dict[str, Program] = {}
         clock = context.clock
         self._changes = Condition(clock)
-        self._leftovers = Leftovers(context, lambda: self.converge(self._document))
-        self._watchers: tuple[Watchdog | Periodic | RulesetWatch, ...] = (
+        self._leftovers = LeftoverReaper(context, lambda: self.converge(self._document))
+        self._watchers: tuple[Watchdog | PeriodicCall | RulesetWatch, ...] = (
             Watchdog(context, self.long_running),
             Rebalancer(clock, self.long_running),
-            Sleeper(clock, self.long_running),
-            Scaler(clock, self.long_running, context.machine),
-            RulesetWatch(context.reactor, clock, context.confiner.ports.repair),
+            IdleScaler(clock, self.long_running),
+            Autoscaler(clock, self.long_running, context.machine),
+            RulesetWatch(context.reactor, clock, context.sandboxer.ports.repair),
             context.memory,
-            TemporaryFiles(context, lambda: self._document.apps),
+            TmpCleaner(context, lambda: self._document.apps),
         )
 
-    def set_edge(self, edge: IEdge) -> None:
+    def set_proxy(self, proxy: IProxy) -> None:
         """Set the proxy, which takes connections back from workers."""
-        self._context.edge = edge
+        self._context.proxy = proxy
 
-    def set_permits(self, permits: Permits) -> None:
+    def set_permits(self, permits: StartPermits) -> None:
         self._context.permits = permits
 
     def _reserved(self, app: str) -> ReservedRequests:
-        edge = self._context.edge
-        return ReservedRequests() if edge is None else edge.reserved(app)
+        proxy = self._context.proxy
+        return ReservedRequests() if proxy is None else proxy.reserved(app)
 
     def reserved_changed(self) -> None:
         """Send workers the changed list of requests that are for the proxy."""
@@ -105,12 +105,12 @@ class ProcessMonitor(Service):
             reason = f"can't use {run}: {error.strerror}"
             raise StartupError(reason, "make the state directory writable") from None
         inherited = self._context.inherited_workers.workers()
-        self._context.guard = install_guard(run, in_use=bool(inherited))
-        confiner = self._context.confiner
-        confiner.modules = os.path.dirname(self._context.guard)
-        confiner.ports.start(
+        self._context.preload_path = install_preload(run, in_use=bool(inherited))
+        sandboxer = self._context.sandboxer
+        sandboxer.modules = os.path.dirname(self._context.preload_path)
+        sandboxer.ports.start(
             {
-                worker.token: confiner.occupant(worker.name, worker.app, worker.own_port)
+                worker.token: sandboxer.firewall_subject(worker.name, worker.app, worker.own_port)
                 for worker in inherited
             }
         )
@@ -129,7 +129,7 @@ class ProcessMonitor(Service):
         for name, app in self._document.apps.items():
             if app.is_program and self.apps[name].size.begins_asleep(app):
                 self._converge_one(name)  # edges only wake an app that they know to be asleep
-        self._context.store.lead(run)
+        self._context.store.become_current(run)
         self._context.background.run("starting the apps", self._start_each())
 
     async def _start_each(self) -> None:
@@ -179,7 +179,7 @@ class ProcessMonitor(Service):
         self._stopping = False
         if not self.apps:
             self._leftovers.close()
-            self._context.confiner.ports.stop()
+            self._context.sandboxer.ports.stop()
 
     # -- the apps
 
@@ -233,7 +233,7 @@ class ProcessMonitor(Service):
             return  # a command may still save its change, but all apps have to end
         before, self._document = self._document, document
         self._context.public_ports = frozenset(document.settings.ports(root=os.getuid() == 0))
-        self._context.confiner.converge(document)
+        self._context.sandboxer.converge(document)
         self._context.memory.setting = document.settings.memory_reserve
         self._hosts = hosts = HostsByApp(document, self._reserved)
         for name in [*self.apps]:  # an app that changes its type calls this method again
@@ -294,7 +294,7 @@ class ProcessMonitor(Service):
         self._changes.notify()
 
 
-def install_guard(run: Path, *, in_use: bool = False) -> str:
+def install_preload(run: Path, *, in_use: bool = False) -> str:
     """Copy the guard below ``run``; return the path of its entry.
 
     ood may be installed in a directory that other users can't read. Existing files are kept, so
@@ -321,9 +321,9 @@ def install_guard(run: Path, *, in_use: bool = False) -> str:
                 replace_file(target / name, content, mode=0o644, durable=False)
     except OSError as error:
         reason = f"can't write {target}: {error.strerror}"
-        hint = remedy(error, "make the state directory writable")
+        hint = write_error_remedy(error, "make the state directory writable")
         raise StartupError(reason, hint) from None
-    return str(target / GUARD_ENTRY)
+    return str(target / PRELOAD_ENTRY)
 
 
 def _has_content(path: Path, content: bytes) -> bool:

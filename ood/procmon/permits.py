@@ -6,19 +6,21 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Protocol
 
-from ood.common.rights import Right
+from ood.common.rights import ClusterLock
 
 
-class Permits(Protocol):
+class StartPermits(Protocol):
     def awaited(self, name: str) -> str:
         """Return what an app's new processes have to wait for; empty if they may start."""
 
-    async def claim_run(self, name: str, wanted: Callable[[datetime | None], bool]) -> Right | None:
+    async def claim_run(
+        self, name: str, wanted: Callable[[datetime | None], bool]
+    ) -> ClusterLock | None:
         """Wait for the right to run a job, and record the run for all machines.
 
         :param wanted: called with the start of the last run on any machine, once the document is
             known to be current. If it returns False, the result is None.
         """
 
-    def resume_run(self, name: str) -> Right:
+    def resume_run(self, name: str) -> ClusterLock:
         """Return the right for a run that an earlier ood has started."""

@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.procmon.app import NodeApp
-from ood.procmon.core.rebalance import SAMPLE_SECONDS, Load, Rebalance
+from ood.procmon.core.rebalance import SAMPLE_SECONDS, ProcessLoad, RebalancePolicy
 from ood.procmon.endpoints.joined import JoinedEndpoint
 
 
@@ -17,10 +17,10 @@ class _Watched(NamedTuple):
     """An app's processes that accept connections, and their recorded load."""
 
     endpoints: list[JoinedEndpoint]
-    rebalance: Rebalance
+    rebalance: RebalancePolicy
 
 
-class Rebalancer(Periodic):
+class Rebalancer(PeriodicCall):
     def __init__(self, clock: IReactorTime, apps: Callable[[], Iterable[NodeApp]]) -> None:
         self._apps = apps
         super().__init__(clock, SAMPLE_SECONDS, self._check)
@@ -39,12 +39,12 @@ class Rebalancer(Periodic):
             endpoint for endpoint in app.pool.sockets if isinstance(endpoint, JoinedEndpoint)
         ]
         if watched is None or watched.endpoints != endpoints:
-            watched = _Watched(endpoints, Rebalance())
+            watched = _Watched(endpoints, RebalancePolicy())
         for move in watched.rebalance.observe([_load(endpoint) for endpoint in endpoints]):
             endpoints[move.source].shed_load(move.share, endpoints[move.target].backend)
         return watched
 
 
-def _load(endpoint: JoinedEndpoint) -> Load:
+def _load(endpoint: JoinedEndpoint) -> ProcessLoad:
     stats = endpoint.stats
-    return Load(endpoint.requests_per_second(), stats.in_flight, stats.busy)
+    return ProcessLoad(endpoint.requests_per_second(), stats.in_flight, stats.busy)

@@ -137,7 +137,7 @@ def basic_status(app: BaseApp, state: str, wanted: int) -> AppStatus:
         state=state,
         running=settings.running,
         wanted=wanted,
-        port=settings.port if settings.is_site else 0,
+        port=settings.port if settings.serves_http else 0,
         user=name_of(settings.user, settings.group),
         version=app.context.versions.version(settings.cwd),
         cwd=settings.cwd,
@@ -238,7 +238,7 @@ def _memory_advice(app: BaseApp) -> Iterator[Advice]:
 
 def _session_advice(app: BaseApp) -> Iterator[Advice]:
     """Yield advice about lost sessions, which the cookies of visitors reveal."""
-    if app.wanted < 2 or not app.settings.is_site or app.settings.sticky != "off":
+    if app.wanted < 2 or not app.settings.serves_http or app.settings.sticky != "off":
         return
     replaced = [endpoint.stats.sessions for endpoint in app.joined()]
     own, foreign = (sum(counts) for counts in zip((0, 0), *replaced, strict=True))

@@ -6,26 +6,26 @@ from collections.abc import Callable, Iterable
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.procmon.app import NodeApp
-from ood.procmon.core.scaling import SAMPLE_SECONDS, AppLoad, Scaling
+from ood.procmon.core.scaling import SAMPLE_SECONDS, AppLoad, ScalingPolicy
 from ood.procmon.endpoints.joined import JoinedEndpoint
-from ood.system.machine import WORKER_BYTES_MIN, Machine
+from ood.system.machine import WORKER_BYTES_MIN, FreeResources
 
 
-class Scaler(Periodic):
+class Autoscaler(PeriodicCall):
     """:param machine: returns the resources for new workers."""
 
     def __init__(
         self,
         clock: IReactorTime,
         apps: Callable[[], Iterable[NodeApp]],
-        machine: Callable[[], Machine],
+        machine: Callable[[], FreeResources],
     ) -> None:
         self._apps = apps
         self._machine = machine
         super().__init__(clock, SAMPLE_SECONDS, self._check)
-        self._scaling = Scaling()
+        self._scaling = ScalingPolicy()
 
     def _check(self) -> None:
         awake = {app.name: app for app in list(self._apps()) if app.wanted}

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable, Sequence
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.procmon.app import NodeApp
-from ood.procmon.core.join import Work
+from ood.procmon.core.join import ActivityReport
 from ood.procmon.crashes.record import describe_seconds
 from ood.procmon.endpoints.joined import JoinedEndpoint
 
@@ -24,7 +24,7 @@ UNREPORTED = "processes that don't report their activity until they are restarte
 """Assumed work of processes started by an earlier version of ood."""
 
 
-class Sleeper(Periodic):
+class IdleScaler(PeriodicCall):
     """Polls the processes of apps that may sleep for visitors and background work."""
 
     def __init__(self, clock: IReactorTime, apps: Callable[[], Iterable[NodeApp]]) -> None:
@@ -64,7 +64,7 @@ class Sleeper(Periodic):
                 endpoint.ask_work()
 
     def _decide(
-        self, app: NodeApp, joined: Sequence[JoinedEndpoint], reports: Sequence[Work]
+        self, app: NodeApp, joined: Sequence[JoinedEndpoint], reports: Sequence[ActivityReport]
     ) -> float:
         """Put ``app`` to sleep if it is idle; return the seconds until the next check."""
         texts = [text for report in reports for text in report.keeps]

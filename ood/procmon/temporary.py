@@ -6,13 +6,13 @@ import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.errors import OodError
 from ood.model.deployment.release import cache_directory, private_directories
 from ood.model.document import App
 from ood.procmon.context import MonitorContext
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.command import ResolvedCommand
 from ood.system.runner import Runner
 
@@ -23,13 +23,13 @@ REMOVE_SECONDS_MAX = 600.0
 """Timeout for one directory; the rest is removed next time."""
 
 
-def remove_command(directory: str) -> tuple[str, ...]:
+def cleanup_command(directory: str) -> tuple[str, ...]:
     """Return the command that removes files that weren't read or written for a long time."""
     unused = (word for test in ("-atime", "-mtime", "-ctime") for word in (test, f"+{UNUSED_DAYS}"))
     return ("find", directory, "-xdev", "-type", "f", *unused, "-delete")
 
 
-class TemporaryFiles(Periodic):
+class TmpCleaner(PeriodicCall):
     """:param apps: returns the apps by name."""
 
     def __init__(self, context: MonitorContext, apps: Callable[[], Mapping[str, App]]) -> None:
@@ -37,17 +37,17 @@ class TemporaryFiles(Periodic):
             context.background.run("removing old temporary files", self._tidy(apps()))
 
         super().__init__(context.clock, INTERVAL_SECONDS, begin)
-        self._confiner = context.confiner
+        self._sandboxer = context.sandboxer
         self._runner = Runner(context.reactor, context.clock)
 
     async def _tidy(self, apps: Mapping[str, App]) -> None:
         for name, app in apps.items():
-            directories = [*private_directories(self._confiner.apps, name).values()]
+            directories = [*private_directories(self._sandboxer.apps, name).values()]
             with suppress(OodError):  # its user is gone
-                account = find(app.user, app.group)
+                account = find_account(app.user, app.group)
                 directories.append(
-                    os.path.join(cache_directory(self._confiner.apps, name, account.uid), "tmp")
+                    os.path.join(cache_directory(self._sandboxer.apps, name, account.uid), "tmp")
                 )
                 for directory in filter(os.path.isdir, directories):
-                    command = ResolvedCommand(remove_command(directory), "/", account)
+                    command = ResolvedCommand(cleanup_command(directory), "/", account)
                     await self._runner.run(command, SYSTEM_ENVIRONMENT, seconds=REMOVE_SECONDS_MAX)

@@ -14,7 +14,7 @@ from itertools import chain
 import msgspec
 
 from ood.model.document import App
-from ood.procmon.core.join import Stats
+from ood.procmon.core.join import ProcessStats
 
 UNKNOWN = -1
 """Stands for a process's connection count if the ood that kept the count was killed."""
@@ -58,7 +58,7 @@ class SavedEndpoint(msgspec.Struct, frozen=True):
     rest: bytes
     given: int
     servers: tuple[ListeningServer, ...]
-    stats: Stats
+    stats: ProcessStats
 
 
 class SavedWorker(msgspec.Struct, frozen=True):
@@ -132,12 +132,12 @@ class SavedWorker(msgspec.Struct, frozen=True):
         )
 
 
-class Inheritance(msgspec.Struct, frozen=True):
+class UpgradeState(msgspec.Struct, frozen=True):
     """What a service leaves to the next one, in an update or when it is killed.
 
     :ivar listening: sockets that listen for visitors.
     :ivar children: children that exit by themselves, and have to be reaped.
-    :ivar kept: connections without an edge; see :class:`~ood.edgesupervisor.edges.Edges`.
+    :ivar kept: connections without an edge; see :class:`~ood.edgesupervisor.edges.ProxySupervisor`.
     :ivar joining: sockets on which workers' processes join, and send misrouted requests, by
         directory.
     :ivar store: socket to the descriptor store, which the next version replaces by its own.
@@ -161,7 +161,7 @@ class Inheritance(msgspec.Struct, frozen=True):
 
 
 class InheritedWorkers:
-    """Hands out the workers and sockets of an :class:`Inheritance`, each once.
+    """Hands out the workers and sockets of an :class:`UpgradeState`, each once.
 
     Names are those of :func:`program_key`.
     """

@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IDelayedCall
 from ood.errors import OodError
 from ood.model.document import App
 from ood.procmon.baseapp import BaseApp
-from ood.procmon.core.watching import IN_A_ROW_MAX, Debounce, Ignored
+from ood.procmon.core.watching import IN_A_ROW_MAX, IgnoredPaths, RestartDebouncer
 from ood.procmon.crashes.record import describe_seconds
 from ood.procmon.watchedtree import WatchedTree
 
@@ -28,7 +28,7 @@ def watch_key(app: App) -> _Key | None:
     return (app.cwd, app.watch, app.ignore_watch) if app.running and app.watch else None
 
 
-class Watch:
+class AppFileWatcher:
     """Watches the files of one app, until it is stopped.
 
     :ivar problems: paths that can't be watched, with reasons.
@@ -39,7 +39,7 @@ class Watch:
         self._app = app
         self._restart = restart
         self._clock = context.clock
-        self._debounce = Debounce()
+        self._debounce = RestartDebouncer()
         self._timer: IDelayedCall | None = None
         self._rolling = False
         self._stopped = False
@@ -51,7 +51,7 @@ class Watch:
             context.clock,
             settings.cwd,
             roots=list(dict.fromkeys(roots)),
-            ignored=Ignored((*settings.ignore_watch, *_own_paths(settings.cwd, context.run))),
+            ignored=IgnoredPaths((*settings.ignore_watch, *_own_paths(settings.cwd, context.run))),
             changed=self._changed,
             on_problem=self._on_problem,
         )

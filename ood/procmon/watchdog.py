@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from datetime import datetime
 
-from ood.common.clock import Periodic, wall_time
+from ood.common.clock import PeriodicCall, wall_time
 from ood.procmon.app import NodeApp
 from ood.procmon.context import MonitorContext
-from ood.procmon.crashes.evidence import memory
-from ood.procmon.jobs.timetable import due, find_zone
+from ood.procmon.crashes.evidence import reported_memory
+from ood.procmon.jobs.timetable import find_time_zone, is_due_between
 from ood.procmon.workers.worker import Worker
 
 CHECK_SECONDS = 5.0
@@ -45,7 +45,7 @@ class Watchdog:
         self._clock = clock = context.clock
         self._apps = apps
         self._wall = wall
-        self._timer = Periodic(clock, CHECK_SECONDS, self._check)
+        self._timer = PeriodicCall(clock, CHECK_SECONDS, self._check)
         self._last_check = self._awake = clock.seconds()
         self._last_wall_time = wall()
         self._replaced: dict[tuple[str, int], float] = {}
@@ -85,7 +85,10 @@ class Watchdog:
 
     def _memory(self, worker: Worker) -> float:
         """Return a worker's memory use; its own reports are cheaper than asking the system."""
-        return memory(worker.joined()) or self._context.resources.usage(worker.pid).memory_bytes
+        return (
+            reported_memory(worker.joined())
+            or self._context.resources.usage(worker.pid).memory_bytes
+        )
 
     def _check_memory(self, app: NodeApp, worker: Worker, now: float) -> None:
         limit = app.settings.max_memory_restart
@@ -107,14 +110,16 @@ class Watchdog:
         settings = app.settings
         if settings.cron_restart is None:
             return
-        expression, zone = settings.cron_restart, find_zone(settings.timezone)
-        if not due(expression, self._last_wall_time.astimezone(zone), wall.astimezone(zone)):
+        expression, zone = settings.cron_restart, find_time_zone(settings.timezone)
+        if not is_due_between(
+            expression, self._last_wall_time.astimezone(zone), wall.astimezone(zone)
+        ):
             return
         app.log(f"cronRestart {expression}: restarting the workers")
         self._context.background.run(f"cronRestart of {app.name}", self._restart(app))
 
     @staticmethod
     async def _restart(app: NodeApp) -> None:
-        await app.roll(cause="cronRestart").addErrback(
+        await app.rolling_restart(cause="cronRestart").addErrback(
             lambda failure: app.log(f"cronRestart: {failure.getErrorMessage()}")
         )

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from twisted.internet.interfaces import IDelayedCall, IReactorFDSet, IReactorTime
 
-from ood.common.userfiles import Identity, acting_as, user_of
-from ood.procmon.core.watching import Ignored
+from ood.common.userfiles import UserIdentity, acting_as, user_of
+from ood.procmon.core.watching import IgnoredPaths
 from ood.system import inotify
 from ood.system.inotify import Inotify, InotifyEvent
 
@@ -47,7 +47,7 @@ class _Directory:
     names: dict[str, str] = field(default_factory=dict)
 
 
-def limit(name: str) -> str:
+def inotify_limit(name: str) -> str:
     """Return a kernel limit, or ``unknown``."""
     try:
         return (LIMITS / name).read_text("ascii").strip()
@@ -71,7 +71,7 @@ class WatchedTree:
         cwd: str,
         *,
         roots: Sequence[str],
-        ignored: Ignored,
+        ignored: IgnoredPaths,
         changed: Callable[[str], None],
         on_problem: Callable[[str], None],
     ) -> None:
@@ -87,7 +87,7 @@ class WatchedTree:
         self._scans: deque[Iterator[None]] = deque()
         self._timer: IDelayedCall | None = None
         self._full = False
-        self._owner: Identity | None = None
+        self._owner: UserIdentity | None = None
 
     def __len__(self) -> int:
         return len(self._directories)
@@ -98,7 +98,9 @@ class WatchedTree:
             self._inotify = Inotify(self._reactor, self._on_event)
         except OSError as error:
             name = "max_user_instances"
-            self._on_problem(f"can't watch: {error.strerror}; fs.inotify.{name} is {limit(name)}")
+            self._on_problem(
+                f"can't watch: {error.strerror}; fs.inotify.{name} is {inotify_limit(name)}"
+            )
             return
         for root in self._roots:
             self._anchor(root)
@@ -122,7 +124,7 @@ class WatchedTree:
         """
         path = os.path.normpath(os.path.join(self._cwd, root))
         self._owner = _owner(self._cwd)
-        with self._rights():
+        with self._as_owner():
             exists, is_directory = os.path.lexists(path), os.path.isdir(path)
         if not exists:
             self._on_problem(f"watch: {path} doesn't exist")
@@ -133,7 +135,7 @@ class WatchedTree:
         if directory is not None and name:
             directory.names[name] = root
 
-    def _rights(self) -> AbstractContextManager[None]:
+    def _as_owner(self) -> AbstractContextManager[None]:
         """Use the rights of the directory's owner, who could have placed a link there."""
         return nullcontext() if self._owner is None else acting_as(self._owner)
 
@@ -145,7 +147,7 @@ class WatchedTree:
             self._stop_adding(f"there are more than {DIRECTORIES_MAX} directories")
             return None
         try:
-            with self._rights():
+            with self._as_owner():
                 watch = self._inotify.add(directory.path, events, follow=follow)
         except OSError as error:
             self._not_added(directory.path, error)
@@ -155,7 +157,7 @@ class WatchedTree:
     def _not_added(self, path: str, error: OSError) -> None:
         if error.errno == errno.ENOSPC:
             name = "max_user_watches"
-            why = f"the limit fs.inotify.{name} ({limit(name)}) is reached"
+            why = f"the limit fs.inotify.{name} ({inotify_limit(name)}) is reached"
             self._stop_adding(f"{why}; raise it with sysctl, or")
         elif error.errno not in _GONE:
             self._on_problem(f"watch: can't watch {path}: {error.strerror}")
@@ -168,7 +170,7 @@ class WatchedTree:
 
     def _scan_root(self, root: str, *, report_files: bool) -> None:
         self._owner = _owner(self._cwd)
-        with self._rights():
+        with self._as_owner():
             path = os.path.realpath(os.path.join(self._cwd, root))
             is_directory = os.path.isdir(path)
         if is_directory:
@@ -203,7 +205,7 @@ class WatchedTree:
                 continue
             directory.all_entries = True
             try:
-                with self._rights():
+                with self._as_owner():
                     entries = os.scandir(current.path)
             except OSError:
                 continue  # removed already
@@ -277,7 +279,7 @@ class WatchedTree:
                 self._full = False
 
 
-def _owner(directory: str) -> Identity | None:
+def _owner(directory: str) -> UserIdentity | None:
     try:
         return user_of(directory)
     except OSError:

@@ -8,14 +8,14 @@ from twisted.internet.defer import Deferred
 
 from ood.model.apps.types import NODE, STATIC
 from ood.model.document import App, Document
-from ood.proxy.core.assets.names import spellings
-from ood.proxy.core.assets.releases import SiteAssets, paths_of
+from ood.proxy.core.assets.names import url_spellings
+from ood.proxy.core.assets.releases import AppAssets, url_paths
 
 WAITING_MAX = 1024
 """Maximum number of one site's requests that wait for the survey of a new release."""
 
 
-class SiteIndex:
+class AppAssetIndex:
     """One site's hashed files, by the path of a request for them.
 
     :ivar kept: for each, its directory and its path below that.
@@ -23,15 +23,17 @@ class SiteIndex:
 
     __slots__ = ("assets", "current", "kept", "prefixes", "waiting")
 
-    def __init__(self, assets: SiteAssets) -> None:
+    def __init__(self, assets: AppAssets) -> None:
         self.assets = assets
         self.prefixes = tuple(prefix.encode("ascii") for prefix in assets.prefixes)
-        self.current = {target for path in paths_of(assets.current) for target in spellings(path)}
+        self.current = {
+            target for path in url_paths(assets.current) for target in url_spellings(path)
+        }
         self.kept = {
             path: (files.root, name.encode("ascii"))
             for files in assets.kept
             for name in files.names
-            for path in spellings(files.base + name)
+            for path in url_spellings(files.base + name)
         }
         self.waiting: list[Deferred[None]] = []
 
@@ -44,35 +46,35 @@ class SiteIndex:
 
 
 class AssetIndex:
-    """:ivar sites: the sites that have hashed files.
-    :ivar held: the apps whose assets are kept in memory. An app with ``cache`` has its own rules.
+    """:ivar by_app: the sites that have hashed files.
+    :ivar cached_apps: the apps whose assets are kept in memory. An app with ``cache`` has its own rules.
     :ivar restricted: the apps that may refuse a client for who it is.
     :ivar fetching: number of assets that are being fetched.
     """
 
     def __init__(self) -> None:
-        self.sites: dict[str, SiteIndex] = {}
-        self.held: Set[str] = frozenset()
+        self.by_app: dict[str, AppAssetIndex] = {}
+        self.cached_apps: Set[str] = frozenset()
         self.restricted: Set[str] = frozenset()
         self.fetching = 0
 
     def converge(self, document: Document) -> None:
         apps = document.apps.items()
-        self.held = {
+        self.cached_apps = {
             name
             for name, app in apps
             if app.running and app.type in (NODE, STATIC) and not app.cache
         }
         self.restricted = {
-            name for name, app in apps if _restricts(app) or document.inherits_guards(name)
+            name for name, app in apps if _restricts(app) or document.inherits_access_rules(name)
         }
 
-    def use(self, assets: Mapping[str, SiteAssets]) -> None:
+    def use(self, assets: Mapping[str, AppAssets]) -> None:
         """Apply the service's list, and resume the requests that waited for it."""
-        before, self.sites = self.sites, {}
-        for name, site in assets.items():
-            is_known = name in before and before[name].assets is site
-            self.sites[name] = before.pop(name) if is_known else SiteIndex(site)
+        before, self.by_app = self.by_app, {}
+        for name, app_assets in assets.items():
+            is_known = name in before and before[name].assets is app_assets
+            self.by_app[name] = before.pop(name) if is_known else AppAssetIndex(app_assets)
         for index in before.values():
             for waiter in index.waiting:
                 if not waiter.called:
@@ -80,9 +82,9 @@ class AssetIndex:
 
     def is_hashed(self, app: str, target: bytes) -> bool:
         """Whether ``target`` is a hashed file that a release has given to a stranger."""
-        site, path = self.sites.get(app), target.partition(b"?")[0]
-        return site is not None and (path in site.current or path in site.kept)
+        index, path = self.by_app.get(app), target.partition(b"?")[0]
+        return index is not None and (path in index.current or path in index.kept)
 
 
 def _restricts(app: App) -> bool:
-    return bool(app.basic_auth or app.allow or app.deny or app.client_ca or app.guards_paths)
+    return bool(app.basic_auth or app.allow or app.deny or app.client_ca or app.restricts_paths)

@@ -106,7 +106,7 @@ class ClientStream(Stream):
 
     def _update_read_rate(self, read_rate: ReadDeadline) -> None:
         before, self._acknowledged = self._acknowledged, self._acknowledged_bytes()
-        read_rate.took(self._acknowledged - before, self.live.now)
+        read_rate.record_read(self._acknowledged - before, self.live.now)
 
     def _acknowledged_bytes(self) -> int:
         try:

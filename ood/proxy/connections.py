@@ -73,7 +73,7 @@ class NestedPoller:
             self._later.clear()
             self._epoll.close()
 
-    def soon(self, writer: IWriteDescriptor) -> bool:
+    def write_after_batch(self, writer: IWriteDescriptor) -> bool:
         """Call ``doWrite`` after the current batch of events; return False outside a batch.
 
         This combines the writes that they cause, without asking the kernel whether it has space.
@@ -257,9 +257,9 @@ class ConnectionRegistry:
         """Drain all members; return when none is left."""
         for member in self:
             member.drain()
-        await self.emptied()
+        await self.wait_until_empty()
 
-    async def emptied(self) -> None:
+    async def wait_until_empty(self) -> None:
         """Return when no member is left.
 
         When a pending connection's request arrives, it is removed and may be replaced by another

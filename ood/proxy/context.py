@@ -19,7 +19,7 @@ from ood.proxy.assetindex import AssetIndex
 from ood.proxy.bufferbudget import BufferBudget
 from ood.proxy.cache.compressed import CompressedBodies
 from ood.proxy.cache.repeated import RepeatedResponses
-from ood.proxy.cache.sites import CachedSites
+from ood.proxy.cache.sites import CachedApps
 from ood.proxy.cache.store import CacheStore
 from ood.proxy.connections import ConnectionRegistry, NestedPoller
 from ood.proxy.core import localreply
@@ -28,20 +28,20 @@ from ood.proxy.core.grammar import HEAD_BYTES_CEILING, HEAD_BYTES_MAX
 from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.retry import RetryPolicy
-from ood.proxy.core.route import Table
+from ood.proxy.core.route import HostTable
 from ood.proxy.httpspolicy import HttpsPolicy
-from ood.proxy.ipc.opener import Opener
+from ood.proxy.ipc.opener import OpenerClient
 from ood.proxy.reporting.counters import ProxyCounters, TlsCounters
 from ood.proxy.reporting.error_log import AppLog, ErrorLog
-from ood.proxy.reporting.redirect_loops import RedirectLoops
+from ood.proxy.reporting.redirect_loops import RedirectLoopDetector
 from ood.proxy.rules.engine import RuleEngine
-from ood.proxy.static.answers import StaticSite, frontends, statics
+from ood.proxy.static.answers import StaticSite, frontend_sites, static_sites
 from ood.proxy.upstream.pool import UpstreamPool
-from ood.proxy.upstream.sticky import Stickiness
+from ood.proxy.upstream.sticky import SessionAffinity
 from ood.traffic.traffic import Traffic
 
 if TYPE_CHECKING:
-    from ood.proxy.machines.registry import Machines
+    from ood.proxy.machines.registry import RemoteMachines
 
 
 class ProxyContext:
@@ -54,14 +54,14 @@ class ProxyContext:
 
     :ivar apps: the workers or servers of each app.
     :ivar traffic: counts and logs requests.
-    :ivar sites: the rules of each app.
+    :ivar rules: the rules of each app.
     :ivar errors: logs why visitors get errors.
     :ivar loops: notices redirects to HTTPS that never end.
     :ivar heads: caches converted heads for a moment.
     :ivar routes: the app for each Host; replaced as a whole.
     :ivar statics: apps of type static.
     :ivar frontends: static files in front of apps.
-    :ivar cached_sites: apps whose responses are stored in ``cache``.
+    :ivar cached_apps: apps whose responses are stored in ``cache``.
     :ivar repeated: responses from it that are likely to be requested again soon.
     :ivar assets: the sites' hashed files.
     :ivar compressed: files that were compressed once, for all visitors.
@@ -90,7 +90,7 @@ class ProxyContext:
         traffic: Traffic,
         app_log: AppLog = lambda _app, _text: None,
         secret: bytes | None = None,
-        opener: Opener | None = None,
+        opener: OpenerClient | None = None,
     ) -> None:
         self.reactor = NestedPoller(reactor)
         self.clock = clock
@@ -102,22 +102,22 @@ class ProxyContext:
         self.background = Background()
         self.live = ConnectionRegistry(clock, self._forget_requests)
         self.upstreams = UpstreamPool(self.reactor, self.live, apps)
-        self.sites = RuleEngine(clock, self.background)
+        self.rules = RuleEngine(clock, self.background)
         self.https_policy = HttpsPolicy(certificates, *ports)
         self.errors = ErrorLog(clock, app_log)
-        self.loops = RedirectLoops(clock)
-        self.sticky = Stickiness(secret)
+        self.loops = RedirectLoopDetector(clock)
+        self.sticky = SessionAffinity(secret)
         self.buffers = BufferBudget(clock)
         self.heads = HeadCache()
         self.counters = ProxyCounters()
         self.tls_counters = TlsCounters()
         self.retries = RetryPolicy()
-        self.cached_sites = CachedSites()
+        self.cached_apps = CachedApps()
         self.cache = CacheStore()
         self.repeated = RepeatedResponses(self.cache, self.counters, traffic)
         self.assets = AssetIndex()
         self.compressed = CompressedBodies(self.cache, clock, self.background)
-        self.routes = Table({})
+        self.routes = HostTable({})
         self.statics: Mapping[str, StaticSite] = {}
         self.frontends: Mapping[str, StaticSite] = {}
         self.compressing: Set[str] = frozenset()
@@ -126,15 +126,15 @@ class ProxyContext:
         self.asleep: Mapping[str, str | None] = {}
         self.passed_through: dict[tuple[str, int], Backend] = {}
         self.pushes: IPushHooks | None = None
-        self.machines: Machines | None = None
+        self.machines: RemoteMachines | None = None
         self.draining = False
 
     def converge(self, document: Document) -> None:
         apps = document.apps
         self.repeated.forget()
-        self.routes = Table(apps, document.settings.web_domain)
-        self.statics = statics(document, self.opener)
-        self.frontends = frontends(document, self.opener)
+        self.routes = HostTable(apps, document.settings.web_domain)
+        self.statics = static_sites(document, self.opener)
+        self.frontends = frontend_sites(document, self.opener)
         self.compressing = {name for name, app in apps.items() if app.compress}
         self.any_worker = {
             name for name, app in apps.items() if app.type == NODE and app.stickiness() == "off"
@@ -144,13 +144,15 @@ class ProxyContext:
             for name in self.any_worker
             if not (document.proxied_because(name) or apps[name].redirects)
         }
-        cached, held = set(self.cached_sites.default_lifetimes), self.assets.held
-        self.cached_sites.converge(document)
+        cached, held = set(self.cached_apps.default_lifetimes), self.assets.cached_apps
+        self.cached_apps.converge(document)
         self.assets.converge(document)
-        for name in (cached - set(self.cached_sites.default_lifetimes)) | (held - self.assets.held):
+        for name in (cached - set(self.cached_apps.default_lifetimes)) | (
+            held - self.assets.cached_apps
+        ):
             self.cache.clear(name, b"", self.clock.seconds())
         self.errors.converge(document)
-        self.sites.converge(document)
+        self.rules.converge(document)
         self.sticky.converge(apps)
         self.https_policy.converge(document)
 
@@ -188,12 +190,14 @@ class ProxyContext:
         """Add HSTS to a local reply, log its reason, and reveal that to local clients only."""
         page = self.https_policy.page_with_hsts(app, page, peer)
         self.errors.add(app, page, request)
-        return localreply.explained(page, peer.address, request.fields)
+        return localreply.reveal_reason_if_local(page, peer.address, request.fields)
 
     def wakes_for_others(self, app: str) -> bool:
         """Whether other machines' requests wait for an app that sleeps, as it does everywhere."""
         machines = self.machines
-        return app in self.cached_sites.resting and machines is not None and not machines.have(app)
+        return (
+            app in self.cached_apps.resting and machines is not None and not machines.can_serve(app)
+        )
 
     def when_available(self, app: str) -> Deferred[None]:
         """Fire when a worker of ``app`` can take requests, here or on another machine.

@@ -48,17 +48,17 @@ class Dispatcher:
 
     def accepted(self, incoming: UnreadConnection) -> None:
         self._context.counters.connections += 1
-        sites = self._context.sites
-        if not sites.behind_proxy:
+        rules = self._context.rules
+        if not rules.behind_proxy:
             self._inspect(incoming)
-        elif incoming.entry.app is None and sites.expects_proxy_header(incoming.address[0]):
+        elif incoming.entry.app is None and rules.expects_proxy_header(incoming.address[0]):
             ProxyProtocolConnection(self._context, self._limiter, incoming, self.dispatch).wait(0)
         else:
             self.dispatch(incoming)
 
     def dispatch(self, incoming: UnreadConnection) -> None:
-        sites = self._context.sites
-        if sites.behind_proxy and sites.trusts(incoming.address[0]):
+        rules = self._context.rules
+        if rules.behind_proxy and rules.trusts(incoming.address[0]):
             incoming = msgspec.structs.replace(incoming, proxied=True)
         self._inspect(incoming)
 
@@ -121,7 +121,7 @@ class Dispatcher:
         if (
             incoming.proxied
             or not context.https_policy.allows_handoff(app, target, incoming.entry)
-            or context.sites.every_request(app, host)
+            or context.rules.needs_every_request(app, host)
         ):
             return None
         backends = context.apps.backends(app)
@@ -142,7 +142,7 @@ class Dispatcher:
         app, context = incoming.entry.app, self._context
         if (
             app is not None
-            and not context.sites.every_request(app)
+            and not context.rules.needs_every_request(app)
             and context.apps.backends(app).takes_sockets()
         ):
             self.hand_off(context.apps.backends(app), incoming.sock)
@@ -170,7 +170,7 @@ class Dispatcher:
             sock.close()
             return None
         address = visitor.address
-        proxied = self._context.sites.behind_proxy and self._context.sites.trusts(address[0])
+        proxied = self._context.rules.behind_proxy and self._context.rules.trusts(address[0])
         entry = self.entry_of(visitor.local_port)
         if entry.scheme == b"https":
             sock = as_ktls(sock)
@@ -193,7 +193,7 @@ class Dispatcher:
     def _refused(self, app: str, sock: RawSocket, tries: int = 0) -> None:
         """Forward the request to another machine, or wait for a worker and try again."""
         machines = self._context.machines
-        if machines is not None and machines.have(app) and self._proxied(sock):
+        if machines is not None and machines.can_serve(app) and self._proxied(sock):
             return
         waiting = WaitingSocket(self._context, sock)
         self._context.background.run("waiting for a worker", self._wait(app, waiting, tries + 1))
@@ -218,7 +218,7 @@ class Dispatcher:
             if not waiting.closed:
                 page = localreply.unavailable(error.message, error.hint, error.retry_seconds)
                 self._send_page(
-                    waiting.release(), self._context.sites.customize_page(page, app), app
+                    waiting.release(), self._context.rules.customize_page(page, app), app
                 )
             return
         if not waiting.closed:
@@ -238,7 +238,7 @@ class Dispatcher:
             request = head if isinstance(head, Request) else None
             self._context.errors.add(app, page, request)
             if request is not None:
-                page = localreply.explained(page, incoming.address[0], request.fields)
+                page = localreply.reveal_reason_if_local(page, incoming.address[0], request.fields)
             self._client(incoming).refuse(page, len(data), request)
         else:
             sock.close()

@@ -7,7 +7,7 @@ other only by the interfaces here.
 Order of calls
 ==============
 
-:func:`ood.proxy.handle.handle` creates the handler, sets :attr:`Downstream.handler`, and calls
+:func:`ood.proxy.handle.handle_request` creates the handler, sets :attr:`Downstream.handler`, and calls
 :meth:`Handler.start`. Then::
 
     handler -> downstream   interim* (reply(end=True) | reply data* end | page | abort)
@@ -59,11 +59,11 @@ from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.static.conditional import http_date
-from ood.traffic.traffic import OpenRequest
+from ood.traffic.traffic import RequestTracker
 
 if TYPE_CHECKING:
     from ood.net.stream import FilePart
-    from ood.proxy.static.files import File
+    from ood.proxy.static.files import StaticFile
     from ood.proxy.upstream.connection import UpstreamConnection
 
 
@@ -128,7 +128,7 @@ class Downstream(Protocol):
     """
 
     handler: Handler | None
-    stats: OpenRequest | None
+    stats: RequestTracker | None
     peer: Peer
 
     @property
@@ -163,7 +163,7 @@ class Downstream(Protocol):
 
     def data(self, payload: bytes) -> None: ...
 
-    def file(self, file: File, start: int, length: int) -> FilePart | None:
+    def file(self, file: StaticFile, start: int, length: int) -> FilePart | None:
         """Send a part of a file; None if only :meth:`data` can send it.
 
         Otherwise the connection owns the file, and the result tracks how much is left to send.

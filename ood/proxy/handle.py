@@ -6,14 +6,14 @@ from functools import partial
 
 import msgspec
 
-from ood.health import is_check
+from ood.health import is_monitoring_request
 from ood.proxy import limits
-from ood.proxy.assets.kept import kept_handler
+from ood.proxy.assets.kept import other_release_handler
 from ood.proxy.assets.memory import DOT, serve_asset
 from ood.proxy.cache.lookup import serve_cached
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
-from ood.proxy.core.compress import Compression, own_tags
+from ood.proxy.core.compress import Compression, with_app_etags
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.grammar import HEAD_BYTES_MAX
 from ood.proxy.core.heads import Request
@@ -22,34 +22,36 @@ from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.forwarding.buffered import BufferedRequest, needs_buffering
 from ood.proxy.forwarding.exchange import Exchange
-from ood.proxy.httpspolicy import PUSHES, VALIDATIONS
+from ood.proxy.httpspolicy import ACME_PREFIX, WEBHOOK_PREFIX
 from ood.proxy.listener import EntryPoint
 from ood.proxy.paused import PausedRequest
 from ood.proxy.pushes import PushHandler
-from ood.proxy.rules.app_rules import Hold
+from ood.proxy.rules.app_rules import MaintenanceHold
 from ood.proxy.static.choice import file_handler
-from ood.traffic.traffic import OpenRequest
+from ood.traffic.traffic import RequestTracker
 
 
-def handle(
+def handle_request(
     context: ProxyContext, downstream: Downstream, entry: EntryPoint, request: Request, peer: Peer
 ) -> None:
     """Start the handler for ``request``, or respond at once."""
     routes = context.routes
     app = entry.app or routes.for_client(request.host, peer.address, request.fields)
-    is_refused = entry.app is None and context.sites.refuses(peer.address)
-    if context.sites.behind_proxy and entry.sender in ("", app):
-        peer = context.sites.real_peer(peer, request)
+    is_refused = entry.app is None and context.rules.refuses(peer.address)
+    if context.rules.behind_proxy and entry.sender in ("", app):
+        peer = context.rules.real_peer(peer, request)
         if app is not None and entry.app is None:
             app = routes.for_client(request.host, peer.address, request.fields)
     downstream.peer = peer
-    downstream.stats = OpenRequest(
+    downstream.stats = RequestTracker(
         context.traffic, app or "", request, peer.address, downstream.version
     )
     if is_refused:
-        downstream.page(context.https_policy.validate(request) or localreply.not_from_proxy())
+        downstream.page(
+            context.https_policy.validate(request) or localreply.not_from_trusted_proxy()
+        )
         return
-    if app is not None and entry.app is None and request.target.startswith(PUSHES):
+    if app is not None and entry.app is None and request.target.startswith(WEBHOOK_PREFIX):
         hooks = context.pushes
         if hooks is not None and hooks.knows(app, request.target):
             downstream.handler = handler = PushHandler(hooks, downstream, app, request)
@@ -57,7 +59,7 @@ def handle(
             return
     https = context.https_policy
     if entry.app is None and (
-        app not in https.unaffected or request.target.startswith(VALIDATIONS)
+        app not in https.unaffected or request.target.startswith(ACME_PREFIX)
     ):
         page = https.answer(app, request, peer, entry)
         if page is not None:
@@ -68,8 +70,8 @@ def handle(
             return
     if app is None:
         local = routes.is_local(request.host)
-        missing = localreply.local_host() if local else localreply.unknown_host(request.host)
-        downstream.page(context.sites.customize_page(missing, ""))
+        missing = localreply.localhost_only() if local else localreply.unknown_host(request.host)
+        downstream.page(context.rules.customize_page(missing, ""))
     elif app in context.direct:
         _serve(context, downstream, RoutedRequest(app, request, peer), request, app)
     else:
@@ -82,7 +84,7 @@ def _looped(context: ProxyContext, app: str | None, request: Request) -> LocalRe
     for server in servers:
         if server.loop_mark and server.loop_mark in request.fields:
             server.looped()
-            return localreply.loop(server.app)
+            return localreply.loop_detected(server.app)
     return None
 
 
@@ -97,22 +99,22 @@ def _apply_rules(
 
     :param waited: the maintenance windows and password checks already waited for, once each.
     """
-    sites, peer = context.sites, downstream.peer
-    app = sites.renamed.get(app, app)
-    verdict = sites.decide(app, request, peer, again=bool(waited))
+    rules, peer = context.rules, downstream.peer
+    app = rules.renamed.get(app, app)
+    verdict = rules.decide(app, request, peer, again=bool(waited))
     if isinstance(verdict, LocalReply):
         downstream.page(verdict)
         return
     if isinstance(verdict, RoutedRequest):
         _serve(context, downstream, verdict, request, app)
         return
-    what = verdict.app if isinstance(verdict, Hold) else verdict.check.key
+    what = verdict.app if isinstance(verdict, MaintenanceHold) else verdict.check.key
     if what in waited:
         ready, seconds = None, 0.0
-    elif isinstance(verdict, Hold):
-        ready, seconds = sites.wait_for_maintenance(verdict.app), verdict.seconds
+    elif isinstance(verdict, MaintenanceHold):
+        ready, seconds = rules.wait_for_maintenance(verdict.app), verdict.seconds
     else:
-        ready, seconds = sites.check_password(verdict.check, peer.address), limits.PASSWORD_SECONDS
+        ready, seconds = rules.check_password(verdict.check, peer.address), limits.PASSWORD_SECONDS
     if ready is None:
         downstream.page(verdict.page)
         return
@@ -128,30 +130,30 @@ def _serve(
     downstream: Downstream,
     routed: RoutedRequest,
     original: Request,
-    site: str,
+    host_app: str,
 ) -> None:
     """Start the handler for a routed request.
 
     :param original: the request as the client sent it.
-    :param site: the app for its Host.
+    :param host_app: the app for its Host.
     """
     if original.end > HEAD_BYTES_MAX and original.end > context.longest_head(routed.app):
         page = localreply.malformed(431, "the request's headers are too long")
-        downstream.page(context.sites.customize_page(page, site))
+        downstream.page(context.rules.customize_page(page, host_app))
         return
     if routed.app in context.asleep and not original.upgrade:
         request = routed.request
         rewritten = routed.below + request.target != original.target
         health_path = None if rewritten else context.asleep[routed.app]
-        if is_check(request.method, request.target, original.fields, health_path):
+        if is_monitoring_request(request.method, request.target, original.fields, health_path):
             downstream.page(localreply.asleep())
             return
-    if site not in context.https_policy.unaffected:
-        routed = context.https_policy.with_hsts(site, routed)
+    if host_app not in context.https_policy.unaffected:
+        routed = context.https_policy.with_hsts(host_app, routed)
     stats = downstream.stats
     assert stats is not None
     stats.fields, stats.user = routed.request.fields, routed.user
-    if routed.app in context.cached_sites.default_lifetimes:
+    if routed.app in context.cached_apps.default_lifetimes:
         serve_cached(context, downstream, routed, original, handler_of)
         return
     if DOT in routed.request.target and serve_asset(
@@ -172,12 +174,12 @@ def handler_of(
     """
     if routed.app in context.compressing and not routed.passed_on:  # else the first machine does
         changes = (*routed.changes, Compression(original))
-        original, request = own_tags(original), own_tags(routed.request)
+        original, request = with_app_etags(original), with_app_etags(routed.request)
         routed = msgspec.structs.replace(routed, changes=changes, request=request)
     if routed.app in context.statics or routed.app in context.frontends:
         return file_handler(context, downstream, routed, original, _app_handler)
-    if routed.app in context.assets.sites:
-        handler = kept_handler(context, downstream, routed, original)
+    if routed.app in context.assets.by_app:
+        handler = other_release_handler(context, downstream, routed, original)
         if handler is not None:
             return handler
     return _app_handler(context, downstream, routed)

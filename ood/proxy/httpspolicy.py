@@ -14,13 +14,13 @@ from ood.proxy.core import localreply
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.route import REMEMBERED_HOSTS_MAX, normalise
+from ood.proxy.core.route import REMEMBERED_HOSTS_MAX, normalise_host
 from ood.proxy.core.routed import BodyFilter, RoutedRequest
 from ood.proxy.listener import EntryPoint
 
-VALIDATIONS = b"/.well-known/acme-challenge/"
+ACME_PREFIX = b"/.well-known/acme-challenge/"
 """Prefix of http-01 validations (RFC 8555 8.3)."""
-PUSHES = ADDRESS.encode()
+WEBHOOK_PREFIX = ADDRESS.encode()
 """Prefix of push webhooks."""
 HTTP_PORT = 80
 HTTPS_PORT = 443
@@ -31,9 +31,9 @@ _IPV4 = re.compile(r"[0-9.]+")
 
 def validation_token(target: bytes) -> str | None:
     """Return the token in a validation's target, otherwise None."""
-    if not target.startswith(VALIDATIONS):
+    if not target.startswith(ACME_PREFIX):
         return None
-    token = target[len(VALIDATIONS) :]
+    token = target[len(ACME_PREFIX) :]
     return token.decode("ascii") if _TOKEN.fullmatch(token) else None
 
 
@@ -51,7 +51,7 @@ def https_location(request: Request, http_port: int, https_port: int) -> bytes:
     it, and so 443 to the HTTPS port.
     """
     host = (request.host or b"").lower()
-    name = normalise(host).encode("latin-1")
+    name = normalise_host(host).encode("latin-1")
     forwarded = http_port != HTTP_PORT and not host.rpartition(b":")[2].isdigit()
     port = b"" if https_port == HTTPS_PORT or forwarded else b":%d" % https_port
     target = b"/" if request.target == b"*" else request.target
@@ -90,7 +90,7 @@ class HttpsPolicy:
         self._certificates = certificates
         self._ports = http_port, https_port
         self._apps: Mapping[str, App] = {}
-        self._proxies_only = False
+        self._trusted_only = False
         self._redirecting: frozenset[str] = frozenset()
         self.unaffected: frozenset[str] = frozenset()
         self._hsts: dict[str, HstsChange] = {}
@@ -103,7 +103,7 @@ class HttpsPolicy:
 
     def converge(self, document: Document) -> None:
         self._apps = document.apps
-        self._proxies_only = document.settings.trusted_proxies_only
+        self._trusted_only = document.settings.trusted_proxies_only
         self._hsts = {
             name: HstsChange(b"Strict-Transport-Security: max-age=%d\r\n" % app.hsts)
             for name, app in document.apps.items()
@@ -146,18 +146,18 @@ class HttpsPolicy:
         """Whether the HTTPS settings allow handing off a connection to ``app``."""
         if entry.app is not None:
             return True
-        if self._proxies_only:
+        if self._trusted_only:
             return False
         proxied = self._hsts if entry.scheme == b"https" else self._redirecting
-        return app not in proxied and not target.startswith((VALIDATIONS, PUSHES))
+        return app not in proxied and not target.startswith((ACME_PREFIX, WEBHOOK_PREFIX))
 
     def reserved(self, app: str) -> ReservedRequests:
         """Return the requests that workers must send back on handed-off connections."""
         proxied = {"http": self._redirecting, "https": self._hsts}
         schemes = tuple(
-            scheme for scheme, apps in proxied.items() if app in apps or self._proxies_only
+            scheme for scheme, apps in proxied.items() if app in apps or self._trusted_only
         )
-        return ReservedRequests(schemes, (VALIDATIONS.decode(), PUSHES.decode()))
+        return ReservedRequests(schemes, (ACME_PREFIX.decode(), WEBHOOK_PREFIX.decode()))
 
     # For requests.
 
@@ -167,7 +167,7 @@ class HttpsPolicy:
         """Return an ACME token, a redirect or a refusal; None if the app gets the request."""
         if entry.scheme == b"https" and app is not None and self._apps[app].tls == "passthrough":
             return localreply.misdirected()
-        if request.target.startswith(VALIDATIONS):
+        if request.target.startswith(ACME_PREFIX):
             # also over HTTPS: where another server has port 80, it may send the CA here
             page = self.validate(request)
             if page is not None:
@@ -192,7 +192,7 @@ class HttpsPolicy:
         token = validation_token(request.target)
         if token is None:
             return None
-        found = self._certificates.token(normalise(request.host or b""), token)
+        found = self._certificates.token(normalise_host(request.host or b""), token)
         return None if found is None else localreply.key_authorization(found)
 
     def _redirects_cached(self, app: str, host: bytes) -> bool:
@@ -200,7 +200,9 @@ class HttpsPolicy:
         if cached is None:
             if len(self._redirect_cache) >= REMEMBERED_HOSTS_MAX:
                 self._redirect_cache.clear()
-            cached = self._redirect_cache[host] = self._redirects(self._apps[app], normalise(host))
+            cached = self._redirect_cache[host] = self._redirects(
+                self._apps[app], normalise_host(host)
+            )
         return cached
 
     def with_hsts(self, app: str, routed: RoutedRequest) -> RoutedRequest:

@@ -20,13 +20,13 @@ from zope.interface import classImplements
 from ood.common.clock import Throttle
 from ood.model.document import Document
 from ood.net.accept import EXHAUSTED
-from ood.net.closing import close_held
+from ood.net.closing import close_in_background
 from ood.net.fdchannel import FdChannel
 from ood.net.listen import RawSocket
 from ood.proxy import limits
 from ood.proxy.core.forward import Peer, client_key
 from ood.proxy.rules.engine import RuleEngine
-from ood.proxy.selfprobe import SelfProbe, reply
+from ood.proxy.selfprobe import SelfProbe, answer_probe
 
 _log = Logger()
 
@@ -80,7 +80,9 @@ Receiver = Callable[[UnreadConnection], None]
 """Takes over a new connection."""
 
 
-def admit(receiver: Receiver, sock: RawSocket, address: Any, entry: EntryPoint) -> None:
+def deliver_connection(
+    receiver: Receiver, sock: RawSocket, address: Any, entry: EntryPoint
+) -> None:
     """Give a client's connection to its receiver; an error costs only this connection.
 
     :param address: the client's address, as ``getpeername`` returns it.
@@ -207,9 +209,9 @@ class Listener:
             probe = self._probe
             if probe is not None and not probe.closed and probe.address == address[:2]:
                 self._probe = None  # a visitor may come from the same port later
-                reply(sock)
+                answer_probe(sock)
             else:
-                admit(self._receiver, sock, address, self.entry)
+                deliver_connection(self._receiver, sock, address, self.entry)
             if descriptor >= self._ceiling:
                 self._back_off(f"running out of file descriptors; {_MORE_DESCRIPTORS}")
                 return
@@ -249,22 +251,22 @@ class Listener:
 classImplements(Listener, IReadDescriptor)  # a decorator would keep mypyc from making it native
 
 
-class Peers:
+class ClientSharding:
     """Assigns each client to one edge, which holds its TLS session and rate limit state.
 
     The edge that accepts a connection passes it on unread.
 
     :param number: this edge's number.
-    :param sites: knows the trusted proxies, each of which has many clients.
+    :param rules: knows the trusted proxies, each of which has many clients.
     """
 
     def __init__(
-        self, reactor: IReactorFDSet, clock: IReactorTime, number: int, sites: RuleEngine
+        self, reactor: IReactorFDSet, clock: IReactorTime, number: int, rules: RuleEngine
     ) -> None:
         self._reactor = reactor
         self._clock = clock
         self._number = number
-        self._sites = sites
+        self._rules = rules
         self._channels: dict[int, FdChannel] = {}
         self._receivers: dict[int, tuple[Receiver, EntryPoint]] = {}
         self._limited = False
@@ -304,7 +306,7 @@ class Peers:
 
     def _pass_on(self, incoming: UnreadConnection) -> bool:
         """Pass a connection to its edge; return False if that is this edge, or isn't reading."""
-        channel = self._channels.get(self._edge_of(*incoming.address))
+        channel = self._channels.get(self._process_of(*incoming.address))
         if channel is None or channel.blocked:
             return False
         port = incoming.entry.port.to_bytes(PORT_BYTES, "big")
@@ -313,21 +315,21 @@ class Peers:
         incoming.sock.close()
         return True
 
-    def _edge_of(self, address: str, port: int) -> int:
+    def _process_of(self, address: str, port: int) -> int:
         """Rendezvous hashing: when an edge is replaced, the others keep most of their clients."""
-        key, sites = client_key(address), self._sites
-        is_proxy = sites.behind_proxy and (
-            sites.trusts(address) or sites.expects_proxy_header(address)
+        key, rules = client_key(address), self._rules
+        is_trusted = rules.behind_proxy and (
+            rules.trusts(address) or rules.expects_proxy_header(address)
         )
-        if not self._limited and (is_proxy or address.startswith("127.")):
+        if not self._limited and (is_trusted or address.startswith("127.")):
             key += port.to_bytes(PORT_BYTES, "big")  # one address, many clients
-        edges = (self._number, *self._channels)
-        return max(edges, key=lambda number: blake2b(b"%d %b" % (number, key)).digest())
+        processes = (self._number, *self._channels)
+        return max(processes, key=lambda number: blake2b(b"%d %b" % (number, key)).digest())
 
     def _received(self, data: bytes, descriptors: list[int]) -> None:
         registered = self._receivers.get(int.from_bytes(data, "big"))
         if registered is None or len(descriptors) != 1:
-            close_held(descriptors)
+            close_in_background(descriptors)
             return
         receiver, entry = registered
         sock = RawSocket(fileno=descriptors[0])
@@ -336,10 +338,10 @@ class Peers:
         except OSError:
             sock.close()  # the client has disconnected
         else:
-            admit(receiver, sock, address, entry)
+            deliver_connection(receiver, sock, address, entry)
 
 
-class Pending(Protocol):
+class PendingClient(Protocol):
     @property
     def address(self) -> str: ...
 
@@ -350,13 +352,13 @@ class PendingLimiter:
     """Counts connections without a complete request, per client and overall."""
 
     def __init__(self) -> None:
-        self._clients: dict[Pending, bytes] = {}
+        self._clients: dict[PendingClient, bytes] = {}
         self._per_client: Counter[bytes] = Counter()
 
     def __len__(self) -> int:
         return len(self._clients)
 
-    def add(self, pending: Pending) -> bool:
+    def add(self, pending: PendingClient) -> bool:
         """Count ``pending``, evicting the oldest if full; return False at the client limit."""
         if pending in self._clients:
             return True
@@ -369,7 +371,7 @@ class PendingLimiter:
         self._per_client[client] += 1
         return True
 
-    def discard(self, pending: Pending) -> None:
+    def discard(self, pending: PendingClient) -> None:
         client = self._clients.pop(pending, None)
         if client is not None:
             self._per_client[client] -= 1

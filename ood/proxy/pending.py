@@ -18,7 +18,7 @@ from zope.interface import implementer
 from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.grammar import HEAD_BYTES_MAX, MalformedError
-from ood.proxy.core.heads import Preface, Request, classify
+from ood.proxy.core.heads import Preface, Request, classify_first_bytes
 from ood.proxy.core.proxyheader import ProxyHeader, read_proxy_header
 from ood.proxy.listener import PendingLimiter, UnreadConnection, peek
 
@@ -30,7 +30,7 @@ def classify_head(context: ProxyContext, data: bytes) -> Head:
     """Classify the start of ``data``; return the error if the request must be refused."""
     context.live.wake()  # the tick expires cached heads, even after an immediate hand-off
     try:
-        return classify(data, context.heads.request)
+        return classify_first_bytes(data, context.heads.request)
     except MalformedError as error:
         if len(data) >= HEAD_BYTES_MAX and context.longest_head() > HEAD_BYTES_MAX:
             return Preface.LONG
@@ -176,7 +176,7 @@ class ProxyProtocolConnection(PendingConnection):
         try:
             header = read_proxy_header(data)
         except ValueError as error:
-            self._context.sites.log_bad_proxy_header(self.address, str(error))
+            self._context.rules.log_bad_proxy_header(self.address, str(error))
             self.reset()
             return
         if header is None:

@@ -22,7 +22,7 @@ UNANSWERED_MAX = 64
 
 
 @implementer(IPushHooks)
-class EdgePushes:
+class PushForwarder:
     """Forwards forges' webhook requests to the service.
 
     :param targets: the webhooks' paths by app.

@@ -18,10 +18,10 @@ from ood.net.bytesonly import as_bytes_only
 from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.dispatch import Dispatcher
-from ood.proxy.http1.misrouted import HandedBackStream
+from ood.proxy.http1.misrouted import MisroutedStream
 from ood.proxy.http2.connection import Http2Connection
 from ood.proxy.ipc.state import ClusterState
-from ood.proxy.listener import EntryPoint, Listener, Peers, Receiver
+from ood.proxy.listener import ClientSharding, EntryPoint, Listener, Receiver
 from ood.proxy.tls.acceptor import TlsAcceptor
 
 if TYPE_CHECKING:
@@ -44,14 +44,14 @@ class ReverseProxy(Service):
         self, reactor: IReactorFDSet, context: ProxyContext, open_files: int, number: int
     ) -> None:
         self.context = context
-        self.peers = Peers(reactor, context.clock, number, context.sites)
+        self.peers = ClientSharding(reactor, context.clock, number, context.rules)
         self._ceiling = max(open_files - limits.RESERVED_DESCRIPTORS, open_files // 2)
         context.upstreams.descriptors_per_app = open_files // 2
         self._dispatcher = Dispatcher(context)
         self._tls = TlsAcceptor(context, self._dispatcher)
         self._cluster: MachineAcceptor | None = None
         self._listeners: list[Listener] = []
-        self._misrouted: dict[str, set[HandedBackStream]] = {}
+        self._misrouted: dict[str, set[MisroutedStream]] = {}
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -168,13 +168,13 @@ class ReverseProxy(Service):
         """
         self._close_ports()
         self.context.draining = True
-        self.context.cached_sites.stop()  # the service no longer sends this edge invalidations
+        self.context.cached_apps.stop()  # the service no longer sends this edge invalidations
         self.context.cache.resize(0)
         for member in self.context.live:
             if isinstance(member, Http2Connection):
                 # Its clients are notified, and open another one for their next requests.
                 member.drain()
-        await self._within(limits.RETIRE_SECONDS, self.context.live.emptied())
+        await self._within(limits.RETIRE_SECONDS, self.context.live.wait_until_empty())
 
     async def _within(self, seconds: float, emptied: Awaitable[None]) -> None:
         """Wait until all connections are gone; reset those that are left after ``seconds``."""
@@ -220,6 +220,6 @@ class ReverseProxy(Service):
         if self.context.draining or len(streams) >= limits.MISROUTED_PER_APP_MAX:
             sock.close()
             return
-        stream = HandedBackStream(self.context, sock, app, self._dispatcher.entry_of)
+        stream = MisroutedStream(self.context, sock, app, self._dispatcher.entry_of)
         self._misrouted[app] = streams | {stream}
         stream.resume_reading()

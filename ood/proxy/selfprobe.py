@@ -15,7 +15,7 @@ from ood.net.listen import RawSocket
 from ood.net.stream import DONTWAIT, Stream
 from ood.proxy.core import localreply
 from ood.proxy.core.grammar import HEAD_BYTES_MAX
-from ood.proxy.core.heads import Request, classify
+from ood.proxy.core.heads import Request, classify_first_bytes
 from ood.proxy.downstream import current_date
 
 _REQUEST = b"GET / HTTP/1.1\r\nHost: ood\r\nConnection: close\r\n\r\n"
@@ -23,10 +23,10 @@ _SERVED = "This port is served."
 _ANSWER = localreply.LocalReply(200, _SERVED)
 
 
-def reply(sock: RawSocket) -> None:
+def answer_probe(sock: RawSocket) -> None:
     """Answer a probe at its other end, if its request can be read."""
     try:
-        if isinstance(classify(sock.recv(HEAD_BYTES_MAX, DONTWAIT)), Request):
+        if isinstance(classify_first_bytes(sock.recv(HEAD_BYTES_MAX, DONTWAIT)), Request):
             answer = localreply.render(
                 _ANSWER, date=current_date(), accept=b"", to_head=False, close=True
             )

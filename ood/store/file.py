@@ -44,7 +44,7 @@ def encode(document: Document) -> bytes:
     return msgspec.json.format(msgspec.json.encode(plain), indent=2) + b"\n"
 
 
-class RealFiles:
+class FileOperations:
     """The store's file operations, which tests replace to simulate a power cut at each step.
 
     Every failure is an OSError; reading or removing a missing file is not a failure.
@@ -103,7 +103,7 @@ class FileStore:
         self,
         directory: Path,
         in_thread: InThread,
-        files: RealFiles | None = None,
+        files: FileOperations | None = None,
         *,
         instead: Document | None = None,
         before: Document | None = None,
@@ -111,7 +111,7 @@ class FileStore:
     ) -> None:
         self.path = directory / DOCUMENT_FILE
         self._versions = directory / VERSIONS_DIRECTORY
-        self._files = files or RealFiles()
+        self._files = files or FileOperations()
         self._in_thread = in_thread
         self._lock = DeferredLock()
         self._subscribers: list[Callable[[Document], None]] = []
@@ -316,7 +316,7 @@ AT_START_FIELDS = fields_where(Settings, lambda key: key.needs_restart)
 """Settings that can only be verified by starting the service."""
 
 
-class WorkingDocument:
+class LastGoodDocument:
     """A known-good copy of the current document, stored beside the previous versions.
 
     :param home: the directory of the document.

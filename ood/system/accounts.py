@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from ood.common.userfiles import Identity, acting_as, keeper_of, user_of
+from ood.common.userfiles import UserIdentity, acting_as, effective_owner, user_of
 from ood.errors import Remedy, WorkerError
 
 T = TypeVar("T")
@@ -38,9 +38,9 @@ class SystemUser:
     other: bool
 
     @property
-    def identity(self) -> Identity:
+    def identity(self) -> UserIdentity:
         """Ids for accessing files with the rights of this user."""
-        return Identity(self.uid, self.gid, tuple(self.groups))
+        return UserIdentity(self.uid, self.gid, tuple(self.groups))
 
 
 def _user(user: str | None) -> pwd.struct_passwd:
@@ -64,7 +64,7 @@ def _group(group: str) -> int:
         raise WorkerError(f"group: there is no group {group}", hint) from None
 
 
-def find(user: str | None, group: str | None) -> SystemUser:
+def find_account(user: str | None, group: str | None) -> SystemUser:
     """Return the account for these settings.
 
     :raises WorkerError: it doesn't exist, or ood can't switch to it.
@@ -83,26 +83,26 @@ def find(user: str | None, group: str | None) -> SystemUser:
 
 def owner_of(directory: os.stat_result) -> SystemUser:
     """Return the ids of the site that a directory belongs to, whose user may be gone."""
-    uid, gid = keeper_of(directory), directory.st_gid
+    uid, gid = effective_owner(directory), directory.st_gid
     return SystemUser("", "", uid, gid, frozenset({gid}), other=True)
 
 
 def name_of(user: str | None, group: str | None) -> str:
     """Return the name of the user for these settings, even if there is none."""
     try:
-        return find(user, group).name
+        return find_account(user, group).name
     except WorkerError:
         return user or ""
 
 
-def nobody(*directories: str | os.PathLike[str]) -> SystemUser:
+def temporary_user(*directories: str | os.PathLike[str]) -> SystemUser:
     """Return an unprivileged user who owns only ``directories``, or ood's user if not root.
 
     Programs that read from the network run as this user. Its id is used only once, so that nobody
     can change its files after its processes have ended.
     """
     if os.geteuid() != 0:
-        return find(None, None)
+        return find_account(None, None)
     taken = {entry.pw_uid for entry in pwd.getpwall()}
     uid = random.choice([uid for uid in FREE_USERS if uid not in taken])  # noqa: S311 - no secret
     for directory in directories:
@@ -110,18 +110,18 @@ def nobody(*directories: str | os.PathLike[str]) -> SystemUser:
     return SystemUser("nobody", str(directories[0]), uid, uid, frozenset({uid}), other=True)
 
 
-def runner_of(program: str) -> SystemUser:
+def account_for_program(program: str) -> SystemUser:
     """Return the user to run a program as when querying it: one who could modify it anyway."""
     try:
         user = user_of(program)
     except OSError:  # running it reports the error
         user = None
     if user is None:
-        return find(None, None)
+        return find_account(None, None)
     try:
-        return find(str(user.uid), None)
+        return find_account(str(user.uid), None)
     except WorkerError:  # files from an archive may have an unknown owner
-        return find("nobody", None)
+        return find_account("nobody", None)
 
 
 def _mode_allows(account: SystemUser, status: os.stat_result, bit: int) -> bool:
@@ -148,7 +148,7 @@ def _allows(account: SystemUser, path: Path, bit: int) -> bool:
         return False
 
 
-def obstacle(account: SystemUser, path: Path, bit: int) -> Path | None:
+def blocking_path(account: SystemUser, path: Path, bit: int) -> Path | None:
     """Return the path that denies ``account`` the right ``bit`` on ``path``: a parent or itself.
 
     :raises OSError: the path doesn't exist.
@@ -173,7 +173,7 @@ def _obstacle(account: SystemUser, path: Path, bit: int) -> Path | None:
     return None if _allows(account, real, bit) else real
 
 
-def describe(path: Path) -> str:
+def describe_permissions(path: Path) -> str:
     """Return mode and owner of ``path`` for an error message, as ``drwx------ root``."""
     status = path.stat()
     try:

@@ -19,7 +19,7 @@ from contextlib import suppress
 from threading import Event, Lock, Thread
 from typing import NoReturn, TypeVar, cast
 
-from ood.common.progress import Meter
+from ood.common.progress import ProgressMeter
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.errors import OodError, UnavailableError
 from ood.system.subprograms import module_argv
@@ -29,21 +29,23 @@ REPORT_SECONDS = 0.1
 
 T = TypeVar("T")
 
-Work = Callable[[Event, Meter], T]
+Work = Callable[[Event, ProgressMeter], T]
 """Blocks on the disk until it is done or the event is set, and keeps the meter up to date."""
 
 
 def check_interrupted(interrupt: Event) -> None:
     """:raises UnavailableError: a copy was interrupted."""
     if interrupt.is_set():
-        raise interrupted()
+        raise interruption_error()
 
 
-def interrupted() -> UnavailableError:
+def interruption_error() -> UnavailableError:
     return UnavailableError("copying was interrupted", "try again")
 
 
-def run_in_child(work: Work[T], interrupt: Event, meter: Meter, fds: Collection[int] = ()) -> T:
+def run_in_child(
+    work: Work[T], interrupt: Event, meter: ProgressMeter, fds: Collection[int] = ()
+) -> T:
     """Return the result of ``work``, or raise its error; blocks until the child has ended.
 
     :param fds: the descriptors that ``work`` uses.
@@ -63,7 +65,7 @@ def run_in_child(work: Work[T], interrupt: Event, meter: Meter, fds: Collection[
         assert child.stdin is not None and child.stdout is not None
         pickle.dump((work, meter), child.stdin)
         child.stdin.flush()
-        while isinstance(message := pickle.load(child.stdout), Meter):  # noqa: S301
+        while isinstance(message := pickle.load(child.stdout), ProgressMeter):  # noqa: S301
             vars(meter).update(vars(message))
             check_interrupted(interrupt)
         if isinstance(message, Exception):

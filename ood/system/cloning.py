@@ -23,7 +23,7 @@ REFLINK = 0x40049409
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def clone(source: int, copy: int, size: int) -> None:
+def copy_content(source: int, copy: int, size: int) -> None:
     """Copy the content of a file into an empty one."""
     if not reflink(source, copy):
         copy_bytes(source, copy, size)
@@ -84,7 +84,7 @@ def have_same_content(first: int, second: int) -> bool:
     return False
 
 
-def link_open(file: int, target: str) -> None:
+def link_open_file(file: int, target: str) -> None:
     """Hard-link an open file, whose name may refer to another one by now."""
     # Python follows a link only if it is given a directory, which an absolute path then overrides.
     os.link(f"/proc/self/fd/{file}", target, src_dir_fd=file, follow_symlinks=True)
@@ -97,7 +97,7 @@ def sync_disk(directory: int) -> None:
         raise OSError(error, os.strerror(error))
 
 
-class Unsynced:
+class SyncBatch:
     """The files and directories that were written below ``top``, where only ood can write.
 
     A few are synced one by one, which doesn't wait for what other programs have written.

@@ -11,13 +11,19 @@ from shlex import quote
 from typing import Any
 
 from ood.common import userfiles
-from ood.common.cgroups import WorkerGroup
+from ood.common.cgroups import WorkerCgroup
 from ood.common.system import SYSTEM_PATH
 from ood.errors import Remedy, WorkerError
 from ood.model.document import App
 from ood.model.values.node_versions import SYSTEM, Version, parse_version
-from ood.system.accounts import SystemUser, describe, find, obstacle, retry_as
-from ood.system.confinement.policy import Confinement
+from ood.system.accounts import (
+    SystemUser,
+    blocking_path,
+    describe_permissions,
+    find_account,
+    retry_as,
+)
+from ood.system.confinement.policy import Sandbox
 from ood.text.jsontext import parse_as_node
 
 NPM_BESIDE_NODE = "../lib/node_modules/npm/bin/npm-cli.js"
@@ -116,7 +122,7 @@ class ResolvedCommand:
     """The command to run, with symbolic links resolved so that later changes don't affect it.
 
     :ivar program_directory: directory of the chosen Node; empty for other programs.
-    :ivar confinement: its rights; None leaves it all of its user's.
+    :ivar sandbox: its rights; None leaves it all of its user's.
     :ivar group: the control group that it starts in, if any.
     """
 
@@ -124,11 +130,11 @@ class ResolvedCommand:
     cwd: str
     account: SystemUser
     program_directory: str = ""
-    confinement: Confinement | None = None
-    group: WorkerGroup | None = None
+    sandbox: Sandbox | None = None
+    group: WorkerCgroup | None = None
 
 
-def package(cwd: str) -> dict[str, Any]:
+def read_manifest(cwd: str) -> dict[str, Any]:
     """Return the package.json in ``cwd``; empty if it is missing or unreadable."""
     try:
         text = userfiles.read_file(os.path.join(cwd, "package.json"), PACKAGE_BYTES_MAX)
@@ -140,7 +146,7 @@ def package(cwd: str) -> dict[str, Any]:
 
 def depends_on(cwd: str, name: str) -> bool:
     """Whether the package.json in ``cwd`` lists a package."""
-    tables = map(package(cwd).get, ("dependencies", "devDependencies"))
+    tables = map(read_manifest(cwd).get, ("dependencies", "devDependencies"))
     return any(isinstance(table, dict) and name in table for table in tables)
 
 
@@ -151,7 +157,7 @@ def _reach(account: SystemUser, path: Path, bit: int, key: str, hint: str = "") 
     """
     try:
         real = retry_as(account, lambda: path.resolve(strict=True))
-        blocker = obstacle(account, real, bit)
+        blocker = blocking_path(account, real, bit)
     except (OSError, RuntimeError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         correct = Remedy("correct it with", f"ood config -a APP -s {quote(key)} PATH")
@@ -159,13 +165,13 @@ def _reach(account: SystemUser, path: Path, bit: int, key: str, hint: str = "") 
     if blocker is not None:
         verb = "enter" if blocker.is_dir() else {os.R_OK: "read", os.X_OK: "run"}[bit]
         raise WorkerError(
-            f"{key}: user {account.name} can't {verb} {blocker} ({describe(blocker)})",
+            f"{key}: user {account.name} can't {verb} {blocker} ({describe_permissions(blocker)})",
             hint or f"give {account.name} permission, or set another user",
         )
     return str(real)
 
 
-def runnable(account: SystemUser, program: str, name: str) -> str:
+def require_runnable(account: SystemUser, program: str, name: str) -> str:
     """Return ``program`` unchanged if ``account`` may run it.
 
     Other users can't access the Node of a virtual environment in somebody's home.
@@ -188,7 +194,7 @@ def _script(app: App, account: SystemUser, cwd: str, bit: int) -> str:
 
 def _npm_script(app: App, cwd: str) -> str:
     name = app.script or "start"
-    scripts = package(cwd).get("scripts")
+    scripts = read_manifest(cwd).get("scripts")
     scripts = scripts if isinstance(scripts, dict) else {}
     if name not in scripts:
         available = ", ".join(sorted(map(str, scripts))) or "none"
@@ -198,12 +204,14 @@ def _npm_script(app: App, cwd: str) -> str:
     return name
 
 
-def command(app: App, runtime: NodeRuntime, inherited_path: str | None = None) -> ResolvedCommand:
+def resolve_command(
+    app: App, runtime: NodeRuntime, inherited_path: str | None = None
+) -> ResolvedCommand:
     """Return the command that runs ``app``.
 
     :raises WorkerError: something required is missing or not permitted.
     """
-    account = find(app.user, app.group)
+    account = find_account(app.user, app.group)
     cwd = _reach(account, Path(app.cwd), os.X_OK, "cwd")
     if not userfiles.is_directory(cwd):
         raise WorkerError(
@@ -212,14 +220,14 @@ def command(app: App, runtime: NodeRuntime, inherited_path: str | None = None) -
         )
     runtime = runtime.for_app(app)
     if app.interpreter == "node":
-        node = runnable(account, runtime.node(), "node")
+        node = require_runnable(account, runtime.node(), "node")
         script = _script(app, account, cwd, os.R_OK)
         argv = (node, *app.node_args, script, *app.args)
         return ResolvedCommand(argv, cwd, account, os.path.dirname(node))
     if app.interpreter == "npm":
         script = _npm_script(app, cwd)
         extra = ("--", *app.args) if app.args else ()
-        node = runnable(account, runtime.node(), "node")
+        node = require_runnable(account, runtime.node(), "node")
         argv = (*runtime.npm(), "run", script, *extra)
         return ResolvedCommand(argv, cwd, account, os.path.dirname(node))
     chosen = "" if app.node_version() == SYSTEM else os.path.dirname(runtime.node())
@@ -232,6 +240,6 @@ def command(app: App, runtime: NodeRuntime, inherited_path: str | None = None) -
     if found is None:
         hint = "install it, or use its full path"
         raise WorkerError(f"interpreter: there is no program {app.interpreter} in {path}", hint)
-    program = runnable(account, found, "interpreter")
+    program = require_runnable(account, found, "interpreter")
     argv = (program, _script(app, account, cwd, os.R_OK), *app.args)
     return ResolvedCommand(argv, cwd, account, chosen)

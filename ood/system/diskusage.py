@@ -32,7 +32,7 @@ Sizes = list[tuple[int, dict[str, int]]]
 PROGRAM = HelperProgram("the measurement", __name__, list[bytes], Sizes)
 
 
-class Tally:
+class DiskUsageCounter:
     """Counts each file and directory once, where it is first found, and follows no links."""
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class Tally:
 
     def measure(self, path: str) -> tuple[int, dict[str, int]]:
         """Return the bytes below ``path``, and those of its largest directories."""
-        with suppress(OSError), userfiles.directory(path) as directory:
+        with suppress(OSError), userfiles.open_directory(path) as directory:
             if self._is_new(os.fstat(directory)):
                 total, largest = self._below(directory, 0)
                 return total, {_printable(name): size for size, name in largest}
@@ -97,4 +97,4 @@ def _printable(name: str) -> str:
 
 def main(request: list[bytes]) -> Sizes:
     """Measure each of the requested paths."""
-    return [*map(Tally().measure, map(os.fsdecode, request))]
+    return [*map(DiskUsageCounter().measure, map(os.fsdecode, request))]

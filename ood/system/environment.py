@@ -20,7 +20,7 @@ hanging process.
 """
 
 
-def defaults(
+def default_variables(
     inherited: Mapping[str, str], user: str, home: str, *, instance: int, port: int
 ) -> dict[str, str]:
     """Return the variables that an app's setting ``env`` may override.
@@ -54,13 +54,13 @@ def with_arguments(options: str, arguments: Iterable[str]) -> str:
     return " ".join(filter(None, (options, *words)))
 
 
-def with_guard(options: str, guard: str, *, debugged: bool) -> str:
+def with_preload(options: str, preload: str, *, debugged: bool) -> str:
     """Append the options that preload the guard to the value of ``NODE_OPTIONS``.
 
-    :param guard: path of the guard's entry file.
+    :param preload: path of the guard's entry file.
     :param debugged: whether the app's ``nodeArgs`` open the inspector.
     """
-    require = f"--require {_quote(guard)}"
+    require = f"--require {_quote(preload)}"
     if not debugged and "--inspect" not in options:
         require = f"{QUIET_INSPECTOR} {require}"
     return f"{options} {require}".strip()

@@ -8,7 +8,7 @@ import re
 import stat
 from dataclasses import dataclass
 
-from ood.system.usertree import Tree
+from ood.system.usertree import UserTree
 
 HEAD_BYTES = 64 << 10
 """Bytes that identify a program together with its size; reading all could take seconds."""
@@ -30,7 +30,7 @@ def has_execute_bit(status: os.stat_result) -> bool:
     return stat.S_ISREG(status.st_mode) and bool(status.st_mode & 0o111)
 
 
-def executable(tree: Tree, path: str) -> Executable | None:
+def identify_executable(tree: UserTree, path: str) -> Executable | None:
     """Return the program at ``path``; None for anything else.
 
     The mode alone says little: pictures from archives and Windows disks often have it.

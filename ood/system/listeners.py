@@ -8,37 +8,37 @@ from collections.abc import Container
 from contextlib import suppress
 from typing import NamedTuple
 
-from ood.common.userfiles import Identity, acting_as
+from ood.common.userfiles import UserIdentity, acting_as
 from ood.net.connect import LOOPBACK, LOOPBACK_6
 from ood.net.socketowners import listening_inode
 from ood.system import processes
 from ood.system.processes import Process
 
 
-class Listener(NamedTuple):
+class ListeningProcess(NamedTuple):
     """:ivar directory: its working directory, in which database servers keep their data."""
 
     process: Process
     directory: str
 
 
-def find_listener(port: int, programs: Container[str]) -> Listener | None:
+def find_listener(port: int, programs: Container[str]) -> ListeningProcess | None:
     """Return the one of ``programs`` that listens on a port of loopback, if ood may see it."""
     sockets = set()
     for family, address in ((socket.AF_INET, LOOPBACK), (socket.AF_INET6, LOOPBACK_6)):
         with suppress(OSError):
             sockets.add(f"socket:[{listening_inode(family, address, port)}]")
     servers = {
-        pid: process for pid, process in processes.table().items() if process.name in programs
+        pid: process for pid, process in processes.read_table().items() if process.name in programs
     }
     for pid, process in servers.items():
         if process.parent in servers:
             continue
         with suppress(OSError, ValueError):
             uid, gid = (int(processes.status_field(pid, field)) for field in ("Uid", "Gid"))
-            with acting_as(Identity(uid, gid, ())):
+            with acting_as(UserIdentity(uid, gid, ())):
                 if any(_target(pid, name) in sockets for name in os.listdir(f"/proc/{pid}/fd")):
-                    return Listener(process, os.readlink(f"/proc/{pid}/cwd"))
+                    return ListeningProcess(process, os.readlink(f"/proc/{pid}/cwd"))
     return None
 
 

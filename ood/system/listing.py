@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 
 from ood.common.userfiles import DIRECTORY_FLAGS
-from ood.model.data.persistent_files import Version
+from ood.model.data.persistent_files import FileVersion
 
 UNREACHABLE = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EINVAL})
 """Errors that mean that a path is missing, behind a link, or of the wrong kind."""
@@ -35,7 +35,7 @@ def _entered(parent: int, name: str) -> Iterator[int | None]:
             os.close(handle)
 
 
-def version(directory: int, name: str, status: os.stat_result) -> Version | None:
+def file_version(directory: int, name: str, status: os.stat_result) -> FileVersion | None:
     """Return the version of a file or link; None for anything else."""
     if stat.S_ISREG(status.st_mode):
         return status.st_mtime_ns, status.st_size
@@ -45,14 +45,14 @@ def version(directory: int, name: str, status: os.stat_result) -> Version | None
     return None
 
 
-class Listing:
-    """See :meth:`ood.system.usertree.Tree.files`."""
+class FileListing:
+    """See :meth:`ood.system.usertree.UserTree.files`."""
 
     def __init__(
         self, top: int, closed: Collection[str], on_executable: Callable[[str], None]
     ) -> None:
         self._closed, self._on_executable = closed, on_executable
-        self.files: dict[str, Version] = {}
+        self.files: dict[str, FileVersion] = {}
         self._add(top, ".", "")
 
     def _add(self, parent: int, directory: str, prefix: str) -> None:
@@ -72,7 +72,7 @@ class Listing:
         for name in names:
             try:
                 status = os.lstat(name, dir_fd=handle)
-                found = version(handle, name, status)
+                found = file_version(handle, name, status)
             except OSError as error:
                 if error.errno not in UNREACHABLE:
                     raise
@@ -89,7 +89,7 @@ class Listing:
 def scan(
     parent: int, closed: Collection[str], name: str = ".", prefix: str = ""
 ) -> Iterator[tuple[str, os.DirEntry[str]]]:
-    """See :meth:`ood.system.usertree.Tree.scan`."""
+    """See :meth:`ood.system.usertree.UserTree.scan`."""
     with _entered(parent, name) as handle:
         if handle is None:
             return
@@ -101,7 +101,7 @@ def scan(
 
 
 def first_link(directory: int, path: str) -> str | None:
-    """See :meth:`ood.system.usertree.Tree.first_link`."""
+    """See :meth:`ood.system.usertree.UserTree.first_link`."""
     name, _, rest = path.partition("/")
     try:
         if stat.S_ISLNK(os.lstat(name, dir_fd=directory).st_mode):

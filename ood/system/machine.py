@@ -34,7 +34,7 @@ _OOM_KILLS = re.compile(r"^oom_kill (\d+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True)
-class Machine:
+class FreeResources:
     cores: int
     free_bytes: int
 
@@ -55,7 +55,7 @@ ONE_MORE = Headroom(starting=1, extra=1)
 """One extra worker is always allowed; otherwise none could be replaced without downtime."""
 
 
-def headroom(machine: Machine, worker_bytes: int) -> Headroom:
+def headroom(machine: FreeResources, worker_bytes: int) -> Headroom:
     """Return how many additional workers the machine can take.
 
     :param worker_bytes: current memory use of the app's largest worker.
@@ -67,33 +67,33 @@ def headroom(machine: Machine, worker_bytes: int) -> Headroom:
     )
 
 
-def machine() -> Machine:
+def free_resources() -> FreeResources:
     """Return the free resources."""
-    return Machine(cores(), free_bytes())
+    return FreeResources(cores(), free_bytes())
 
 
 def cores() -> int:
     """Return how many processors ood's processes can use at once."""
     found = [len(os.sched_getaffinity(0))]
     for group in _groups():
-        quota = cgroups.words(group / "cpu.max")
+        quota = cgroups.read_words(group / "cpu.max")
         if len(quota) == 2 and quota[0].isdigit():
             found.append(int(quota[0]) // int(quota[1]))
     return max(min(found), 1)
 
 
-class Ticks(NamedTuple):
+class CpuTicks(NamedTuple):
     """The time of all processors since the boot. Time that a hypervisor withholds is busy."""
 
     busy: int
     total: int
 
 
-def processor_ticks() -> Ticks:
+def processor_ticks() -> CpuTicks:
     with open("/proc/stat", "rb") as file:
         user, nice, system, idle, waiting, *others = map(int, file.readline().split()[1:9])
     busy = user + nice + system + sum(others)
-    return Ticks(busy, busy + idle + waiting)
+    return CpuTicks(busy, busy + idle + waiting)
 
 
 @cache
@@ -112,7 +112,7 @@ def free_bytes_with_swap() -> int:
     """Return the memory and swap that processes can take before both are exhausted."""
     swap = _meminfo("SwapFree:")
     for group, limit in _memory_limits("memory.swap.max") if swap else ():
-        swap = min(swap, limit - (cgroups.number(group / "memory.swap.current") or 0))
+        swap = min(swap, limit - (cgroups.read_number(group / "memory.swap.current") or 0))
     return free_bytes() + max(swap, 0)
 
 
@@ -123,15 +123,15 @@ def _meminfo(name: str) -> int:
 
 def _memory_limits(file: str = "memory.max") -> list[tuple[Path, int]]:
     """Return the control groups that have a limit, and the limit."""
-    found = ((group, cgroups.number(group / file)) for group in _groups())
+    found = ((group, cgroups.read_number(group / file)) for group in _groups())
     return [(group, limit) for group, limit in found if limit is not None]
 
 
 def _in_use(group: Path) -> int:
     """Return a group's memory use without the caches, which are reclaimable."""
-    stat = cgroups.counters(group / "memory.stat")
+    stat = cgroups.read_counters(group / "memory.stat")
     cached = stat["inactive_file"] + stat["active_file"] + stat["slab_reclaimable"]
-    return (cgroups.number(group / "memory.current") or 0) - cached
+    return (cgroups.read_number(group / "memory.current") or 0) - cached
 
 
 def _groups() -> list[Path]:
@@ -148,7 +148,7 @@ def _groups() -> list[Path]:
     return []
 
 
-class OomKills:
+class KernelOomCounter:
     """The kernel's count of processes that it killed for lack of memory.
 
     :param file: contains the count; by default that of the control group of ood and its workers, or
@@ -168,7 +168,7 @@ class OomKills:
         """Read the count; called regularly."""
         self._before, self._seen = self._seen, self._count()
 
-    def rose(self) -> bool:
+    def has_risen(self) -> bool:
         """Whether a process was killed since the second-to-last check.
 
         The last check may have come between a worker's death and its detection.

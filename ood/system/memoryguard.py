@@ -16,7 +16,7 @@ from shlex import quote
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.model.death import OutOfMemory
 from ood.system import machine, processes
 from ood.system.processtree import ProcessTree
@@ -35,7 +35,7 @@ ADD_MEMORY = "add memory or swap, see: ood help memory"
 
 
 @dataclass(eq=False)
-class Consumer:
+class MemoryConsumer:
     """A worker, a job's run or a command, with all its processes.
 
     :ivar limit_bytes: its ``memoryLimit``.
@@ -51,12 +51,12 @@ class Consumer:
     def killed_by_kernel(self) -> OutOfMemory | None:
         """Explain a kill by the kernel, if the consumer's own limit has caused one."""
         group = self.tree.group
-        if self.limit_bytes and group is not None and group.has_run_out():
+        if self.limit_bytes and group is not None and group.had_oom_kill():
             return _over_limit(self.app, self.limit_bytes)
         return None
 
 
-class MemoryGuard(Periodic):
+class OomKiller(PeriodicCall):
     """Keeps ``memoryReserve`` available, and makes ``memoryLimit`` include swap.
 
     :param available: returns the available memory and swap, in bytes.
@@ -74,7 +74,7 @@ class MemoryGuard(Periodic):
         total: Callable[[], int] = machine.total_bytes,
     ) -> None:
         super().__init__(clock, CHECK_SECONDS_MAX, self._check)
-        self.consumers: set[Consumer] = set()
+        self.consumers: set[MemoryConsumer] = set()
         self.setting: int | None = None
         self._available, self._total = available, total
         self._dying: list[processes.Process] = []
@@ -119,8 +119,8 @@ class MemoryGuard(Periodic):
             self._kill(victim, _over_reserve(victim, sizes[victim]))
         return min(max(spare / LEAK_BYTES_PER_SECOND, CHECK_SECONDS_MIN), CHECK_SECONDS_MAX)
 
-    def _sizes(self) -> dict[Consumer, int]:
-        graph = processes.ProcessGraph(processes.table())
+    def _sizes(self) -> dict[MemoryConsumer, int]:
+        graph = processes.ProcessGraph(processes.read_table())
         return {
             consumer: sum(processes.held_bytes(member.pid) for member in consumer.tree.alive(graph))
             for consumer in self.consumers
@@ -131,7 +131,7 @@ class MemoryGuard(Periodic):
         is_recent = self._clock.seconds() - self._killed_at < EXIT_SECONDS
         return is_recent and any(processes.read(process.pid) for process in self._dying)
 
-    def _kill(self, consumer: Consumer, why: OutOfMemory) -> None:
+    def _kill(self, consumer: MemoryConsumer, why: OutOfMemory) -> None:
         consumer.killed = why
         self._dying, self._killed_at = consumer.tree.alive(), self._clock.seconds()
         processes.send_signal(self._dying, signal.SIGKILL)
@@ -139,7 +139,7 @@ class MemoryGuard(Periodic):
         self.log.warn("killed {what} of {app}: {why}", what=what, app=consumer.app, why=why.text)
 
 
-def _choose(sizes: Mapping[Consumer, int], least_bytes: int) -> Consumer | None:
+def _choose(sizes: Mapping[MemoryConsumer, int], least_bytes: int) -> MemoryConsumer | None:
     """Return the largest build, or else the largest consumer of the largest app.
 
     :param least_bytes: a smaller build or app isn't the cause, and killing it wouldn't help.
@@ -155,7 +155,7 @@ def _choose(sizes: Mapping[Consumer, int], least_bytes: int) -> Consumer | None:
     return max(ranks, key=ranks.__getitem__, default=None)
 
 
-def _over_reserve(victim: Consumer, size: int) -> OutOfMemory:
+def _over_reserve(victim: MemoryConsumer, size: int) -> OutOfMemory:
     text = f"it used {size >> 20} MB when the server ran out of memory (memoryReserve)"
     if victim.is_build:
         return OutOfMemory(text, ADD_MEMORY)

@@ -19,7 +19,7 @@ def mounts_below(directory: str | Path) -> list[str]:
     return sorted({point for point in points if point.startswith(top)})
 
 
-def unmounted_in(directory: str) -> list[str]:
+def missing_mounts(directory: str) -> list[str]:
     """Return the places in a directory, or itself, where a disk that belongs there is missing."""
     top, expected = f"{os.path.realpath(directory)}/", set()
     with suppress(OSError):

@@ -188,17 +188,17 @@ class _RestrictedProcess(Process):
             if os.getuid() == 0:
                 os.setuid(0)  # it has had the user's rights on files so far
                 os.setgid(0)
-                if command.confinement is not None:
-                    entering.mount(command.confinement, command.account)
+                if command.sandbox is not None:
+                    entering.mount(command.sandbox, command.account)
             if command.group is not None:
-                command.group.take(os.getpid())
+                command.group.add_process(os.getpid())
             if gid is not None:
                 os.setgid(gid)
                 if uid and uid != os.getuid():
                     os.setgroups(sorted(command.account.groups))
                     os.setuid(uid)
-            if command.confinement is not None:
-                entering.enter(command.confinement, own_links=not command.account.other)
+            if command.sandbox is not None:
+                entering.enter(command.sandbox, own_links=not command.account.other)
             os.execve(executable, *rest)  # noqa: S606 - setsid, by its full path
         except OSError as error:
             os.write(2, f"ood can't start the program: {error}\n".encode())
@@ -228,17 +228,17 @@ def _watch_exit(reactor: Any, pid: int, began: int, ended: Callable[[], None]) -
     reactor.callLater(0, ended)
 
 
-def wait_for(reactor: Any, pid: int) -> RootProcess:
+def watch_child(reactor: Any, pid: int) -> RootProcess:
     """Watch a child that exits by itself; return the object that gets its status."""
     child = RootProcess()
     AdoptedProcess(reactor, child, pid, {})
     return child
 
 
-async def kill_rest(clock: IReactorTime, children: Iterable[RootProcess]) -> None:
+async def kill_remaining(clock: IReactorTime, children: Iterable[RootProcess]) -> None:
     """Kill any ``children`` that are still running, and all their descendants."""
     roots = [child.pid for child in children if child.pid is not None and not child.exited]
-    remaining = processes.family(processes.table(), roots)
+    remaining = processes.family(processes.read_table(), roots)
     processes.send_signal(remaining, signal.SIGKILL)
     await Condition(clock).until(
         lambda: not any(map(processes.is_alive, remaining)),
@@ -248,7 +248,7 @@ async def kill_rest(clock: IReactorTime, children: Iterable[RootProcess]) -> Non
 
 
 @dataclass(frozen=True)
-class Streams:
+class StandardStreams:
     """Descriptors for all standard streams of a process.
 
     :ivar terminal: whether ``stdin`` becomes its controlling terminal.
@@ -269,7 +269,7 @@ def spawn(
     *,
     stdin: int | None = None,
     stdout: int | None = None,
-    streams: Streams | None = None,
+    streams: StandardStreams | None = None,
     pass_fds: Iterable[int] = (),
 ) -> int:
     """Start ``command``; return its process id.
@@ -327,11 +327,11 @@ def _start(
     env: Mapping[str, str],
     descriptors: Mapping[int, int | str],
 ) -> None:
-    account, confinement = command.account, command.confinement
+    account, sandbox = command.account, command.sandbox
     uid = account.uid if account.other and account.uid != os.getuid() else None
     gid = account.gid if account.other else None
-    env = dict(env) if confinement is None else confinement.environment(env)
-    if confinement is None and command.group is None:
+    env = dict(env) if sandbox is None else sandbox.environment(env)
+    if sandbox is None and command.group is None:
         reactor.spawnProcess(
             protocol,
             argv[0],

@@ -88,7 +88,7 @@ def _ports(processes: Iterable[Process], status: str) -> set[int]:
     return {address.port for address in own if address}
 
 
-def catches(pid: int, signum: signal.Signals) -> bool:
+def catches_signal(pid: int, signum: signal.Signals) -> bool:
     """Whether a process has a handler for a signal; without one the signal would end it."""
     caught = status_field(pid, "SigCgt")
     return bool(caught) and bool(int(caught, 16) >> (signum - 1) & 1)
@@ -119,7 +119,7 @@ def environment(pid: int) -> dict[str, str]:
             content = path.read_bytes()
         except PermissionError:  # ood's unit lacks CAP_SYS_PTRACE, so only the owner may read it
             owner = path.stat()
-            with userfiles.acting_as(userfiles.Identity(owner.st_uid, owner.st_gid, ())):
+            with userfiles.acting_as(userfiles.UserIdentity(owner.st_uid, owner.st_gid, ())):
                 content = path.read_bytes()
     except OSError:
         return {}
@@ -127,12 +127,12 @@ def environment(pid: int) -> dict[str, str]:
     return dict(entry.split("=", 1) for entry in text.split("\0") if "=" in entry)
 
 
-def table() -> dict[int, Process]:
+def read_table() -> dict[int, Process]:
     found = (read(int(name)) for name in os.listdir("/proc") if name.isdigit())
     return {process.pid: process for process in found if process is not None}
 
 
-def belongs(pid: int, root: int) -> bool:
+def belongs_to_tree(pid: int, root: int) -> bool:
     """Whether ``pid`` is in the session of ``root``, or descends from it."""
     for _ in range(DEPTH_MAX):
         process = read(pid)

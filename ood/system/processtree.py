@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.cgroups import WorkerGroup
+from ood.common.cgroups import WorkerCgroup
 from ood.common.clock import Condition
 from ood.system import processes
 from ood.system.processes import Process
@@ -51,7 +51,7 @@ class ProcessTree:
         began: int = 0,
         *,
         token: str = "",
-        group: WorkerGroup | None = None,
+        group: WorkerCgroup | None = None,
     ) -> None:
         self._clock = clock
         self._root = root
@@ -81,7 +81,7 @@ class ProcessTree:
 
         :param graph: the system's processes, if they have just been read.
         """
-        graph = graph or processes.ProcessGraph(processes.table())
+        graph = graph or processes.ProcessGraph(processes.read_table())
         table = graph.table
         roots = {
             pid
@@ -120,7 +120,9 @@ class ProcessTree:
         program = signal_targets(alive, self._root)[-1:]
         others = [member for member in alive if member.name.split(" ")[0] not in LAUNCHERS]
         for candidates in (program, others):
-            handling = [member for member in candidates if processes.catches(member.pid, signum)]
+            handling = [
+                member for member in candidates if processes.catches_signal(member.pid, signum)
+            ]
             if handling:
                 processes.send_signal(handling, signum)
                 return True
@@ -158,7 +160,7 @@ class ProcessTree:
 
         After its parent's exit, such a process is a child of one of ood's ancestors, usually init.
         """
-        table, reapers, pid = processes.table(), {1}, os.getpid()
+        table, reapers, pid = processes.read_table(), {1}, os.getpid()
         while pid in table and pid not in reapers:
             pid = table[pid].parent
             reapers.add(pid)

@@ -56,7 +56,7 @@ def blank_env_file(top: Path, path: Path) -> None:
         edit_text(target, partial(without_variables, None))
 
 
-def redacted(content: bytes, passwords: Collection[str]) -> bytes:
+def redact_passwords(content: bytes, passwords: Collection[str]) -> bytes:
     for password in (text.encode() for text in passwords if text):
         filler = b"x" * len(password)
         if len(password) >= UNIQUE_LENGTH_MIN:
@@ -67,7 +67,7 @@ def redacted(content: bytes, passwords: Collection[str]) -> bytes:
     return content
 
 
-def entries(top: Path) -> Iterator[Path]:
+def source_paths(top: Path) -> Iterator[Path]:
     """Yield all that is below a directory, except for installed packages and git's files."""
     for parent, directories, files in os.walk(top):
         directories[:] = (name for name in directories if name not in UNWATCHED)

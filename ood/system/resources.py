@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common import userfiles
 from ood.system import processes
-from ood.system.command import package
+from ood.system.command import read_manifest
 
 SAMPLE_SECONDS = 1.0
 """Maximum age of a sample: reading /proc for all workers takes several milliseconds."""
@@ -21,7 +21,7 @@ VERSION_LENGTH_MAX = 64
 
 
 @dataclass(frozen=True)
-class Usage:
+class ResourceUsage:
     """Resources that one worker uses.
 
     :ivar cpu_percent: percentage of one processor, since the previous sample.
@@ -38,7 +38,7 @@ class _Sample:
     cpu_seconds: float
 
 
-class Resources:
+class ResourceSampler:
     """Samples all workers at once, on demand.
 
     :ivar roots: the workers' root processes.
@@ -49,9 +49,9 @@ class Resources:
         self.roots: set[int] = set()
         self._at = -FORGET_SECONDS
         self._samples: dict[int, _Sample] = {}
-        self._usage: dict[int, Usage] = {}
+        self._usage: dict[int, ResourceUsage] = {}
 
-    def usage(self, root: int) -> Usage:
+    def usage(self, root: int) -> ResourceUsage:
         """Return the resource use of the worker with root process ``root``."""
         age = self._clock.seconds() - self._at
         unknown = root not in self._usage
@@ -59,20 +59,20 @@ class Resources:
             self._sample()
         return self.last_usage(root)
 
-    def last_usage(self, root: int) -> Usage:
+    def last_usage(self, root: int) -> ResourceUsage:
         """Like :meth:`usage`, but without taking a new sample."""
-        return self._usage.get(root, Usage())
+        return self._usage.get(root, ResourceUsage())
 
     def _sample(self) -> None:
         self._at = now = self._clock.seconds()
-        graph = processes.ProcessGraph(processes.table())
+        graph = processes.ProcessGraph(processes.read_table())
         samples: dict[int, _Sample] = {}
         for root in self.roots:
             tree = graph.family((root,))
             cpu = sum(process.cpu_seconds for process in tree)
             memory = sum(process.memory_bytes for process in tree)
             samples[root] = _Sample(now, cpu)
-            self._usage[root] = Usage(self._percent(root, samples[root]), memory)
+            self._usage[root] = ResourceUsage(self._percent(root, samples[root]), memory)
         self._samples = samples
         self._usage = {root: self._usage[root] for root in samples}
 
@@ -84,7 +84,7 @@ class Resources:
         return round(max(used, 0.0) / max(sample.at - before.at, 0.001) * 100, 1)
 
 
-class Versions:
+class AppVersionCache:
     """Reads the version in each app's package.json, cached until the file changes."""
 
     def __init__(self) -> None:
@@ -99,7 +99,7 @@ class Versions:
         stamp = (status.st_mtime_ns, status.st_ino)
         cached = self._cache.get(cwd)
         if cached is None or cached[0] != stamp:
-            version = package(cwd).get("version")
+            version = read_manifest(cwd).get("version")
             text = version[:VERSION_LENGTH_MAX] if isinstance(version, str) else ""
             cached = self._cache[cwd] = (stamp, text)
         return cached[1]

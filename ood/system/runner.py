@@ -10,11 +10,11 @@ from contextlib import ExitStack, suppress
 
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 
-from ood.common.background import to_the_end
+from ood.common.background import run_shielded
 from ood.common.clock import Condition
-from ood.common.descriptors import file_with
-from ood.common.lines import Lines
-from ood.common.rights import check_rights, guarded
+from ood.common.descriptors import create_memfd
+from ood.common.lines import LineSplitter
+from ood.common.rights import check_locks_held, tie_to_locks
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.errors import OodError
 from ood.system import accounts
@@ -53,7 +53,7 @@ class _LineSplitter:
 
     def __init__(self, on_line: OnLine) -> None:
         self._on_line = on_line
-        self._lines = {stream: Lines(LINE_BYTES_MAX) for stream in ("out", "err")}
+        self._lines = {stream: LineSplitter(LINE_BYTES_MAX) for stream in ("out", "err")}
         self.last: deque[str] = deque(maxlen=LINES_KEPT)
 
     def take(self, stream: str, data: bytes) -> None:
@@ -98,14 +98,14 @@ class Runner:
         :param stdout: descriptor for its output, which isn't passed to ``on_line`` then.
         :param on_start: called with its process id.
         :raises WorkerError: it can't be started.
-        :raises RightLostError: it was ended, because the caller has lost a right.
+        :raises LockLostError: it was ended, because the caller has lost a right.
         """
         changes, written = Condition(self.clock), _LineSplitter(on_line)
         process = RootProcess()
         process.output, process.changed = written.take, changes.notify
         with ExitStack() as stack:
             if isinstance(stdin, bytes):
-                stdin = file_with(stdin)
+                stdin = create_memfd(stdin)
                 stack.callback(os.close, stdin)
             pid = spawn(
                 self._reactor,
@@ -121,17 +121,17 @@ class Runner:
         family = ProcessTree(self.clock, pid)
 
         def over() -> bool:
-            return process.exited or any(right.lost for right in rights)
+            return process.exited or any(lock.lost for lock in locks)
 
-        with guarded(pid, changes.notify) as rights:
+        with tie_to_locks(pid, changes.notify) as locks:
             try:
                 on_start(pid)
                 deadline = self.clock.seconds() + seconds
                 in_time = await changes.until(over, deadline)
             finally:
-                await to_the_end(self._end(family, process, changes))
+                await run_shielded(self._end(family, process, changes))
         written.end()
-        check_rights(rights)
+        check_locks_held(locks)
         return CommandResult(
             status=process.code if in_time else None,
             signal=process.signal if in_time else None,
@@ -155,7 +155,7 @@ class Runner:
         :param request: None makes the program wait for it on ``stdin``.
         :raises HelperProgramError: it failed.
         """
-        starter = accounts.find(None, None) if os.getuid() == 0 else account
+        starter = accounts.find_account(None, None) if os.getuid() == 0 else account
         with open_call(program, request, account) as call:
             command = ResolvedCommand(call.argv, "/", starter)
             ended = await self.run(
@@ -167,7 +167,7 @@ class Runner:
         self, argv: tuple[str, ...], env: Mapping[str, str], stdin: bytes, seconds: float
     ) -> CommandResult:
         """Like :meth:`run`, as the service's user and with the system's variables."""
-        account = accounts.find(None, None)
+        account = accounts.find_account(None, None)
         own = {"HOME": account.home, "USER": account.name, "LOGNAME": account.name}
         system = {name: text for name, text in os.environ.items() if INHERITED.fullmatch(name)}
         env = {"PATH": SYSTEM_PATH, **system, **own, **env}

@@ -27,12 +27,12 @@ from itertools import count
 from pathlib import Path
 
 from ood.common import userfiles
-from ood.common.atomic import replace_file, room_bytes
+from ood.common.atomic import replace_file, unreserved_bytes
 from ood.model.data.persistent_files import PACKAGES, STAGING
 from ood.system import processes
 from ood.system.accounts import SystemUser
-from ood.system.cloning import clone, have_same_content, link_open, sync_disk
-from ood.system.usertree import DIRECTORY_MODE, Entry, Owner, Tree
+from ood.system.cloning import copy_content, have_same_content, link_open_file, sync_disk
+from ood.system.usertree import DIRECTORY_MODE, Owner, TreeEntry, UserTree
 
 PROGRAM_HEADS = (b"\x7fELF", b"#!")
 STAGING_PREFIX = ".sealing-"
@@ -48,7 +48,7 @@ class HeldOpenError(Exception):
     """The site has the file at a path open for writing, so replacing it would lose its writes."""
 
 
-def can_seal(account: SystemUser) -> bool:
+def can_make_read_only(account: SystemUser) -> bool:
     """Whether ood is root, and the site has a group of its own, by which it gets to write."""
     if os.geteuid() != 0 or account.uid == 0 or userfiles.user_of_group(account.gid) != account.uid:
         return False
@@ -57,29 +57,31 @@ def can_seal(account: SystemUser) -> bool:
     return False
 
 
-def has_sealed_files(top: os.stat_result) -> bool:
+def has_read_only_files(top: os.stat_result) -> bool:
     """Whether a release is sealed, at least in part."""
     return bool(top.st_mode & stat.S_ISVTX)
 
 
-def is_sealed_file(status: os.stat_result, gid: int = -1) -> bool:
+def is_read_only_file(status: os.stat_result, gid: int = -1) -> bool:
     """Whether only root can change a file, and everybody or the group ``gid`` can read it."""
     mode = status.st_mode
     is_readable = mode & stat.S_IROTH or (mode & stat.S_IRGRP and status.st_gid == gid)
     return stat.S_ISREG(mode) and status.st_uid == 0 and not mode & 0o7022 and bool(is_readable)
 
 
-def check_room(directory: str | Path, size: int) -> None:
+def check_free_space(directory: str | Path, size: int) -> None:
     """:raises OSError: a file of ``size`` bytes would take space that sites need."""
-    if size >= SPACE_CHECK_BYTES and room_bytes(os.statvfs(directory)) < size:
+    if size >= SPACE_CHECK_BYTES and unreserved_bytes(os.statvfs(directory)) < size:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
-def duplicate(source: int, status: os.stat_result, target: str, owner: Owner, mode: int) -> None:
+def copy_open_file(
+    source: int, status: os.stat_result, target: str, owner: Owner, mode: int
+) -> None:
     """Copy an open file, with its times, to a new one in a directory that only ood can enter."""
     copy = os.open(target, _CREATE, 0o600)
     try:
-        clone(source, copy, status.st_size)
+        copy_content(source, copy, status.st_size)
         if os.geteuid() == 0:
             os.fchown(copy, *owner)
         os.fchmod(copy, mode)
@@ -88,7 +90,7 @@ def duplicate(source: int, status: os.stat_result, target: str, owner: Owner, mo
         os.close(copy)
 
 
-class Freezer:
+class ReadOnlyCopier:
     """Makes copies that only ood's user can change.
 
     :param like: trees whose sealed files are linked instead, if they are equal at the same path.
@@ -96,12 +98,12 @@ class Freezer:
     :param keep_times: whether files are equal only if their times are, too.
     """
 
-    def __init__(self, like: Sequence[Tree], gid: int, *, keep_times: bool) -> None:
+    def __init__(self, like: Sequence[UserTree], gid: int, *, keep_times: bool) -> None:
         self._like = like
         self._gid = gid
         self._keep_times = keep_times
 
-    def freeze(self, source: int, path: str, target: str) -> None:
+    def copy(self, source: int, path: str, target: str) -> None:
         """Create ``target`` with the content of the open file that is at ``path`` in its tree."""
         status = os.fstat(source)
         is_public = status.st_mode & stat.S_IROTH
@@ -111,9 +113,9 @@ class Freezer:
             with tree.opened(path) as other:
                 if other is not None and self._is_twin(other, source, status, owner, mode):
                     with suppress(OSError):  # too many links
-                        link_open(other, target)
+                        link_open_file(other, target)
                         return
-        duplicate(source, status, target, owner, mode)
+        copy_open_file(source, status, target, owner, mode)
 
     def _is_twin(
         self, other: int, source: int, status: os.stat_result, owner: Owner, mode: int
@@ -141,38 +143,38 @@ class _Replacements:
         with tempfile.TemporaryDirectory(prefix=STAGING_PREFIX, dir=release.parents[1]) as path:
             yield cls(path)
 
-    def name_for(self, entry: Entry) -> str:
+    def name_for(self, entry: TreeEntry) -> str:
         """Return the path at which to create the replacement of a file."""
         if self._waiting:  # a single one takes the space that its original frees
-            check_room(self._directory, entry.status.st_size)
+            check_free_space(self._directory, entry.status.st_size)
         name = f"{self._directory}/{next(self._numbers)}"
         self._waiting[entry.path] = name, entry.status
         return name
 
     def flush(self) -> None:
         if self._waiting:
-            with userfiles.directory(self._directory) as handle:
+            with userfiles.open_directory(self._directory) as handle:
                 sync_disk(handle)
 
     def check_closed(self, account: SystemUser) -> None:
         """:raises HeldOpenError: a process of ``account`` can write to a file to be replaced."""
-        held = open_for_writing(account) if self._waiting else set()
+        held = files_open_for_writing(account) if self._waiting else set()
         for path, (_, status) in self._waiting.items():
             if (status.st_dev, status.st_ino) in held:
                 raise HeldOpenError(path)
 
-    def put(self, entry: Entry) -> None:
+    def put(self, entry: TreeEntry) -> None:
         """Replace a file, unless the site has written or replaced it meanwhile."""
         name, then = self._waiting.pop(entry.path, ("", None))
         if then is not None and _version(then) == _version(entry.status):
             os.rename(name, entry.name, dst_dir_fd=entry.directory)
 
 
-def open_for_writing(account: SystemUser) -> set[tuple[int, int]]:
+def files_open_for_writing(account: SystemUser) -> set[tuple[int, int]]:
     """Return device and inode of the files that a user's processes have open for writing."""
     held = set()
     with userfiles.acting_as(account.identity):  # root may lack the capability to inspect them
-        for process in processes.table().values():
+        for process in processes.read_table().values():
             descriptors = Path(f"/proc/{process.pid}/fd")
             with suppress(OSError):  # it has ended
                 for link in (
@@ -189,42 +191,42 @@ def _version(status: os.stat_result) -> tuple[int, int, int]:
     return status.st_ino, status.st_mtime_ns, status.st_size
 
 
-def seal(
-    release: Tree,
+def make_read_only(
+    release: UserTree,
     code: Collection[str],
     others: Collection[str],
-    like: Sequence[Tree],
+    like: Sequence[UserTree],
     *,
     is_new: bool,
 ) -> None:
     """Seal a release. Its workers may be running; then a full disk changes nothing.
 
-    :param code: paths to seal, as :meth:`Tree.files` names them.
+    :param code: paths to seal, as :meth:`UserTree.files` names them.
     :param others: paths to seal if they are programs.
     :param like: trees with sealed files to share.
     :param is_new: whether nothing relies on its files yet: they may get the times of those that
         they are shared with, and the caller writes them to the disk.
     :raises HeldOpenError: nothing was changed.
     """
-    owner, freezer = release.owner, Freezer(like, release.owner.gid, keep_times=not is_new)
-    sealed, changing = {path.rstrip("/") for path in code}, set()
+    owner, copier = release.owner, ReadOnlyCopier(like, release.owner.gid, keep_times=not is_new)
+    read_only, changing = {path.rstrip("/") for path in code}, set()
     executables = []
     with _Replacements.beside(release.path) as replacements:
         for entry in _entries(release):
             if _is_executable(entry.status):
                 executables.append(entry.path)
-            is_wanted = entry.path in sealed
+            is_wanted = entry.path in read_only
             if entry.status.st_uid == owner.uid and (is_wanted or entry.path in others):
                 with entry.opened() as file:
                     if file is not None and (is_wanted or _is_program(file)):
-                        freezer.freeze(file, entry.path, replacements.name_for(entry))
-                        sealed.add(entry.path)
+                        copier.copy(file, entry.path, replacements.name_for(entry))
+                        read_only.add(entry.path)
                         if is_new:
                             replacements.put(entry)
-            elif is_sealed_file(entry.status, owner.gid):
-                sealed.add(entry.path)
-            if entry.path in sealed:
-                sealed.add(entry.path.rpartition("/")[0])
+            elif is_read_only_file(entry.status, owner.gid):
+                read_only.add(entry.path)
+            if entry.path in read_only:
+                read_only.add(entry.path.rpartition("/")[0])
                 if entry.status.st_uid == owner.uid:
                     changing.add(entry.path)
         replacements.flush()
@@ -237,10 +239,10 @@ def seal(
                 mode = 0o750 if PACKAGES in entry.path.split("/") else 0o1770
                 entry.give(owner.uid, Owner(0, owner.gid), mode | entry.status.st_mode & _OTHERS)
     record_programs(release, executables)
-    release.set_top(Owner(0, owner.gid), userfiles.SEALED_MODE)
+    release.set_top(Owner(0, owner.gid), userfiles.READ_ONLY_MODE)
 
 
-def record_programs(release: Tree, executables: Collection[str] | None = None) -> None:
+def record_programs(release: UserTree, executables: Collection[str] | None = None) -> None:
     """Record the programs of a sealed release, so that starting a worker needn't look for them.
 
     :param executables: its files with an execute bit, if they are known.
@@ -252,17 +254,17 @@ def record_programs(release: Tree, executables: Collection[str] | None = None) -
         with release.opened(path) as file:
             if file is None or not _is_executable(status := os.fstat(file)):
                 continue
-            if is_sealed_file(status, release.owner.gid) and _is_program(file):
+            if is_read_only_file(status, release.owner.gid) and _is_program(file):
                 found.append(os.fsencode(path) + b"\0")
     record = _programs_record(release.path)
     record.parent.mkdir(exist_ok=True, mode=0o700)
     replace_file(record, b"".join(found))
 
 
-def programs(release: Path) -> list[str] | None:
+def recorded_programs(release: Path) -> list[str] | None:
     """Return the paths of a release's own programs; None if it isn't sealed."""
     try:
-        if not has_sealed_files(release.stat()):
+        if not has_read_only_files(release.stat()):
             return None
         paths = _programs_record(release).read_bytes().split(b"\0")
     except FileNotFoundError:
@@ -274,7 +276,7 @@ def _programs_record(release: Path) -> Path:
     return release.parents[1] / "manifests" / f"{release.name}.programs"
 
 
-def _entries(release: Tree, path: str = "") -> Iterator[Entry]:
+def _entries(release: UserTree, path: str = "") -> Iterator[TreeEntry]:
     return (entry for entry in release.entries(path) if entry.path.partition("/")[0] != STAGING)
 
 
@@ -286,25 +288,27 @@ def _is_program(file: int) -> bool:
     return os.pread(file, 4, 0).startswith(PROGRAM_HEADS)
 
 
-def unseal(release: Tree, path: str = "", *, public: bool = True) -> None:
+def make_writable(release: UserTree, path: str = "", *, public: bool = True) -> None:
     """Give a release, or ``path`` in it, back to its site; a full disk changes nothing.
 
     :param public: whether to include the files that everybody can read. They take long, and are
         the same for any user.
     """
     top, owner = release.top_status(), Owner(release.owner.uid, release.owner.gid)
-    if not has_sealed_files(top):
+    if not has_read_only_files(top):
         return
-    status = release.status(path) if path and userfiles.is_sealed(top) else None
+    status = release.status(path) if path and userfiles.is_read_only_release(top) else None
     if status is not None and status.st_uid != 0:  # any directory with sealed files is root's
         return
     with _Replacements.beside(release.path) as replacements:
         for entry in _entries(release, path):
             mode = stat.S_IMODE(entry.status.st_mode)
-            if is_sealed_file(entry.status, top.st_gid) and (public or not mode & stat.S_IROTH):
+            if is_read_only_file(entry.status, top.st_gid) and (public or not mode & stat.S_IROTH):
                 with entry.opened() as file:
                     if file is not None:
-                        duplicate(file, entry.status, replacements.name_for(entry), owner, mode)
+                        copy_open_file(
+                            file, entry.status, replacements.name_for(entry), owner, mode
+                        )
         replacements.flush()
         for entry in _entries(release, path):
             if stat.S_ISREG(entry.status.st_mode):

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from ood.common import userfiles
-from ood.model.data.persistent_files import Version
+from ood.model.data.persistent_files import FileVersion
 from ood.system import listing
 from ood.system.accounts import SystemUser
 from ood.system.cloning import have_same_content
@@ -33,7 +33,7 @@ FILE_MODE = 0o640
 BLOCKED = frozenset({errno.EEXIST, errno.ENOTDIR, errno.ELOOP})
 """Errors that mean that a file or link is in the way."""
 MOVING = ".ood-moving"
-"""Name of the temporary links of :meth:`Tree.take_linked`."""
+"""Name of the temporary links of :meth:`UserTree.take_linked`."""
 
 _RENAME_EXCHANGE = 2
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -44,7 +44,7 @@ class Owner(NamedTuple):
     gid: int
 
 
-def give_all(top: Path, before: Owner, after: Owner) -> None:
+def chown_tree(top: Path, before: Owner, after: Owner) -> None:
     """Change the owner and group of everything in ``top``, except other users' files."""
     handle = os.open(top, userfiles.DIRECTORY_FLAGS)
     try:
@@ -79,15 +79,15 @@ def change_owner(directory: Path, uid: int, gid: int | None = None) -> int:
     :param gid: the new group; None keeps the old one.
     """
     status = directory.stat(follow_symlinks=False)
-    before = Owner(userfiles.keeper_of(status), status.st_gid)
+    before = Owner(userfiles.effective_owner(status), status.st_gid)
     after = Owner(uid, before.gid if gid is None else gid)
     if after != before:
-        give_all(directory, before, after)
+        chown_tree(directory, before, after)
     return before.uid
 
 
-class Entry(NamedTuple):
-    """Anything in a :class:`Tree`, as it was when it was found.
+class TreeEntry(NamedTuple):
+    """Anything in a :class:`UserTree`, as it was when it was found.
 
     :ivar directory: the open directory in which it has its ``name``.
     """
@@ -138,7 +138,7 @@ def _regular_file(directory: int, name: str) -> Iterator[int | None]:
             os.close(file)
 
 
-class Tree:
+class UserTree:
     """A directory tree that is accessed through an open directory.
 
     :param top: root of the tree; only ood's user can change this path.
@@ -162,7 +162,7 @@ class Tree:
             finally:
                 os.close(parent)
 
-    def __enter__(self) -> Tree:
+    def __enter__(self) -> UserTree:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -203,12 +203,12 @@ class Tree:
         What is created in a sealed directory belongs to the site, too.
         """
         status, owner = os.fstat(handle), self.owner
-        is_sealed = status.st_uid == 0 != owner.uid and status.st_gid == owner.gid
-        if is_sealed and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
+        is_read_only = status.st_uid == 0 != owner.uid and status.st_gid == owner.gid
+        if is_read_only and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
             yield
             os.chown(name, owner.uid, owner.gid, dir_fd=handle, follow_symlinks=False)
             return
-        is_own = is_sealed or status.st_uid == owner.uid
+        is_own = is_read_only or status.st_uid == owner.uid
         with userfiles.acting_as(
             owner.identity if is_own else userfiles.identity_of(status.st_uid)
         ):
@@ -226,7 +226,7 @@ class Tree:
         os.fchmod(self._handle, mode)
         os.fchown(self._handle, *owner)
 
-    def entries(self, path: str = "", only: Container[str] | None = None) -> Iterator[Entry]:
+    def entries(self, path: str = "", only: Container[str] | None = None) -> Iterator[TreeEntry]:
         """Yield ``path`` and all below it, each directory after its content, but not the top.
 
         :param only: the paths below it that are of interest.
@@ -245,23 +245,23 @@ class Tree:
 
     def files(
         self, closed: Collection[str] = (), on_executable: Callable[[str], None] = lambda _: None
-    ) -> dict[str, Version]:
+    ) -> dict[str, FileVersion]:
         """Return all files, links and empty directories.
 
         :param closed: directories to list as if they were empty: names, or paths with a slash.
         :param on_executable: called with each file that has an execute bit.
         :raises OSError: a directory can't be read.
         """
-        return listing.Listing(self._handle, closed, on_executable).files
+        return listing.FileListing(self._handle, closed, on_executable).files
 
     def scan(self, closed: Collection[str] = ()) -> Iterator[tuple[str, os.DirEntry[str]]]:
         """Yield all entries with their paths; this reads only directories, and keeps no list."""
         return listing.scan(self._handle, closed)
 
-    def version(self, path: str) -> Version | None:
+    def version(self, path: str) -> FileVersion | None:
         """Return the version of a file or link; None for anything else."""
         with _IfReachable(), self.parent(path) as (handle, name):
-            return listing.version(handle, name, os.lstat(name, dir_fd=handle))
+            return listing.file_version(handle, name, os.lstat(name, dir_fd=handle))
         return None
 
     def status(self, path: str) -> os.stat_result | None:
@@ -311,7 +311,7 @@ class Tree:
         with self.opened(path) as file:
             return b"" if file is None else os.pread(file, min(size, os.fstat(file).st_size), 0)
 
-    def has_same(self, path: str, other: Tree, other_path: str) -> bool:
+    def has_same_content(self, path: str, other: UserTree, other_path: str) -> bool:
         """Whether two files have the same content, or two links the same target."""
         with self.opened(path) as first, other.opened(other_path) as second:
             if first is not None and second is not None:
@@ -319,7 +319,7 @@ class Tree:
         text = self.link_text(path)
         return text is not None and text == other.link_text(other_path)
 
-    def is_same_file(self, path: str, other: Tree, other_path: str) -> bool:
+    def is_same_file(self, path: str, other: UserTree, other_path: str) -> bool:
         first, second = self.status(path), other.status(other_path)
         return first is not None and second is not None and os.path.samestat(first, second)
 
@@ -351,13 +351,13 @@ class Tree:
             with open(descriptor, "wb") as file:
                 yield file
 
-    def take(self, other: Tree, path: str, to: str | None = None) -> None:
+    def move_from(self, other: UserTree, path: str, to: str | None = None) -> None:
         """Move ``path`` from the tree ``other`` to the path ``to``, by default the same."""
         with other.parent(path) as (from_, name), self.parent(to or path, make=True) as (into, new):
             os.rename(name, new, src_dir_fd=from_, dst_dir_fd=into)
 
-    def take_linked(self, other: Tree, path: str, to: str) -> None:
-        """Like :meth:`take`, and leave a link; a running app never finds ``path`` missing.
+    def move_and_link(self, other: UserTree, path: str, to: str) -> None:
+        """Like :meth:`move_from`, and leave a link; a running app never finds ``path`` missing.
 
         Nor ``to``, if that is a link to ``path``: the link that is swapped leads to a temporary one
         beside it, and so works in both places. After a crash, call :meth:`finish_move` for both.
@@ -375,7 +375,7 @@ class Tree:
                     return
                 os.unlink(new, dir_fd=into)
             try:
-                self.take(other, path, to)
+                self.move_from(other, path, to)
             except OSError:
                 if back is not None:
                     self.symlink(to, back)
@@ -401,17 +401,17 @@ class Tree:
         fresh = _beside(path, f"{MOVING}.new")
         self.remove(fresh)
         self.symlink(fresh, text)
-        self.take(self, fresh, path)
+        self.move_from(self, fresh, path)
 
-    def swap(self, path: str, other: Tree, other_path: str) -> None:
+    def swap(self, path: str, other: UserTree, other_path: str) -> None:
         """Exchange two files or directories, atomically if the file system can."""
         with self.parent(path) as first, other.parent(other_path) as second:
             if exchange(*first, *second):
                 return
-        spare = other.unused(other_path)
-        (other.take if self.is_directory(path) else other.join)(self, path, spare)
-        self.take(other, other_path, path)
-        other.take(other, spare, other_path)
+        spare = other.unused_path(other_path)
+        (other.move_from if self.is_directory(path) else other.hard_link)(self, path, spare)
+        self.move_from(other, other_path, path)
+        other.move_from(other, spare, other_path)
 
     def symlink(self, path: str, text: str) -> None:
         """Create a link and its parent directories.
@@ -421,7 +421,7 @@ class Tree:
         with self.parent(path, make=True) as (handle, name), self._creating(handle, name):
             os.symlink(text, name, dir_fd=handle)
 
-    def join(self, other: Tree, path: str, to: str, *, replace: bool = False) -> None:
+    def hard_link(self, other: UserTree, path: str, to: str, *, replace: bool = False) -> None:
         """Hard-link ``path`` from the tree ``other`` to the path ``to``.
 
         :raises FileExistsError: ``to`` exists, and isn't to be replaced.
@@ -432,7 +432,7 @@ class Tree:
             if replace:
                 os.rename(fresh, new, src_dir_fd=into, dst_dir_fd=into)
 
-    def unused(self, path: str) -> str:
+    def unused_path(self, path: str) -> str:
         """Return ``path``, or a similar one if it exists."""
         candidates = chain((path,), (f"{path}.{number}" for number in count(1)))
         return next(candidate for candidate in candidates if self.status(candidate) is None)
@@ -472,9 +472,9 @@ def _raise(error: OSError) -> None:
         raise error
 
 
-def _entry(path: str, handle: int, name: str) -> Entry | None:
+def _entry(path: str, handle: int, name: str) -> TreeEntry | None:
     try:
-        return Entry(path, handle, name, os.stat(name, dir_fd=handle, follow_symlinks=False))
+        return TreeEntry(path, handle, name, os.stat(name, dir_fd=handle, follow_symlinks=False))
     except FileNotFoundError:  # the app is running
         return None
 

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
 from ood.interfaces import IAppData
-from ood.model.data.persistent_files import Written
+from ood.model.data.persistent_files import WrittenPaths
 from ood.model.document import App
 
 OLD_USER = 1234
@@ -29,7 +29,7 @@ class MemoryAppData:
     def __init__(self) -> None:
         self.users: dict[str, str] = {}
         self.owners: dict[str, str | None] = {}
-        self.wrote = Written()
+        self.wrote = WrittenPaths()
         self.shared: dict[str, tuple[str, ...]] = {}
 
     def make_user(self, name: str, user: str | None = None) -> Deferred[str]:
@@ -66,9 +66,9 @@ class MemoryAppData:
         """Do nothing: there are no directories."""
         return succeed(None)
 
-    def written(self, name: str, app: App) -> Deferred[Written]:
+    def written(self, name: str, app: App) -> Deferred[WrittenPaths]:
         """Fire with :attr:`wrote`, which the test sets."""
-        return succeed(Written() if app.release is None else self.wrote)
+        return succeed(WrittenPaths() if app.release is None else self.wrote)
 
     def changing(self, name: str, app: App, release: str) -> Deferred[Sequence[str]]:
         return succeed(())

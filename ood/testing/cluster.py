@@ -8,12 +8,12 @@ from zope.interface import implementer
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IClusterAdmin, IClusterFounder
 from ood.model.cluster.members import (
-    Backup,
+    ClusterBackup,
     ClusterStatus,
     Invitation,
+    JoiningMachine,
     MachineStatus,
     NewCluster,
-    Newcomer,
     NewMember,
 )
 
@@ -67,7 +67,7 @@ class MemoryCluster:
         """Join a cluster, which then has two machines."""
         return self._take(order, HERE, OTHER)
 
-    def restore(self, place: Newcomer, backup: Backup) -> Deferred[bool]:
+    def restore(self, place: JoiningMachine, backup: ClusterBackup) -> Deferred[bool]:
         """Create a cluster of one machine."""
         return self._take((place, backup), HERE)
 
@@ -91,8 +91,8 @@ class MemoryCluster:
         self.machines = tuple(one for one in self.machines if one != found)
         return succeed(None)
 
-    def backup(self) -> Deferred[Backup]:
+    def backup(self) -> Deferred[ClusterBackup]:
         """Return a document with one app."""
         document: dict[str, object] = {"apps": {"shop.example": {}}, "settings": {}}
         values = {"certs/shop.example": b"a key"}
-        return succeed(Backup(version="1.0", made=MOMENT, document=document, values=values))
+        return succeed(ClusterBackup(version="1.0", made=MOMENT, document=document, values=values))

@@ -14,16 +14,16 @@ from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
 from zope.interface import implementer
 
 from ood.errors import ConflictError, NotFoundError, OodError
-from ood.interfaces import IController, Notified
+from ood.interfaces import IController, NotificationResult
 from ood.model.conflicts import check_conflicts
-from ood.model.copies import KeptCopy, Replaced, rollback_command
+from ood.model.copies import ReplacementResult, Snapshot, rollback_command
 from ood.model.death import DeathList
 from ood.model.deployment.pushes import PushHook
-from ood.model.deployment.release import OnStep, Order, Release, Step
+from ood.model.deployment.release import DeployOrder, OnStep, Release, Step
 from ood.model.document import App, Document, free_port
 from ood.model.http.rules import Maintenance
-from ood.model.monitoring.notify import TargetStatus, status_of
-from ood.model.plan import DECLARED, START, Entry, Plan
+from ood.model.monitoring.notify import TargetStatus, target_status
+from ood.model.plan import DECLARED, START, Plan, PlanEntry
 from ood.model.schema import (
     APP_KEYS,
     SETTINGS_KEYS,
@@ -31,12 +31,12 @@ from ood.model.schema import (
     changed_settings,
     check_app,
     check_settable,
-    scaled,
+    scaled_instances,
 )
 from ood.model.schema.conditions import check_unchanged, split_conditions
-from ood.model.schema.key import every_key
+from ood.model.schema.key import values_with_defaults
 from ood.model.schema.settings import effective_settings
-from ood.model.security.sandbox import ConfinementStatus
+from ood.model.security.sandbox import SandboxStatus
 from ood.model.security.vulnerabilities import AuditReport
 from ood.model.status import AppStatus, LogLine, WorkerStatus
 from ood.model.timezones import check_new_zones
@@ -65,7 +65,7 @@ class MemoryController:
     def __init__(self) -> None:
         self.document = Document()
         self.made: dict[str, list[Release]] = {}
-        self.kept: list[KeptCopy] = []
+        self.kept: list[Snapshot] = []
         self.lines: dict[str, list[LogLine]] = {}
         self.failure: Exception | None = None
         self.held: list[Deferred[None]] | None = None
@@ -108,13 +108,13 @@ class MemoryController:
         return _plan(self._app(name).start_command)
 
     def preview(
-        self, name: str, order: Order, values: Mapping[str, Any], report: OnStep
+        self, name: str, order: DeployOrder, values: Mapping[str, Any], report: OnStep
     ) -> Deferred[dict[str, Plan]]:
         report(Step(step="planning", elapsed_ms=0))
         return self._carry_out(lambda: {name: _plan(values.get("startCommand"))}, "preview", name)
 
     def init_from(
-        self, name: str, order: Order, values: Mapping[str, Any], report: OnStep
+        self, name: str, order: DeployOrder, values: Mapping[str, Any], report: OnStep
     ) -> Deferred[AppStatus]:
         """Add an app from a source, and report one step and one note."""
 
@@ -148,7 +148,7 @@ class MemoryController:
     def restart(self, name: str, verify: bool = True) -> Deferred[AppStatus]:
         return self._carry_out(lambda: self._change(name, running=True), "restart", name)
 
-    def deploy(self, name: str, order: Order, report: OnStep) -> Deferred[AppStatus]:
+    def deploy(self, name: str, order: DeployOrder, report: OnStep) -> Deferred[AppStatus]:
         """Report two steps, wait if held, and run a release with the next number."""
 
         def work() -> AppStatus:
@@ -178,7 +178,7 @@ class MemoryController:
                 new = msgspec.structs.replace(found, name=f"{len(self.kept)}", release=before)
                 self.kept = [new, *self.kept]
                 undo = rollback_command(name, new.name) + (" --overwrite" if overwrite else "")
-                replaced = Replaced(copy=new.name, undo=undo)
+                replaced = ReplacementResult(copy=new.name, undo=undo)
                 status = self._change(name, release=found.release)
                 return msgspec.structs.replace(status, replaced=replaced)
             names = [one.name for one in self.releases(name)]
@@ -189,7 +189,7 @@ class MemoryController:
 
         return self._carry_out(work, "rollback", name, copy or release or "")
 
-    def copies(self, name: str) -> Deferred[list[KeptCopy]]:
+    def copies(self, name: str) -> Deferred[list[Snapshot]]:
         self._app(name)
         return succeed(self.kept)
 
@@ -213,7 +213,7 @@ class MemoryController:
         """Set the number of workers: ``N``, ``+N``, ``-N`` or ``max``."""
 
         def work() -> AppStatus:
-            wanted = scaled(self._app(name), instances)
+            wanted = scaled_instances(self._app(name), instances)
             return self._change(name, instances=wanted)
 
         return self._carry_out(work, "scale", name, instances)
@@ -233,7 +233,7 @@ class MemoryController:
         """Return the settings, or an app's configuration, including defaults."""
         if name is None:
             return effective_settings(self.document.settings, root=False)
-        return every_key(self._app(name), APP_KEYS)
+        return values_with_defaults(self._app(name), APP_KEYS)
 
     def configure(self, name: str | None, changes: Mapping[str, Any]) -> Deferred[dict[str, Any]]:
         """Change keys of the settings or of an app; None restores a default."""
@@ -254,9 +254,9 @@ class MemoryController:
 
         return self._carry_out(work, "configure", name or "", *changes)
 
-    def confinement(self) -> ConfinementStatus:
+    def confinement(self) -> SandboxStatus:
         """Report a machine on which nothing is confined."""
-        return ConfinementStatus()
+        return SandboxStatus()
 
     def node_versions(self) -> list[NodeUse]:
         """Return the system's Node, which all apps use."""
@@ -296,7 +296,7 @@ class MemoryController:
         return succeed({"changed": False, "atNextStart": []})
 
     def notify_targets(self) -> list[TargetStatus]:
-        return [status_of(target) for target in self.document.settings.notify]
+        return [target_status(target) for target in self.document.settings.notify]
 
     def add_notify_target(self, values: Mapping[str, Any]) -> Deferred[TargetStatus]:
         targets = [*msgspec.to_builtins(self.document.settings.notify), dict(values)]
@@ -308,12 +308,15 @@ class MemoryController:
         removed = self.configure(None, {"notify": msgspec.to_builtins(kept)})
         return removed.addCallback(lambda _: None)
 
-    def test_notifications(self) -> Deferred[list[Notified]]:
+    def test_notifications(self) -> Deferred[list[NotificationResult]]:
         """Report success for every target without ``fail`` in its name."""
 
-        def work() -> list[Notified]:
+        def work() -> list[NotificationResult]:
             names = [one.shown for one in self.document.settings.notify]
-            return [Notified(one, "exited with status 1" if "fail" in one else "") for one in names]
+            return [
+                NotificationResult(one, "exited with status 1" if "fail" in one else "")
+                for one in names
+            ]
 
         return self._carry_out(work, "notify")
 
@@ -415,7 +418,7 @@ class MemoryController:
 
 def _plan(start: str | None) -> Plan:
     evidence = "your setting startCommand" if start else 'package.json, "start"'
-    entry = Entry(
+    entry = PlanEntry(
         kind=START,
         value=start or "node server.js",
         basis=DECLARED,

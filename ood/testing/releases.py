@@ -12,14 +12,14 @@ from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
 from ood.errors import OodError
-from ood.interfaces import IDraft, IReleases
+from ood.interfaces import IReleaseDraft, IReleases
 from ood.model.deployment.release import (
     MIGRATING,
+    DeployOrder,
     NothingNewError,
-    Order,
     Release,
-    placed,
     release_directory,
+    resolve_app,
 )
 from ood.model.document import App
 from ood.model.plan import Plan
@@ -52,7 +52,7 @@ class MemoryReleases:
 
     def placed(self, name: str, app: App) -> App:
         """Return ``app`` with its real working directory as ``cwd``."""
-        return placed(self._apps, name, app)
+        return resolve_app(self._apps, name, app)
 
     def plan(self, name: str, app: App) -> Plan:
         return Plan()
@@ -61,9 +61,9 @@ class MemoryReleases:
         self,
         name: str,
         app: App,
-        order: Order,
+        order: DeployOrder,
         report: Callable[[str, str], None],
-        stages: Callable[[IDraft], Awaitable[T]],
+        stages: Callable[[IReleaseDraft], Awaitable[T]],
     ) -> Deferred[T]:
         made: list[str] = []
 
@@ -88,7 +88,7 @@ class MemoryReleases:
         self,
         name: str,
         app: App,
-        order: Order,
+        order: DeployOrder,
         report: Callable[[str, str], None],
         before_migration: Callable[[], Awaitable[object]] | None = None,
         *,
@@ -161,7 +161,7 @@ class MemoryReleases:
         return succeed(None)
 
 
-@implementer(IDraft)
+@implementer(IReleaseDraft)
 class _MemoryDraft:
     build_migrates = is_pending_in_build = False
     digest = ""

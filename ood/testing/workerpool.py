@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
 from ood.errors import UnavailableError
-from ood.interfaces import Backend, BackendConnection, IBackends, IBackendsByApp, Refused
+from ood.interfaces import Backend, BackendConnection, IBackends, IBackendsByApp, OnRefused
 
 Address = tuple[str, int] | str
 """A backend's address: host and port, or the path of a unix socket."""
@@ -40,7 +40,7 @@ class FakeApp:
     """
 
     backends: list[FakeBackend] = field(default_factory=list)
-    sockets: Callable[[socket.socket, Refused], bool] | None = None
+    sockets: Callable[[socket.socket, OnRefused], bool] | None = None
     choose: Callable[[Collection[Backend]], Backend | None] | None = None
     why_none: str | None = "the app is stopped"
     waiting: list[Deferred[None]] = field(default_factory=list)
@@ -79,7 +79,7 @@ class FakeWorkerPool:
         return FakeBackends(self, name)
 
     def hand_off(
-        self, app: str, sock: socket.socket, refused: Refused, key: bytes | None = None
+        self, app: str, sock: socket.socket, refused: OnRefused, key: bytes | None = None
     ) -> bool:
         """Offer the socket to the app's ``sockets``; record the key."""
         self.keys.append(key)
@@ -141,7 +141,7 @@ class FakeBackends:
         self.name = name
         self._pool = pool
 
-    def hand_off(self, sock: socket.socket, refused: Refused, key: bytes | None = None) -> bool:
+    def hand_off(self, sock: socket.socket, refused: OnRefused, key: bytes | None = None) -> bool:
         return self._pool.hand_off(self.name, sock, refused, key)
 
     def takes_sockets(self) -> bool:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-CUT = "..."
+TRUNCATION_MARK = "..."
 """Marks every cut, so that masking finds a secret of which only the beginning is left."""
 
 
-def cut(text: str, length: int) -> str:
-    return text if len(text) <= length else text[:length] + CUT
+def truncate(text: str, length: int) -> str:
+    return text if len(text) <= length else text[:length] + TRUNCATION_MARK

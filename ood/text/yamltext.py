@@ -17,7 +17,7 @@ ITEM = "-"
 """Stands for any item of a sequence in a path."""
 
 
-class Scalar(NamedTuple):
+class YamlScalar(NamedTuple):
     """:ivar document: its number, from 0.
     :ivar path: the keys that lead to it.
     :ivar start: the offset of its key in the text.
@@ -41,7 +41,7 @@ class _Collection:
     key_start: int = 0
 
 
-def scalars(text: str) -> Iterator[Scalar]:
+def yaml_scalars(text: str) -> Iterator[YamlScalar]:
     """Yield the values in all documents, up to the first error."""
     import yaml  # noqa: PLC0415 - an idle service does without it
 
@@ -51,7 +51,7 @@ def scalars(text: str) -> Iterator[Scalar]:
         yield from _scalars(yaml.parse(body, loader), len(text) - len(body))
 
 
-def _scalars(events: Iterator[Any], offset: int) -> Iterator[Scalar]:
+def _scalars(events: Iterator[Any], offset: int) -> Iterator[YamlScalar]:
     import yaml  # noqa: PLC0415 - an idle service does without it
 
     document = 0
@@ -75,4 +75,4 @@ def _scalars(events: Iterator[Any], offset: int) -> Iterator[Scalar]:
                     return
                 stack.append(_Collection(path, isinstance(event, yaml.MappingStartEvent)))
             elif path and isinstance(event, yaml.ScalarEvent):
-                yield Scalar(document, path, event.value, start, end)
+                yield YamlScalar(document, path, event.value, start, end)

@@ -14,7 +14,7 @@ from zope.interface import implementer
 from ood.common.background import InThread
 from ood.common.clock import wall_time
 from ood.interfaces import ILogs
-from ood.logfile import TAIL_LINES_MAX, Follower, LogFile, compress, follow
+from ood.logfile import TAIL_LINES_MAX, Follower, LogFile, add_follower, compress
 from ood.model.status import ACCESS_STREAM, LogLine
 from ood.traffic import records
 from ood.traffic.records import RequestRecord
@@ -59,7 +59,7 @@ class AccessLog:
         self._lines.append(line)
         self._bytes += len(line)
         if self.followers:
-            log_line = as_line(line[:-1], instance)
+            log_line = as_log_line(line[:-1], instance)
             for follower in list(self.followers):
                 follower(log_line)
 
@@ -74,7 +74,7 @@ class AccessLog:
         self.lost += lost
 
 
-def as_line(line: bytes, instance: int = -1) -> LogLine:
+def as_log_line(line: bytes, instance: int = -1) -> LogLine:
     """Convert a line of the file for the API."""
     text = line.decode("ascii", "replace")
     return LogLine(time=records.time_of(line), instance=instance, stream=ACCESS_STREAM, text=text)
@@ -82,7 +82,7 @@ def as_line(line: bytes, instance: int = -1) -> LogLine:
 
 def _last(raw: Iterator[bytes], wanted: int) -> list[LogLine]:
     """Return the first ``wanted`` lines of ``raw``, reversed."""
-    return list(map(as_line, islice(filter(None, raw), wanted)))[::-1]
+    return list(map(as_log_line, islice(filter(None, raw), wanted)))[::-1]
 
 
 def _append(file: LogFile, data: bytes) -> None:
@@ -180,7 +180,7 @@ class AccessLogs:
 
     def follow(self, app: str, callback: Follower) -> Callable[[], None]:
         """Call ``callback`` with every new line; return a function that unsubscribes."""
-        return follow(self.of(app).followers, callback)
+        return add_follower(self.of(app).followers, callback)
 
     def purge(self, app: str) -> Deferred[None]:
         """Drop an app's buffered lines; its file goes with the app's other logs."""

@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from urllib.parse import quote_from_bytes
 
-from ood.model.monitoring.traffic import Failed
+from ood.model.monitoring.traffic import FailureKey
 
 PATHS_KEPT = 50
 """Paths that remain when the rarest are dropped, which happens at twice this number."""
@@ -25,11 +25,11 @@ _UNASKED = re.compile(r"/(?:favicon|apple-touch-icon|robots\.txt|sitemap|ads\.tx
 _PUNCTUATION = "!\"$%&'()*+,/:<=>@[\\]^`{|}"
 
 
-def is_scanned(path: str) -> bool:
+def is_scanner_path(path: str) -> bool:
     return _SCANNED.search(path) is not None
 
 
-def is_unasked(path: str) -> bool:
+def is_auto_requested(path: str) -> bool:
     return _UNASKED.match(path) is not None
 
 
@@ -48,12 +48,12 @@ class FailingPaths:
     """
 
     def __init__(self) -> None:
-        self.counts: dict[Failed, int] = {}
+        self.counts: dict[FailureKey, int] = {}
         self.scanned = 0
 
     def count(self, target: bytes, status: int, times: int = 1) -> None:
         failed = (path_of(target), status)
-        if is_scanned(failed[0]):
+        if is_scanner_path(failed[0]):
             self.scanned += times
         self.counts[failed] = self.counts.get(failed, 0) + times
         if len(self.counts) >= 2 * PATHS_KEPT:

@@ -12,7 +12,7 @@ The guard has the same bounds (``stats.cjs``), because only counts are transferr
 BUCKETS = len(BOUNDS_MS) + 1
 
 
-def added(histograms: Iterable[Sequence[int]]) -> list[int]:
+def merge(histograms: Iterable[Sequence[int]]) -> list[int]:
     total = [0] * BUCKETS
     for histogram in histograms:
         for index, count in enumerate(histogram):

@@ -16,16 +16,22 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.common.background import InThread, Pending, in_slices
+from ood.common.background import InThread, PendingWork, collect_in_slices
 from ood.common.clock import wall_time
 from ood.common.sqlitefile import SqliteFile
-from ood.interfaces import IHistory
+from ood.interfaces import IStatsHistory
 from ood.model.apps.former_names import Rename
-from ood.model.monitoring.traffic import HOURS, WEEK_DAYS, SiteTraffic, Tally, most_failing
-from ood.model.status import History, Point, step_for
+from ood.model.monitoring.traffic import (
+    HOURS,
+    WEEK_DAYS,
+    AppTraffic,
+    RequestTotals,
+    top_failing_paths,
+)
+from ood.model.status import HistoryPoint, StatsHistory, history_step_seconds
 from ood.traffic import histogram, historyfile
-from ood.traffic.historyfile import HOUR, MINUTE, QUARTER, Periods, Row
-from ood.traffic.traffic import AppTraffic, Traffic
+from ood.traffic.historyfile import HOUR, MINUTE, QUARTER, MinuteRow, PeriodStarts
+from ood.traffic.traffic import AppRequestStats, Traffic
 
 APPS_A_TURN = 20
 """Apps to process before the reactor gets a turn: some milliseconds."""
@@ -41,18 +47,18 @@ class _Counted:
     :ivar entry: compared by identity, because a new app may reuse a deleted one's name.
     """
 
-    entry: AppTraffic
+    entry: AppRequestStats
     errors: int = 0
     buckets: list[int] = field(default_factory=lambda: [0] * histogram.BUCKETS)
 
     def now(self) -> _Counted:
         counts = self.entry.tallies.values()
         errors = sum(counted.classes[5] for counted in counts)
-        return _Counted(self.entry, errors, histogram.added(counted.buckets for counted in counts))
+        return _Counted(self.entry, errors, histogram.merge(counted.buckets for counted in counts))
 
 
-@implementer(IHistory)
-class HistoryKeeper(Service):
+@implementer(IStatsHistory)
+class TrafficHistory(Service):
     """Keeps each app's history in a file.
 
     A full disk only loses the records that would have been written.
@@ -82,7 +88,7 @@ class HistoryKeeper(Service):
         self._usage = usage
         self._seconds = seconds
         self._lock = DeferredLock()  # readers see counts either in memory or in the file
-        self._pending = Pending()
+        self._pending = PendingWork()
         self._busy = False
         self._counted: dict[str, _Counted] = {}
         self._since = seconds()
@@ -112,7 +118,7 @@ class HistoryKeeper(Service):
         await self._record(int(self._seconds()) // MINUTE * MINUTE, last=True)
 
     async def rename(self, rename: Rename) -> None:
-        await self._file.write(lambda file: historyfile.rename(file, rename.old, rename.new))
+        await self._file.write(lambda file: historyfile.rename_app(file, rename.old, rename.new))
 
     def _wait(self) -> None:
         left = MINUTE - self._seconds() % MINUTE
@@ -123,7 +129,7 @@ class HistoryKeeper(Service):
         if not self._busy:  # the disk may take longer than a minute
             self._busy = True
             begin = (round(self._seconds() / MINUTE) - 1) * MINUTE
-            _ = self._pending.wait_for(Deferred.fromCoroutine(self._record(begin)))
+            _ = self._pending.track(Deferred.fromCoroutine(self._record(begin)))
 
     async def _record(self, begin: int, *, last: bool = False) -> None:
         """Write the counts since the last record as the minute at ``begin``."""
@@ -131,15 +137,15 @@ class HistoryKeeper(Service):
             async with self._lock:
                 self._since = self._seconds()
                 lazy = self._rows(begin, with_usage=not last)
-                rows = [*lazy] if last else await in_slices(self._clock, lazy, APPS_A_TURN)
+                rows = [*lazy] if last else await collect_in_slices(self._clock, lazy, APPS_A_TURN)
                 await self._write(begin, [row for row in rows if row], last=last)
         except Exception:
             self.log.failure("recording traffic history failed")
         finally:
             self._busy = False
 
-    def _rows(self, begin: int, *, with_usage: bool) -> Iterator[Row | None]:
-        entries = [entry for entry in self._traffic.every() if entry.app]
+    def _rows(self, begin: int, *, with_usage: bool) -> Iterator[MinuteRow | None]:
+        entries = [entry for entry in self._traffic.all_apps() if entry.app]
         self._counted = {entry.app: self._last(entry) for entry in entries}
         for entry in entries:
             before = self._counted[entry.app]
@@ -147,11 +153,11 @@ class HistoryKeeper(Service):
             usage = self._usage(entry.app) if with_usage else (0.0, 0)
             yield _row(before, now, begin, usage)
 
-    def _last(self, entry: AppTraffic) -> _Counted:
+    def _last(self, entry: AppRequestStats) -> _Counted:
         counted = self._counted.get(entry.app)
         return counted if counted is not None and counted.entry is entry else _Counted(entry)
 
-    async def _write(self, begin: int, rows: Sequence[Row], *, last: bool) -> None:
+    async def _write(self, begin: int, rows: Sequence[MinuteRow], *, last: bool) -> None:
         apps, periods = [*self._counted], self._periods(begin)
         entries = (counted.entry for counted in self._counted.values())
         failing = {entry.app: entry.failing.take() for entry in entries if entry.failing.counts}
@@ -159,77 +165,81 @@ class HistoryKeeper(Service):
         def work(database: Connection) -> None:
             database.executemany(historyfile.ADD, rows)
             for app, counts in failing.items():
-                historyfile.add_failing(database, app, periods.today, counts)
+                historyfile.add_failing_paths(database, app, periods.today, counts)
             if not last and (begin + MINUTE) % QUARTER == 0:
-                historyfile.tidy(database, begin + MINUTE, periods.week, apps)
+                historyfile.compact(database, begin + MINUTE, periods.week, apps)
 
         if rows or not last:
             await self._file.write(work)
 
-    def _periods(self, now: float) -> Periods:
+    def _periods(self, now: float) -> PeriodStarts:
         date = datetime.fromtimestamp(now, self._zone).date()
         today, week = (
             int(datetime.combine(date - timedelta(days), time(), self._zone).timestamp())
             for days in (0, WEEK_DAYS - 1)
         )
-        return Periods(today, week, (int(now) // HOUR - HOURS + 1) * HOUR)
+        return PeriodStarts(today, week, (int(now) // HOUR - HOURS + 1) * HOUR)
 
     # -- reading
 
-    def history(self, app: str, hours: int) -> Deferred[History]:
+    def history(self, app: str, hours: int) -> Deferred[StatsHistory]:
         """Return the history of ``app`` for the last ``hours``."""
-        return self._pending.wait_for(Deferred.fromCoroutine(self._history(app, hours)))
+        return self._pending.track(Deferred.fromCoroutine(self._history(app, hours)))
 
-    async def _history(self, app: str, hours: int) -> History:
-        step = step_for(hours)
+    async def _history(self, app: str, hours: int) -> StatsHistory:
+        step = history_step_seconds(hours)
         begin = int(self._seconds()) // step * step - hours * HOUR
         async with self._lock:
-            found = await self._file.read(lambda file: historyfile.points(file, app, begin, step))
-            return History(step_seconds=step, points=tuple(found), current=self._current(app))
+            found = await self._file.read(
+                lambda file: historyfile.read_points(file, app, begin, step)
+            )
+            return StatsHistory(step_seconds=step, points=tuple(found), current=self._current(app))
 
-    def _current(self, app: str) -> Point | None:
+    def _current(self, app: str) -> HistoryPoint | None:
         entry = self._traffic.find(app)
         if entry is None:
             return None
         before = self._last(entry)
         row = _row(before, before.now(), int(self._since), self._usage(app))
-        return row and historyfile.point(max(self._seconds() - self._since, 1), *row[1:])
+        return row and historyfile.point_from_row(max(self._seconds() - self._since, 1), *row[1:])
 
-    def traffic(self, app: str | None) -> Deferred[list[SiteTraffic]]:
+    def traffic(self, app: str | None) -> Deferred[list[AppTraffic]]:
         """Return the requests of all apps, or those of one with its failing paths."""
-        return self._pending.wait_for(Deferred.fromCoroutine(self._totals(app)))
+        return self._pending.track(Deferred.fromCoroutine(self._totals(app)))
 
-    async def _totals(self, app: str | None) -> list[SiteTraffic]:
+    async def _totals(self, app: str | None) -> list[AppTraffic]:
         async with self._lock:
             periods = self._periods(self._seconds())
-            apps = [app] if app else [entry.app for entry in self._traffic.every() if entry.app]
-            saved = await self._file.read(lambda file: historyfile.totals(file, apps, periods))
-            sites = await in_slices(self._clock, map(self._with_unsaved, saved), APPS_A_TURN)
-            return [await self._with_failing(sites[0], periods)] if app else sites
+            apps = [app] if app else [entry.app for entry in self._traffic.all_apps() if entry.app]
+            saved = await self._file.read(lambda file: historyfile.read_totals(file, apps, periods))
+            totals = await collect_in_slices(
+                self._clock, map(self._with_unsaved, saved), APPS_A_TURN
+            )
+            return [await self._with_failing(totals[0], periods)] if app else totals
 
-    def _with_unsaved(self, site: SiteTraffic) -> SiteTraffic:
-        entry = self._traffic.find(site.app)
+    def _with_unsaved(self, totals: AppTraffic) -> AppTraffic:
+        entry = self._traffic.find(totals.app)
         if entry is None:
-            return site
+            return totals
         before = self._last(entry)
         now = before.now()
-        more = Tally(sum(now.buckets) - sum(before.buckets), now.errors - before.errors)
-        hours = (*site.hours[:-1], site.hours[-1] + more.requests)
-        return replace(site, today=site.today + more, week=site.week + more, hours=hours)
+        more = RequestTotals(sum(now.buckets) - sum(before.buckets), now.errors - before.errors)
+        hours = (*totals.hours[:-1], totals.hours[-1] + more.requests)
+        return replace(totals, today=totals.today + more, week=totals.week + more, hours=hours)
 
-    async def _with_failing(self, site: SiteTraffic, periods: Periods) -> SiteTraffic:
+    async def _with_failing(self, totals: AppTraffic, periods: PeriodStarts) -> AppTraffic:
         today, week = await self._file.read(
             lambda file: [
-                Counter(historyfile.failing(file, site.app, since))
+                Counter(historyfile.read_failing_paths(file, totals.app, since))
                 for since in (periods.today, periods.week)
             ]
         )
-        entry = self._traffic.find(site.app)
+        entry = self._traffic.find(totals.app)
         unsaved = Counter({} if entry is None else entry.failing.counts)
-        return replace(site, failing_paths=most_failing(today + unsaved, week + unsaved))
+        return replace(totals, failing_paths=top_failing_paths(today + unsaved, week + unsaved))
 
 
-def _row(before: _Counted, now: _Counted, begin: int, usage: tuple[float, int]) -> Row | None:
+def _row(before: _Counted, now: _Counted, begin: int, usage: tuple[float, int]) -> MinuteRow | None:
     """Return an app's row for the time between two counts; None if nothing happened."""
     buckets = [new - old for new, old in zip(now.buckets, before.buckets, strict=True)]
     requests, (cpu, memory) = sum(buckets), usage

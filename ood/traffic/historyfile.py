@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Sequence
 from sqlite3 import Connection
 from typing import Any, NamedTuple
 
-from ood.model.monitoring.traffic import HOURS, Failed, SiteTraffic, Tally
-from ood.model.status import Point
+from ood.model.monitoring.traffic import HOURS, AppTraffic, FailureKey, RequestTotals
+from ood.model.status import HistoryPoint
 
 HOUR = 3600
 MINUTE, QUARTER = 60, 900
@@ -78,11 +78,11 @@ FORGET_APP = "DELETE FROM past WHERE app = ?"
 FORGET_APP_FAILING = "DELETE FROM failing WHERE app = ?"
 FORGET_OLD_FAILING = "DELETE FROM failing WHERE day < ?"
 
-Row = tuple[str, int, int, int, float | None, float | None, float, int]
+MinuteRow = tuple[str, int, int, int, float | None, float | None, float, int]
 """App, start of the minute in seconds since 1970, and the table's remaining columns."""
 
 
-class Periods(NamedTuple):
+class PeriodStarts(NamedTuple):
     """Starts of the periods that are added up, in seconds since 1970."""
 
     today: int
@@ -90,19 +90,19 @@ class Periods(NamedTuple):
     first_hour: int
 
 
-def add_failing(
+def add_failing_paths(
     database: Connection, app: str, day: int, counts: Iterable[tuple[str, int, int]]
 ) -> None:
     database.executemany(ADD_FAILING, ((app, day, *count) for count in counts))
     database.execute(FORGET_RARE, {"app": app, "day": day, "kept": FAILING_KEPT})
 
 
-def rename(database: Connection, old: str, new: str) -> None:
+def rename_app(database: Connection, old: str, new: str) -> None:
     database.execute("UPDATE OR REPLACE past SET app = ? WHERE app = ?", (new, old))
     database.execute("UPDATE OR REPLACE failing SET app = ? WHERE app = ?", (new, old))
 
 
-def tidy(database: Connection, now: int, week: int, apps: Collection[str]) -> None:
+def compact(database: Connection, now: int, week: int, apps: Collection[str]) -> None:
     """Combine completed quarters of an hour; delete old rows, and those of other apps."""
     database.execute(FORGET_FUTURE, (now,))  # the clock was set back
     (last,) = database.execute(LAST_QUARTER).fetchone()
@@ -115,37 +115,41 @@ def tidy(database: Connection, now: int, week: int, apps: Collection[str]) -> No
         database.executemany(forget, ((app,) for app in recorded.difference(apps)))
 
 
-def points(database: Connection, app: str, begin: int, step: int) -> Sequence[Point]:
+def read_points(database: Connection, app: str, begin: int, step: int) -> Sequence[HistoryPoint]:
     """Return the history of ``app`` since ``begin``, with a point for each ``step`` seconds."""
     seconds = QUARTER if step >= QUARTER else MINUTE
     values = {"step": step, "app": app, "begin": begin, "seconds": seconds}
-    return [point(*row) for row in database.execute(READ, values).fetchall()]
+    return [point_from_row(*row) for row in database.execute(READ, values).fetchall()]
 
 
-def totals(database: Connection, apps: Iterable[str], periods: Periods) -> list[SiteTraffic]:
+def read_totals(
+    database: Connection, apps: Iterable[str], periods: PeriodStarts
+) -> list[AppTraffic]:
     (last,) = database.execute(LAST_QUARTER).fetchone()
     values = {**periods._asdict(), "summed": last + QUARTER, "hours": HOURS}
     found = []
     for app in apps:
-        today, week, hours = Tally(), Tally(), [0] * HOURS
+        today, week, hours = RequestTotals(), RequestTotals(), [0] * HOURS
         for is_today, hour, requests, errors in database.execute(TOTALS, {**values, "app": app}):
-            week += Tally(requests, errors)
+            week += RequestTotals(requests, errors)
             if is_today:
-                today += Tally(requests, errors)
+                today += RequestTotals(requests, errors)
             if hour >= 0:
                 hours[hour] += requests
-        found.append(SiteTraffic(app=app, today=today, week=week, hours=tuple(hours)))
+        found.append(AppTraffic(app=app, today=today, week=week, hours=tuple(hours)))
     return found
 
 
-def failing(database: Connection, app: str, since: int) -> dict[Failed, int]:
+def read_failing_paths(database: Connection, app: str, since: int) -> dict[FailureKey, int]:
     return {(path, code): times for path, code, times in database.execute(FAILING, (app, since))}
 
 
-def point(seconds: float, time: int, requests: int, errors: int, *more: Any) -> Point:
+def point_from_row(
+    seconds: float, time: int, requests: int, errors: int, *more: Any
+) -> HistoryPoint:
     """Return the point for a row; ``seconds`` is the time for which the app ran."""
     p50, p95, cpu, memory = more
-    return Point(
+    return HistoryPoint(
         time=time,
         requests_per_second=round(requests / seconds, 3),
         errors_per_second=round(errors / seconds, 3),

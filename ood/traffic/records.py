@@ -75,7 +75,7 @@ def format_time(time: int) -> str:
     return f"{when.day:02d}/{_MONTHS[when.month - 1]}/{when.year}:{when:%H:%M:%S} +0000"
 
 
-def common(record: RequestRecord) -> bytes:
+def format_common(record: RequestRecord) -> bytes:
     return _common(record).encode("ascii") + b"\n"
 
 
@@ -90,13 +90,13 @@ def _common(record: RequestRecord) -> str:
     )
 
 
-def combined(record: RequestRecord) -> bytes:
+def format_combined(record: RequestRecord) -> bytes:
     """Format in the combined log format, which most programs read."""
     referer, agent = escape(record.referer) or "-", escape(record.agent) or "-"
     return f'{_common(record)} "{referer}" "{agent}"\n'.encode("ascii")
 
 
-def as_json(record: RequestRecord) -> bytes:
+def format_json(record: RequestRecord) -> bytes:
     """Format as JSON, with all data."""
     second = int(record.time)
     fields = {
@@ -141,9 +141,9 @@ def _json_escape(match: re.Match[str]) -> str:
 
 
 WRITERS: dict[str, Callable[[RequestRecord], bytes]] = {
-    "common": common,
-    "combined": combined,
-    "json": as_json,
+    "common": format_common,
+    "combined": format_combined,
+    "json": format_json,
 }
 """Formatting functions by name."""
 

@@ -17,7 +17,7 @@ from ood.traffic import histogram
 from ood.traffic.failures import FailingPaths
 from ood.traffic.records import OFF, RequestRecord
 
-HANDED = "handoff"
+HANDOFF = "handoff"
 """Value of ``via`` for requests that workers answer directly; the guard counts them."""
 PIPE = "pipe"
 """Value of ``via`` for requests proxied over a pipe into a worker."""
@@ -150,7 +150,7 @@ class RequestCounts:
 def recent_stats(tallies: Iterable[RequestCounts], now: float) -> RecentStats:
     """Return the combined statistics of the last seconds."""
     windows = [tally.window(now) for tally in tallies]
-    counts = histogram.added(buckets for buckets, _ in windows)
+    counts = histogram.merge(buckets for buckets, _ in windows)
     return RecentStats(
         requests_per_second=round(sum(counts) / WINDOW_SECONDS, 2),
         errors_per_second=round(sum(errors for _, errors in windows) / WINDOW_SECONDS, 2),
@@ -177,7 +177,7 @@ class AccessSink(Protocol):
         """Add a request; never waits, never fails."""
 
 
-class AppTraffic:
+class AppRequestStats:
     """Statistics of one app.
 
     :ivar app: its name; empty for requests to no app.
@@ -210,7 +210,7 @@ class AppTraffic:
             tally = self.tallies[via] = RequestCounts()
         return tally
 
-    def note(self, target: bytes, status: int, times: int) -> None:
+    def count_notable(self, target: bytes, status: int, times: int) -> None:
         """Count failed or slow requests that an edge or a worker has reported."""
         self.notable.count(target, status, times)
         if status >= 500:
@@ -228,7 +228,7 @@ class AppTraffic:
         if self.log is not None and self.form != OFF:
             self.log.write(record, self.form)
 
-    def lose(self, lines: int) -> None:
+    def count_lost_lines(self, lines: int) -> None:
         """Count requests that a worker couldn't report."""
         if self.log is not None:
             self.log.lost += lines
@@ -254,7 +254,7 @@ class RequestHead(Protocol):
     def fields(self) -> bytes: ...
 
 
-class OpenRequest:
+class RequestTracker:
     """A proxied request from its head to the last byte of its response.
 
     :param client: the client's address.
@@ -384,21 +384,21 @@ class Traffic:
     ) -> None:
         self.touched: set[str] = set()
         self._access = access
-        self._apps: dict[str, AppTraffic] = {}
+        self._apps: dict[str, AppRequestStats] = {}
         self.now = clock.seconds
 
-    def of(self, app: str) -> AppTraffic:
+    def of(self, app: str) -> AppRequestStats:
         """Return the statistics of ``app``, creating them if necessary."""
         self.touched.add(app)
         entry = self._apps.get(app)
         if entry is None:
-            entry = self._apps[app] = AppTraffic(app)
+            entry = self._apps[app] = AppRequestStats(app)
         return entry
 
-    def find(self, app: str) -> AppTraffic | None:
+    def find(self, app: str) -> AppRequestStats | None:
         return self._apps.get(app)
 
-    def every(self) -> Sequence[AppTraffic]:
+    def all_apps(self) -> Sequence[AppRequestStats]:
         return [self._apps[name] for name in sorted(self._apps)]
 
     def converge(self, document: Document) -> None:

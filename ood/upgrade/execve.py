@@ -17,10 +17,10 @@ from pathlib import Path
 import msgspec
 from twisted.logger import Logger
 
-from ood.common.descriptors import file_with
+from ood.common.descriptors import create_memfd
 from ood.errors import UnavailableError
 from ood.procmon.fdstore.store import FdStore
-from ood.procmon.upgrade import Inheritance
+from ood.procmon.upgrade import UpgradeState
 from ood.system.stalls import StallTimer
 
 VARIABLE = "OOD_INHERITANCE"
@@ -38,45 +38,45 @@ class NewVersionError(UnavailableError):
     code = "new_version"
 
 
-def inherited(environ: MutableMapping[str, str]) -> Inheritance | None:
+def read_inheritance(environ: MutableMapping[str, str]) -> UpgradeState | None:
     """Return the state that an earlier version left to this process, if any."""
     number = environ.pop(VARIABLE, "")
     if not number:
         return None
     with open(int(number), "rb") as file:
-        left = msgspec.msgpack.decode(file.read(), type=Inheritance)
-    for descriptor in left.descriptors():
+        inheritance = msgspec.msgpack.decode(file.read(), type=UpgradeState)
+    for descriptor in inheritance.descriptors():
         os.set_inheritable(descriptor, False)
-    return left
+    return inheritance
 
 
-def taken_over(fdstore: FdStore, left: Inheritance | None, run: Path) -> Inheritance:
+def take_over_state(fdstore: FdStore, inheritance: UpgradeState | None, run: Path) -> UpgradeState:
     """Return the inherited state when a service begins.
 
     :param fdstore: replaces the previous store.
-    :param left: the state that an earlier version left to this process, if any.
+    :param inheritance: the state that an earlier version left to this process, if any.
     :param run: the run directory, which leads to the state of a killed service.
     """
-    if left is None:
-        left = fdstore.left_by_killed(run)
-        if left.workers:
+    if inheritance is None:
+        inheritance = fdstore.recover_after_crash(run)
+        if inheritance.workers:
             _log.info(
                 "the previous ood was killed; {count} workers are still running",
-                count=len(left.workers),
+                count=len(inheritance.workers),
             )
-    if left.store is not None:
-        fdstore.supersede(left.store)
-    return left
+    if inheritance.store is not None:
+        fdstore.supersede(inheritance.store)
+    return inheritance
 
 
-def exec_next(left: Inheritance, environ: dict[str, str]) -> None:
+def exec_new_version(inheritance: UpgradeState, environ: dict[str, str]) -> None:
     """Execute the installed version; never returns unless it raises.
 
     :param environ: the environment with which this process was started.
     :raises OSError: it can't be executed.
     """
-    memory = file_with(msgspec.msgpack.encode(left))
-    for descriptor in (memory, *left.descriptors()):
+    memory = create_memfd(msgspec.msgpack.encode(inheritance))
+    for descriptor in (memory, *inheritance.descriptors()):
         os.set_inheritable(descriptor, True)
     arguments = [sys.executable, *sys.orig_argv[1:]]
     os.execve(sys.executable, arguments, {**environ, VARIABLE: str(memory)})  # noqa: S606
@@ -94,7 +94,7 @@ def check_foreground() -> None:
         )
 
 
-def check_next(home: str) -> None:
+def check_new_version(home: str) -> None:
     """Test the installed version; blocks.
 
     :raises NewVersionError: it doesn't load, or can't read the configuration in ``home``.

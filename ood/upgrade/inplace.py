@@ -14,14 +14,14 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 
 from ood.common.background import Background, deferred
-from ood.common.home import Home
-from ood.edgesupervisor.edges import Edges
+from ood.common.home import StateDirectory
+from ood.edgesupervisor.edges import ProxySupervisor
 from ood.net.systemd import SystemdNotifier
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.monitor import ProcessMonitor
-from ood.procmon.upgrade import Inheritance
+from ood.procmon.upgrade import UpgradeState
 from ood.system.process import RootProcess
-from ood.upgrade.execve import check_foreground, check_next, exec_next
+from ood.upgrade.execve import check_foreground, check_new_version, exec_new_version
 
 ANSWER_SECONDS = 0.2
 """Time allowed for responding to the client that requested the replacement."""
@@ -38,10 +38,10 @@ class InPlaceUpgrade:
     def __init__(
         self,
         clock: IReactorTime,
-        home: Home,
+        home: StateDirectory,
         systemd: SystemdNotifier,
         workers: ProcessMonitor,
-        edges: Edges,
+        proxies: ProxySupervisor,
         *,
         store: FdStore,
         others: Iterable[IService],
@@ -52,7 +52,7 @@ class InPlaceUpgrade:
         self._home = home
         self._systemd = systemd
         self._workers = workers
-        self._edges = edges
+        self._proxies = proxies
         self._store = store
         self._others = others
         self._last = last
@@ -67,7 +67,7 @@ class InPlaceUpgrade:
         :raises UnavailableError: the new version doesn't start, or this one can't be replaced.
         """
         check_foreground()
-        await deferToThread(check_next, str(self._home.path))
+        await deferToThread(check_new_version, str(self._home.path))
         if self._begun:
             return  # it was already requested
         self._begun = True
@@ -85,8 +85,8 @@ class InPlaceUpgrade:
 
     async def _hand_over(self) -> None:
         self.log.info("another version of ood is taking over; workers keep running")
-        self._edges.retire()
-        stops = [maybeDeferred(part.stopService) for part in self._others]
+        self._proxies.retire()
+        stops = [maybeDeferred(subsystem.stopService) for subsystem in self._others]
         await DeferredList(stops, consumeErrors=True)
         for stop in self._last:
             await stop()
@@ -94,11 +94,11 @@ class InPlaceUpgrade:
             return  # the next version wouldn't know that it has to stop
         store = self._store.fileno()
         retired = [one.pid for one in self._retired if one.pid is not None and not one.exited]
-        left = Inheritance(
+        inheritance = UpgradeState(
             self._workers.saved(),
-            self._edges.listening(),
+            self._proxies.listening(),
             (*retired, self._store.pid),
-            self._edges.kept,
+            self._proxies.kept,
             store=store if store >= 0 else None,
         )
-        exec_next(left, {**os.environ, **self._systemd.environment()})
+        exec_new_version(inheritance, {**os.environ, **self._systemd.environment()})

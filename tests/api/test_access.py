@@ -17,12 +17,12 @@ from twisted.internet.task import Clock
 from twisted.web.static import Data
 
 from ood.actionlog import ITSELF, ActionLog
-from ood.api.access.tokens import Tokens
+from ood.api.access.tokens import TokenStore
 from ood.api.guard import Mount
 from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
 from ood.api.operation import Role, Scope
 from ood.api.operations import OPERATIONS
-from ood.api.site import Api, PageFiles
+from ood.api.site import Api, WebInterfaceFiles
 from ood.api.uploads import UPLOADS_MAX
 from ood.common.clock import wall_time
 from ood.errors import ConflictError
@@ -32,7 +32,7 @@ from ood.model.document import App
 from ood.model.http.passwords import HASH
 from ood.model.monitoring.problems import Problem, ProblemList
 from ood.model.schema import APP_KEYS
-from ood.model.security.sandbox import PENDING, AppConfinement, ConfinementStatus
+from ood.model.security.sandbox import PENDING, AppSandboxStatus, SandboxStatus
 from ood.store.file import FileStore
 from ood.testing.controller import MemoryController
 from tests.api.support import TOKEN, Answer
@@ -59,19 +59,19 @@ DEVELOPERS_SETTINGS = {
 
 
 class Sandboxed(MemoryController):
-    sandbox = ConfinementStatus(landlock=6)
+    sandbox = SandboxStatus(landlock=6)
 
-    def confinement(self) -> ConfinementStatus:
+    def confinement(self) -> SandboxStatus:
         return self.sandbox
 
 
 class TwoProblems:
-    def lasting(self) -> tuple[Problem, ...]:
+    def unresolved(self) -> tuple[Problem, ...]:
         both = f"PostgreSQL is stopped; it is needed by {SHOP}, {OTHER}."
         shared = Problem(id="1", kind="a", subject=OTHER, apps=(SHOP, OTHER), since="", cause=both)
         return shared, replace(shared, id="2", apps=(OTHER,))
 
-    def look(self) -> ProblemList:
+    def refresh(self) -> ProblemList:
         return ProblemList(problems=self.lasting(), ended=self.lasting())
 
 
@@ -100,7 +100,7 @@ class AccessCase(BrowserCase):
             store=self.store,
             actions=self.actions,
             problems=TwoProblems(),
-            page=PageFiles(**files, in_thread=execute),
+            page=WebInterfaceFiles(**files, in_thread=execute),
             events=self.events,
             clock=self.clock,
         )
@@ -255,10 +255,10 @@ class GrantTests(AccessCase):
         self.assertEqual(self.new_token("viewer", readOnly=True).status, 201)
 
     def test_sandbox_must_be_in_force(self) -> None:
-        old = AppConfinement(name=SHOP, state=PENDING, own_user=True, released=True, sealed=True)
-        self.sandboxed.sandbox = ConfinementStatus(landlock=6, apps=(old,))
+        old = AppSandboxStatus(name=SHOP, state=PENDING, own_user=True, released=True, sealed=True)
+        self.sandboxed.sandbox = SandboxStatus(landlock=6, apps=(old,))
         self.assert_only_viewers("still run outside the sandbox")
-        self.sandboxed.sandbox = ConfinementStatus()
+        self.sandboxed.sandbox = SandboxStatus()
         self.assert_only_viewers("doesn't support Landlock")
 
 
@@ -292,7 +292,9 @@ class TokenTests(AccessCase):
         stream = self.begin("GET", f"{APP}/log?follow=true")
         self.clock.advance(3600)
         self.assertEqual(self.finish(stream).status, 200)
-        later = Tokens(self.home / "tokens", self.clock, lambda: wall_time() + timedelta(hours=1))
+        later = TokenStore(
+            self.home / "tokens", self.clock, lambda: wall_time() + timedelta(hours=1)
+        )
         self.assertIsNone(later.authenticate(self.token))
 
 

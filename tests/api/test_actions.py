@@ -11,14 +11,14 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.actionlog import ActionLog
-from ood.api.actions import recorded
+from ood.api.actions import with_action_log
 from ood.api.operations import OPERATIONS
 from ood.errors import DataReplacedError, OodError
-from ood.model.copies import Gap, Replaced
-from ood.model.data.backups import Restored
+from ood.model.copies import DataGap, ReplacementResult
+from ood.model.data.backups import RestoreResult
 from ood.model.monitoring.actions import API, Actor
 
-GAPS = (Gap(app="shop", text="its uploads"),)
+GAPS = (DataGap(app="shop", text="its uploads"),)
 INCOMPLETE = "not complete: shop: its uploads"
 
 
@@ -37,7 +37,7 @@ class OutcomeTests(SynchronousTestCase):
 
         async def ask() -> None:
             operation = next(operation for operation in OPERATIONS if operation.name == name)
-            await recorded(log, operation, handler)(request)
+            await with_action_log(log, operation, handler)(request)
 
         self.successResultOf(Deferred.fromCoroutine(ask()).addErrback(lambda f: f.trap(OodError)))
         actions = self.successResultOf(log.newest(10))
@@ -45,14 +45,18 @@ class OutcomeTests(SynchronousTestCase):
         return [(action.outcome, action.detail) for action in actions]
 
     def test_partial_restore_or_load_has_failed(self) -> None:
-        restored = Restored(time="", sites=("shop",), unrestored=GAPS)
+        restored = RestoreResult(time="", sites=("shop",), unrestored=GAPS)
         for name, answer, detail in (
             ("restore_backup", {"result": restored}, INCOMPLETE),
-            ("rollback_app", {"release": "1", "replaced": Replaced(gaps=GAPS)}, INCOMPLETE),
-            ("replace_database", Replaced(gaps=GAPS), "the dump was only partly loaded"),
+            (
+                "rollback_app",
+                {"release": "1", "replaced": ReplacementResult(gaps=GAPS)},
+                INCOMPLETE,
+            ),
+            ("replace_database", ReplacementResult(gaps=GAPS), "the dump was only partly loaded"),
         ):
             self.assertEqual(self.lines(name, answer), [("failed", detail)])
-        self.assertEqual(self.lines("replace_database", Replaced()), [("done", "")])
+        self.assertEqual(self.lines("replace_database", ReplacementResult()), [("done", "")])
 
     def test_backup_and_dump_name_what_they_lack(self) -> None:
         backup = self.lines("make_backup", {"result": {"gaps": GAPS}})
@@ -71,7 +75,7 @@ class OutcomeTests(SynchronousTestCase):
             self.assertEqual(self.lines(name, error), [("failed", "")])
         self.assertEqual(self.lines("rollback_app", error, b'{"copy": "1"}'), [("failed", "")])
         self.assertEqual(self.lines("rollback_app", error), [("failed", error.message)])
-        partly = {"result": Restored(time="", sites=(), failed={"shop": error.message})}
+        partly = {"result": RestoreResult(time="", sites=(), failed={"shop": error.message})}
         self.assertEqual(
             self.lines("restore_backup", partly), [("failed", "shop was not restored")]
         )

@@ -11,7 +11,7 @@ from zope.interface import implementer
 from ood.api.site import Api
 from ood.errors import OodError, UnavailableError
 from ood.interfaces.backups import IBackups
-from ood.model.data.backups import GOOD, BackupSet, BackupStatus, Restored, RestoreOrder
+from ood.model.data.backups import GOOD, BackupSet, BackupStatus, RestoreOrder, RestoreResult
 from ood.model.deployment.release import OnStep, Step
 from tests.api.support import TOKEN, ApiCase
 
@@ -34,8 +34,8 @@ class MemoryBackups:
     def status(self) -> BackupStatus:
         return STATUS
 
-    def use(self, place: str, key: str) -> Deferred[BackupStatus]:
-        self.orders.append((place, key))
+    def use(self, repository: str, key: str) -> Deferred[BackupStatus]:
+        self.orders.append((repository, key))
         return succeed(STATUS)
 
     def make(self, told: OnStep) -> Deferred[BackupStatus]:
@@ -44,14 +44,16 @@ class MemoryBackups:
 
     check = make
 
-    def saved(self, place: str, key: str) -> Deferred[list[BackupSet]]:
-        self.orders.append((place, key))
+    def saved(self, repository: str, key: str) -> Deferred[list[BackupSet]]:
+        self.orders.append((repository, key))
         return succeed([BackupSet(name="20260102-030405", time="", machine="a", sites=())])
 
-    def restore(self, order: RestoreOrder, told: OnStep) -> Deferred[Restored]:
+    def restore(self, order: RestoreOrder, told: OnStep) -> Deferred[RestoreResult]:
         self.orders.append(order)
         told(Step(step="restoring shop", elapsed_ms=1))
-        return fail(self.failure) if self.failure else succeed(Restored(time="", sites=("shop",)))
+        return (
+            fail(self.failure) if self.failure else succeed(RestoreResult(time="", sites=("shop",)))
+        )
 
 
 class BackupRouteTests(ApiCase):

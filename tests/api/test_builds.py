@@ -8,8 +8,8 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 
 from ood.api.site import Api
-from ood.control.records.builds import Builds
-from ood.model.deployment.release import Order, Step
+from ood.control.records.builds import BuildRecorder
+from ood.model.deployment.release import DeployOrder, Step
 from ood.model.status import AppStatus
 from tests.api.support import TOKEN, ApiCase
 
@@ -21,7 +21,7 @@ class BuildsTests(ApiCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.builds = Builds(Path(self.mktemp()), lambda _: False)
+        self.builds = BuildRecorder(Path(self.mktemp()), lambda _: False)
         self.api = Api(self.controller, TOKEN, builds=self.builds)
         self.treq = type(self.treq)(self.api.root)
 
@@ -32,7 +32,7 @@ class BuildsTests(ApiCase):
             raise AssertionError
 
         self.result = self.builds.record(
-            "blog.example", Order(source="/srv/blog"), lambda _: None, work
+            "blog.example", DeployOrder(source="/srv/blog"), lambda _: None, work
         )
 
     def test_follower_gets_earlier_output_then_live_output(self) -> None:

@@ -11,7 +11,7 @@ from twisted.internet.task import Clock
 
 from ood.api import downloads
 from ood.api.downloads import DOWNLOADS_MAX, LINK_SECONDS, ROOM_SECONDS, Downloads
-from ood.api.problems import TooManyError
+from ood.api.problems import TooManyRequestsError
 from ood.errors import ConflictError
 from ood.model.logins import DumpFile
 from tests.api.support import ApiCase
@@ -33,7 +33,7 @@ class DownloadTests(ApiCase):
     def setUp(self) -> None:
         self.directory, self.clock = Path(self.mktemp()), Clock()
         self.room = 1
-        self.patch(downloads, "room_bytes", lambda _: self.room)
+        self.patch(downloads, "unreserved_bytes", lambda _: self.room)
         self.downloads = Downloads(self.directory, self.clock)
         self.addCleanup(self.downloads.stop)
         self.treq = StubTreq(self.downloads)
@@ -64,7 +64,7 @@ class DownloadTests(ApiCase):
         self.assertEqual(self.ask("GET", oldest).status, 404)
         for _ in range(DOWNLOADS_MAX):
             self.assertNoResult(self.offer(endless))
-        self.failureResultOf(self.offer(complete), TooManyError)
+        self.failureResultOf(self.offer(complete), TooManyRequestsError)
 
     def test_dump_is_given_up_before_it_fills_the_disk(self) -> None:
         offered = self.offer(endless)

@@ -14,8 +14,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.api import eventstream
 from ood.api.follow import BACKLOG_BYTES_MAX
 from ood.api.site import IDLE_SECONDS, Api, ApiSite
-from ood.api.snapshot import SharedState, only
-from ood.common.background import PARTS_PER_TURN
+from ood.api.snapshot import StatusTracker, change_for_app
+from ood.common.background import ITEMS_PER_TURN
 from ood.events import EVENTS_KEPT, EventBus
 from ood.model.status import AppStatus, WorkerStatus
 from ood.testing.controller import MemoryController
@@ -254,7 +254,7 @@ class StatusTests(WatchCase):
 
     def test_gone_before_the_first_state(self) -> None:
         """A reader that disconnects while the first status is collected leaks nothing."""
-        for number in range(PARTS_PER_TURN):
+        for number in range(ITEMS_PER_TURN):
             self.successResultOf(self.controller.init(f"app{number}", {"cwd": "/srv"}))
         reader = self.read()
         self.assertEqual(reader.transport.value(), b"")
@@ -305,7 +305,7 @@ class SnapshotTests(SynchronousTestCase):
     """Status updates contain only the differences."""
 
     def change(self, before: AppStatus, now: AppStatus) -> Any:
-        snapshot = SharedState()
+        snapshot = StatusTracker()
         snapshot.update([msgspec.to_builtins(before)])
         found = snapshot.update([msgspec.to_builtins(now)])
         return found and found["apps"]["shop"]
@@ -327,6 +327,8 @@ class SnapshotTests(SynchronousTestCase):
 
     def test_update_can_be_restricted_to_one_app(self) -> None:
         change = {"full": False, "apps": {"a": {}, "b": {}}, "removed": ["c"]}
-        self.assertEqual(only(change, "a"), {"full": False, "apps": {"a": {}}, "removed": []})
-        self.assertEqual(only(change, "c"), {"full": False, "apps": {}, "removed": ["c"]})
-        self.assertIsNone(only(change, "d"))
+        self.assertEqual(
+            change_for_app(change, "a"), {"full": False, "apps": {"a": {}}, "removed": []}
+        )
+        self.assertEqual(change_for_app(change, "c"), {"full": False, "apps": {}, "removed": ["c"]})
+        self.assertIsNone(change_for_app(change, "d"))

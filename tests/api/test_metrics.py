@@ -13,12 +13,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.test.requesthelper import DummyRequest
 
 from ood.api.guard import Mount, is_local
-from ood.api.metrics import MetricsResource, families, render
+from ood.api.metrics import MetricsResource, metric_families, render_metrics
 from ood.api.site import Api
 from ood.control.metrics import app_metrics, proxy_metrics, traffic_metrics
 from ood.interfaces import Histogram, Metric
 from ood.model.status import AppStatus, JobRun, JobStatus, UpstreamStatus, WorkerStatus
-from ood.proxy.ipc.messages import Totals
+from ood.proxy.ipc.messages import ProxyTotals
 from ood.traffic.traffic import Traffic
 from tests.api.support import TOKEN, ApiCase
 
@@ -31,7 +31,7 @@ class MetricsTests(SynchronousTestCase):
     def parsed(self, metrics: Sequence[Metric | Histogram]) -> dict[tuple[str, str], float]:
         """Render the metrics and parse them with Prometheus' own parser."""
         clock = Clock()
-        rendered = Deferred.fromCoroutine(render(clock, metrics))
+        rendered = Deferred.fromCoroutine(render_metrics(clock, metrics))
         clock.pump([0] * len(metrics))
         text = self.successResultOf(rendered)[1].decode()
         return {
@@ -50,7 +50,7 @@ class MetricsTests(SynchronousTestCase):
             Metric("ood_x", "X.", 4, {"app": "c"}, total=True),
             Metric("ood_y", "Y.", 1.5, {}),
         ]
-        self.assertEqual(len(families(metrics)), 2)
+        self.assertEqual(len(metric_families(metrics)), 2)
         self.assertEqual(
             self.parsed(metrics),
             {("ood_x_total", 'a"b\n'): 3, ("ood_x_total", "c"): 4, ("ood_y", ""): 1.5},
@@ -99,7 +99,7 @@ class MetricsTests(SynchronousTestCase):
         self.assertEqual(found["ood_job_duration_seconds", "report"], 1.5)
 
     def test_each_status_code_has_its_own_series(self) -> None:
-        counters = Totals(handed_off=5, statuses={200: 2, 404: 1})
+        counters = ProxyTotals(handed_off=5, statuses={200: 2, 404: 1})
         found = self.parsed(proxy_metrics(counters))
         self.assertEqual(found["ood_http_handed_off_total", ""], 5)
         self.assertEqual(found["ood_http_proxied_responses_total", "404"], 1)

@@ -6,10 +6,10 @@ import inspect
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.api.operation import Operation, Place, Role, operation
+from ood.api.operation import Operation, Role, RunsOn, operation
 from ood.api.operations import GROUPS, OPERATIONS
 
-STAYING = {Place.THIS, Place.ANY, Place.ALL}
+STAYING = {RunsOn.THIS, RunsOn.ANY, RunsOn.ALL}
 WITHOUT_THE_SITES_MACHINE = {
     "get_app_config": "reads the document",
     "maintain_app": "changes the document",
@@ -30,19 +30,19 @@ class PlaceTests(SynchronousTestCase):
 
     def test_operation_on_a_site_goes_there_or_has_a_reason(self) -> None:
         on_sites = [found for found in OPERATIONS if "{app}" in found.path]
-        staying = {found.name for found in on_sites if found.place in {Place.THIS, Place.ANY}}
+        staying = {found.name for found in on_sites if found.place in {RunsOn.THIS, RunsOn.ANY}}
         self.assertEqual(staying, {*WITHOUT_THE_SITES_MACHINE})
 
     def test_operation_that_is_passed_on_names_its_site(self) -> None:
         for found in (found for found in OPERATIONS if found.place not in STAYING):
-            is_named = "{app}" in found.path or found.sites or found.place is Place.NEW_SITE
+            is_named = "{app}" in found.path or found.sites or found.place is RunsOn.NEW_APP
             self.assertTrue(is_named, found.name)
-            self.assertEqual("{engine}" in found.path, found.place is Place.DATABASE, found.name)
+            self.assertEqual("{engine}" in found.path, found.place is RunsOn.DATABASE, found.name)
 
     def test_answer_from_another_machine_does_not_depend_on_the_role(self) -> None:
         """The other machine gives a member what it gives an administrator."""
         for group in GROUPS:
             for found in group.operations():
-                if found.role < Role.ADMIN and found.place not in {*STAYING, Place.DATA_OR_ANY}:
+                if found.role < Role.ADMIN and found.place not in {*STAYING, RunsOn.DATA_OR_ANY}:
                     source = inspect.getsource(getattr(group, found.name))
                     self.assertNotIn("requester", source, found.name)

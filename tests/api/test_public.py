@@ -18,7 +18,7 @@ from ood.api.factors import WRONG_CODES_MAX
 from ood.api.guard import Mount
 from ood.api.public.accounts import INVITATION_SECONDS, LOGINS_MAX
 from ood.api.publiclistener import ANONYMOUS_BYTES_MAX, HEARTBEAT_SECONDS, public_site
-from ood.api.site import Api, PageFiles
+from ood.api.site import Api, WebInterfaceFiles
 from ood.api.users import WRONG_SECONDS
 from ood.model.http import passwords
 from ood.store.file import FileStore
@@ -60,7 +60,7 @@ class PublicCase(ApiCase):
             },
             store=FileStore(self.file.parent, maybeDeferred),
             clock=self.clock,
-            page=PageFiles(users=self.file),
+            page=WebInterfaceFiles(users=self.file),
             web_url=lambda: f"https://{DOMAIN}",
         )
         self.api.accounts.now = lambda: datetime.fromtimestamp(self.clock.seconds(), timezone.utc)

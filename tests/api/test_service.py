@@ -16,7 +16,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import TestCase
 
 from ood.api import service
-from ood.api.follow import BACKLOG_BYTES_MAX, Follower
+from ood.api.follow import BACKLOG_BYTES_MAX, ResponseStream
 from ood.api.operations import monitoring
 from ood.api.operations.monitoring import FOLLOWERS_MAX
 from ood.api.service import ApiService
@@ -58,7 +58,7 @@ class Client(Protocol):
         self.transport.write(head.encode())
 
 
-class WatchedFollower(Follower):
+class WatchedFollower(ResponseStream):
     """A follower that records whether its transport has paused it."""
 
     stuck = False
@@ -275,11 +275,11 @@ class ServiceTests(TestCase):
     async def _stuck(self) -> Client:
         """Return a client that follows a log but doesn't read, with the socket buffers full."""
 
-        def watched(*given: Any, **named: Any) -> Follower:
+        def watched(*given: Any, **named: Any) -> ResponseStream:
             self.follower = WatchedFollower(*given, **named)
             return self.follower
 
-        self.patch(monitoring, "Follower", watched)
+        self.patch(monitoring, "ResponseStream", watched)
         client = await self.follow()
         client.transport.pauseProducing()
         line = "y" * 65536

@@ -12,7 +12,14 @@ from twisted.internet.testing import StringTransportWithDisconnection
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.guard import Mount
-from ood.api.sessions import CODE_SECONDS, CODES_MAX, IDLE_SECONDS, SESSIONS_MAX, LogIn, Sessions
+from ood.api.sessions import (
+    CODE_SECONDS,
+    CODES_MAX,
+    IDLE_SECONDS,
+    SESSIONS_MAX,
+    Sessions,
+    SessionSecrets,
+)
 from ood.api.site import Api, ApiSite
 from ood.balancer.routes import Layer4Routes
 from tests.api.support import BASE, TOKEN, Answer, ApiCase
@@ -28,7 +35,7 @@ class SessionsTests(SynchronousTestCase):
         self.clock = Clock()
         self.sessions = Sessions(self.clock, TOKEN)
 
-    def log_in(self) -> LogIn:
+    def log_in(self) -> SessionSecrets:
         made = self.sessions.use_token(TOKEN)
         assert made is not None
         return made

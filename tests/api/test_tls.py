@@ -18,7 +18,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from ood.api import service
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
-from ood.api.tls import ClientsWithCertificates
+from ood.api.tls import MutualTlsOptions
 from ood.errors import StartupError
 from ood.model.http.api_tls import API_TLS, ApiTls
 from ood.testing.controller import MemoryController
@@ -58,7 +58,7 @@ class TlsTests(TestCase):
         sock = socket.create_server(("127.0.0.1", 0))
         self.port = sock.getsockname()[1]
         tls = ApiTls(address=f"127.0.0.1:{self.port}", cert=cert, key=key, client_ca=self.ours.file)
-        context = ClientsWithCertificates(tls)
+        context = MutualTlsOptions(tls)
         self.controller = MemoryController()
         site = ApiSite(Api(self.controller, TOKEN, tls_hosts=context.hosts()), Clock())
         self.service = ApiService(site, sock, reactor, Clock(), tls=context)
@@ -195,6 +195,6 @@ class SettingTests(SynchronousTestCase):
             ({"clientCa": self.key}, "no certificate in it, but a key"),
         ):
             tls = API_TLS.parse({**self.values, **changes})
-            error = self.assertRaises(StartupError, ClientsWithCertificates, tls)
+            error = self.assertRaises(StartupError, MutualTlsOptions, tls)
             self.assertIn(text, error.message)
             self.assertIn("config.json", error.hint)

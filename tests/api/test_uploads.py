@@ -11,7 +11,7 @@ from treq.testing import StubTreq
 from twisted.internet.task import Clock
 
 from ood.api import uploads
-from ood.api.site import Api, PageFiles
+from ood.api.site import Api, WebInterfaceFiles
 from ood.api.types import UPLOAD_BYTES_MAX
 from ood.api.uploads import KEPT_SECONDS, UPLOADS_MAX
 from ood.certs.errors import CertificateError
@@ -29,7 +29,9 @@ class UploadTests(ApiCase):
         self.clock = Clock()
         self.place = self.directory / "uploads"
         (self.place / "of-another-run").mkdir(parents=True)
-        self.api = Api(self.controller, TOKEN, page=PageFiles(uploads=self.place), clock=self.clock)
+        self.api = Api(
+            self.controller, TOKEN, page=WebInterfaceFiles(uploads=self.place), clock=self.clock
+        )
         self.treq = StubTreq(self.api.root)
 
     def begin(self, name: str = "site.zip", size: int = 6) -> Answer:
@@ -55,7 +57,7 @@ class UploadTests(ApiCase):
     def test_uploaded_certificate_is_kept_until_removed_or_replaced(self) -> None:
         """An uploaded certificate is kept until removed or replaced. A rejected one is deleted."""
         admin, kept = MemoryCertificateAdmin(), self.directory / "kept"
-        page = PageFiles(uploads=self.place, certificates=kept)
+        page = WebInterfaceFiles(uploads=self.place, certificates=kept)
         self.api = Api(self.controller, TOKEN, certificates=admin, page=page)
         self.treq = StubTreq(self.api.root)
         path = "/api/v1/certificates"
@@ -123,7 +125,7 @@ class UploadTests(ApiCase):
         self.assertFalse(Path(made["path"]).exists())
 
     def test_large_upload_needs_room_and_can_pass_a_gigabyte(self) -> None:
-        self.patch(uploads, "room_bytes", lambda _: 3 << 29)
+        self.patch(uploads, "unreserved_bytes", lambda _: 3 << 29)
         self.assertIn("disk space", self.begin(size=2 << 30).error["message"])
         made = self.begin(size=3 << 29).value
         os.truncate(made["path"], 1 << 30)

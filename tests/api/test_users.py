@@ -13,12 +13,12 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
 from ood.api import users
-from ood.api.browser import requester
+from ood.api.browser import caller_of
 from ood.api.eventstream import STREAMS_MAX
 from ood.api.operation import Role
 from ood.api.operations import OPERATIONS
-from ood.api.sessions import READ_ONLY_REQUESTS_MAX, REQUESTS_MAX, SESSIONS_MAX, Who
-from ood.api.site import Api, PageFiles
+from ood.api.sessions import READ_ONLY_REQUESTS_MAX, REQUESTS_MAX, SESSIONS_MAX, Caller
+from ood.api.site import Api, WebInterfaceFiles
 from ood.api.users import USERS_MAX, WAITING_MAX, WRONG_SECONDS
 from ood.errors import StartupError
 from ood.model.deployment.release import Release
@@ -78,7 +78,7 @@ class UserTests(BrowserCase):
         self.restart()
 
     def restart(self) -> None:
-        page = PageFiles(users=self.file, in_thread=execute)
+        page = WebInterfaceFiles(users=self.file, in_thread=execute)
         self.api = Api(self.controller, TOKEN, page=page, clock=self.clock)
         self.treq = StubTreq(self.api.root)
 
@@ -263,7 +263,9 @@ class UserTests(BrowserCase):
         self.put("ann", password=SECRET)
         verified = Deferred()
         self.patch(users, "verify", lambda *_: verified)
-        self.api = Api(self.controller, TOKEN, page=PageFiles(users=self.file), clock=self.clock)
+        self.api = Api(
+            self.controller, TOKEN, page=WebInterfaceFiles(users=self.file), clock=self.clock
+        )
         self.treq = StubTreq(self.api.root)
         login = self.begin_log_in("ann", SECRET)
         self.put("ann", password="another secret")
@@ -299,19 +301,19 @@ class UserTests(BrowserCase):
         self.assertNoResult(self.open("/api/v1/events?kinds=death"))
 
     def test_one_users_logins_end_no_session_of_another(self) -> None:
-        admin = self.api.sessions.begin(Who(name="boss"))
+        admin = self.api.sessions.begin(Caller(name="boss"))
         for _ in range(SESSIONS_MAX + 1):
-            self.api.sessions.begin(Who(name="bob", read_only=True))
+            self.api.sessions.begin(Caller(name="bob", read_only=True))
         self.assertIsNotNone(self.api.sessions.authenticate(admin.cookie, admin.key))
 
     def test_read_only_users_take_turns_at_searching(self) -> None:
         searches = []
 
         def search(request, _app: str) -> Deferred:
-            searches.append((requester(request).name, Deferred()))
+            searches.append((caller_of(request).name, Deferred()))
             return searches[-1][1]
 
-        page = PageFiles(users=self.file, in_thread=execute)
+        page = WebInterfaceFiles(users=self.file, in_thread=execute)
         self.api = Api(self.controller, TOKEN, page=page, clock=self.clock, search=search)
         for name, count in (("bob", 10), ("eve", 1), ("boss", 1)):
             self.treq = StubTreq(self.api.root)

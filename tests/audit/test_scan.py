@@ -14,9 +14,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.audit import registries
 from ood.audit.core.npmrc import Registry as Address
-from ood.audit.core.npmrc import of_file, registry_of
-from ood.audit.core.scan import Scan, ScanError, ScanOrder
-from ood.audit.installed import installed
+from ood.audit.core.npmrc import registry_of, settings_from_file
+from ood.audit.core.scan import ScanError, ScanRequest, ScanResult
+from ood.audit.installed import installed_packages
 from ood.audit.program import scan
 from ood.model.document import App
 from tests.support.facts import facts_of
@@ -52,9 +52,9 @@ class SiteTestCase(SynchronousTestCase):
     def install(self, name: str, version: str = "1.0.0", below: str = ".", **values: Any) -> None:
         self.manifest(f"{below}/node_modules/{name}", name=name, version=version, **values)
 
-    def order(self, script: str = "server.js", directory: str = "", **env: str) -> ScanOrder:
+    def order(self, script: str = "server.js", directory: str = "", **env: str) -> ScanRequest:
         place, env = str(self.site / directory), {"HOME": "/nonexistent", **env}
-        return ScanOrder(top=str(self.site), directory=place, script=script, env=env)
+        return ScanRequest(top=str(self.site), directory=place, script=script, env=env)
 
 
 class InstalledTests(SiteTestCase):
@@ -63,7 +63,9 @@ class InstalledTests(SiteTestCase):
         interpreter = {"": "npm", ".sh": "sh"}.get(Path(script).suffix, "node")
         facts = facts_of(App(cwd=order.directory, script=script, interpreter=interpreter)).runtime
         directories = facts.package_directories
-        found = installed(replace(order, imported=facts.packages, package_directories=directories))
+        found = installed_packages(
+            replace(order, imported=facts.packages, package_directories=directories)
+        )
         return {"@".join(package) for package, development in found.items() if not development}
 
     def test_development_tools_do_not_count_but_undeclared_packages_do(self) -> None:
@@ -155,7 +157,7 @@ class RegistryTests(SiteTestCase):
         self.install("web", "15.1.0")
         self.write(".npmrc", f"registry={self.public.url}\n")
 
-    def scan(self, **env: str) -> Scan:
+    def scan(self, **env: str) -> ScanResult:
         return scan(self.order("server.js", "", **env))
 
     def test_scope_and_token_go_only_to_their_own_registry(self) -> None:
@@ -236,7 +238,7 @@ class SettingsTests(SynchronousTestCase):
             (".yarnrc.yml", f"npmScopes: {{a: {{npmRegistryServer: '{url}', npmAuthToken: s3}}}}"),
             ("bunfig.toml", f'[install]\nregistry = {{ url = "{url}", token = "$T" }}'),
         ):
-            found = registry_of(of_file(name, text, {"T": "s3"}), "@a/b")
+            found = registry_of(settings_from_file(name, text, {"T": "s3"}), "@a/b")
             self.assertEqual(found, Address(url, "Bearer s3"), text)
 
     def test_token_is_not_sent_to_a_similar_address(self) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.audit.core import verdict
-from ood.audit.core.advisories import Entry, affected
+from ood.audit.core.advisories import AdvisoryRange, describe_affected
 from ood.deploy.core import pinning
 from ood.deploy.core.pinning import Pin
 from ood.model.security.vulnerabilities import fixed_version
@@ -24,11 +24,11 @@ LOCKS = Path(__file__).parents[1] / "apps" / "managers" / "locks"
 def update(version: str, *advisories: tuple[str, str], acknowledged: str = "") -> str:
     """Return the version that a security update installs; advisories are named by position."""
     entries = [
-        Entry(number, versions, severity, f"{severity} in web")
+        AdvisoryRange(number, versions, severity, f"{severity} in web")
         for number, (severity, versions) in enumerate(advisories)
     ]
-    packages = [affected("web", version, entries, PUBLISHED, development=False)]
-    fixes = verdict.fixes(packages, verdict.holes(packages, acknowledged, {}))
+    packages = [describe_affected("web", version, entries, PUBLISHED, development=False)]
+    fixes = verdict.choose_fixes(packages, verdict.list_vulnerabilities(packages, acknowledged, {}))
     return fixed_version(fixes, "web", version)
 
 
@@ -106,7 +106,7 @@ class PinningTests(SynchronousTestCase):
 
     def test_settings_of_pnpm_keep_their_other_entries(self) -> None:
         locked = {"web": {"1.0.0"}}
-        changes = [*pinning.overrides("pnpm", "10", self.pins, locked, "")]
+        changes = [*pinning.override_changes("pnpm", "10", self.pins, locked, "")]
         text = pinning.with_overrides("overrides:\n    # why\n    ms: 2\n", changes)
         self.assertEqual(text, "overrides:\n    'web@1.0.0': '1.0.2'\n    # why\n    ms: 2\n")
         text, _ = pinning.with_catalogs("catalog:\n  web: ^1.0.0\n  ms: ^1\n", self.pins, locked)

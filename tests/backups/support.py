@@ -25,20 +25,20 @@ from ood.backups.restic import is_installed
 from ood.backups.service import Backups
 from ood.common.clock import MonotonicClock
 from ood.data.contents import backingup, cloning
-from ood.data.contents.cloning import is_recent
+from ood.data.contents.cloning import is_recent_timestamp
 from ood.errors import (
     ConflictError,
+    DataLossRiskError,
     Fault,
     InvalidError,
     MissingPackagesError,
     OodError,
     PartlySavedError,
-    UnsafeError,
 )
 from ood.events import EventBus
-from ood.interfaces.data import ISiteData
+from ood.interfaces.data import IAppArchives
 from ood.model.apps.former_names import Rename
-from ood.model.copies import Gap, Occasion, Replaced, rollback_command
+from ood.model.copies import DataGap, ReplacementResult, SnapshotOccasion, rollback_command
 from ood.model.data.backups import RestoreOrder
 from ood.model.deployment.release import Step
 from ood.model.document import App
@@ -51,7 +51,7 @@ from tests.data.support import Machine as DataMachine
 NIGHT = datetime(2026, 3, 4, 0, 30, tzinfo=timezone.utc)
 
 
-@implementer(ISiteData)
+@implementer(IAppArchives)
 class Sites:
     """Fake site data with one directory per site.
 
@@ -66,7 +66,7 @@ class Sites:
         self.directory = directory
         self.broken: set[str] = set()
         self.needed: dict[str, str] = {}
-        self.lacking: dict[str, tuple[Gap, ...]] = {}
+        self.lacking: dict[str, tuple[DataGap, ...]] = {}
         self.unsafe: set[str] = set()
         self.servers: dict[str, str] = {}
         self._store = store
@@ -84,10 +84,10 @@ class Sites:
         files = [path for path in root.rglob("*") if path.is_file() and path.suffix != ".json"]
         return {str(path.relative_to(root)): path.read_text() for path in files}
 
-    async def gaps(self, app: str) -> tuple[Gap, ...]:
+    async def gaps(self, app: str) -> tuple[DataGap, ...]:
         return ()
 
-    async def save(self, app: str, directory: Path, pieces: object) -> tuple[Gap, ...]:
+    async def save(self, app: str, directory: Path, pieces: object) -> tuple[DataGap, ...]:
         if app in self.broken:
             raise OodError("can't read notes.txt")
         await deferToThread(shutil.copytree, self.directory / app, directory, dirs_exist_ok=True)
@@ -101,14 +101,14 @@ class Sites:
     async def make_room(self, size: int = 0) -> bool:
         return False
 
-    async def save_service_files(self, directory: Path) -> tuple[Gap, ...]:
+    async def save_service_files(self, directory: Path) -> tuple[DataGap, ...]:
         return ()
 
     async def restore_service_files(self, directory: Path) -> tuple[str, ...]:
         return ()
 
-    def occasion(self, reason: str, apps: tuple[str, ...]) -> Occasion:
-        return Occasion(name="now", reason=reason, apps=apps)
+    def occasion(self, reason: str, apps: tuple[str, ...]) -> SnapshotOccasion:
+        return SnapshotOccasion(name="now", reason=reason, apps=apps)
 
     async def require_servers(self, app: str, directory: Path) -> None:
         assert (directory / "site.json").read_bytes()
@@ -116,18 +116,18 @@ class Sites:
             raise MissingPackagesError("its server", (self.servers[app],))
 
     async def load(
-        self, app: str, directory: Path, *, spent: bool, occasion: Occasion, overwrite: bool
-    ) -> Replaced:
+        self, app: str, directory: Path, *, spent: bool, occasion: SnapshotOccasion, overwrite: bool
+    ) -> ReplacementResult:
         await self.require_servers(app, directory)
         if app in self.unsafe and not overwrite:
-            raise UnsafeError("its directory has another site's files")
+            raise DataLossRiskError("its directory has another site's files")
         needed, existed = self.needed.get(app, app), app in self._store.document.apps
         if needed != app and needed not in self._store.document.apps:
             raise InvalidError([Fault("routes./api", f"there is no app {needed}")])
         await deferToThread(shutil.rmtree, self.directory / app, True)
         await deferToThread(shutil.copytree, directory, self.directory / app)
         await self.add(app, {}, part_of=msgspec.json.decode((directory / "site.json").read_bytes()))
-        return Replaced(undo=rollback_command(app, occasion.name) if existed else "")
+        return ReplacementResult(undo=rollback_command(app, occasion.name) if existed else "")
 
     async def check(self, directory: Path) -> None:
         if not (directory / "index.html").exists():
@@ -275,7 +275,7 @@ class AppBackupCase(BackupCase):
 
     async def back_up(self, **later: float) -> None:
         """Make a backup once no file counts as being written."""
-        while any(is_recent(path.lstat().st_ctime) for path in self.real.apps.rglob("*")):
+        while any(is_recent_timestamp(path.lstat().st_ctime) for path in self.real.apps.rglob("*")):
             await deferLater(reactor, 0.01)
         await self.here.make(**later)
 

@@ -19,16 +19,22 @@ from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
 
 from ood.backups import process
-from ood.backups.disks import Mounts
-from ood.backups.errors import BackupError, KeyNeededError, NoRoomError, SilentError, WrongKeyError
+from ood.backups.disks import TimedDiskAccess
+from ood.backups.errors import (
+    BackupError,
+    BackupSpaceError,
+    KeyNeededError,
+    RepositoryTimeoutError,
+    WrongKeyError,
+)
 from ood.backups.repositories import Repositories
 from ood.backups.restic import Restic
 from ood.common import activity
-from ood.control.dependencies import changed
+from ood.control.dependencies import with_app_values
 from ood.data.clients import DatabaseError
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.apps.former_names import Rename
-from ood.model.copies import Gap
+from ood.model.copies import DataGap
 from ood.model.data.backups import FAILED, GOOD
 from ood.problems import known
 from tests.backups.quick import KEY, make_repository
@@ -62,7 +68,9 @@ class BackupTests(BackupCase):
         here = self.machine()
         for name in ("shop", "staging"):
             await here.sites.add(name, SHOP)
-        await here.store.update(lambda document: changed(document, "staging", backups=False))
+        await here.store.update(
+            lambda document: with_app_values(document, "staging", backups=False)
+        )
         await here.make()
         (saved,) = await here.backups.saved("", "")
         self.assertEqual([site.name for site in saved.sites], ["shop"])
@@ -201,7 +209,7 @@ class BackupTests(BackupCase):
                 "blog": (FAILED, "2026-03-04", "can't read notes.txt"),
             },
         )
-        (problem,) = known.backups(here.backups.status())
+        (problem,) = known.backup_troubles(here.backups.status())
         self.assertIn("Last good backup of blog: 2026-03-04 00:30 UTC.", problem.cause)
 
     async def test_disk_error_is_recorded_as_a_failure(self) -> None:
@@ -342,7 +350,7 @@ class BackupTests(BackupCase):
         await here.sites.add("blog", SHOP)
         used = used_bytes(disk)
         (here.sites.directory / "album" / "photos").write_bytes(os.urandom(80 << 20))
-        with self.assertRaises(NoRoomError) as caught:
+        with self.assertRaises(BackupSpaceError) as caught:
             await here.make()
         self.assertIn("album: ", caught.exception.message)
         self.assertLess(used_bytes(disk), used + (1 << 20))
@@ -357,7 +365,7 @@ class BackupTests(BackupCase):
         here, disk = self.machine(), self.small_disk()
         await here.backups.use(str(disk / "ood"), KEY)
         (disk / "other").write_bytes(bytes(shutil.disk_usage(disk).free))
-        with self.assertRaises(NoRoomError):
+        with self.assertRaises(BackupSpaceError):
             await here.make()
         self.assertIn("no space left", here.backups.status().error)
 
@@ -410,7 +418,7 @@ class BackupTests(BackupCase):
         self.assertIn("shop: its backup is missing from", caught.exception.message)
 
     async def test_gaps_are_named_until_a_backup_closes_them(self) -> None:
-        here, gap = self.machine(), Gap(app="shop", text="uploads is a link")
+        here, gap = self.machine(), DataGap(app="shop", text="uploads is a link")
         await here.sites.add("shop", SHOP)
         here.sites.lacking["shop"] = (gap,)
         await here.make()
@@ -495,20 +503,20 @@ class BackupTests(BackupCase):
         self.assertEqual(shutil.which("restic"), str(wrapper))
         sftp = [f"sftp://{address}/ood"] if shutil.which("ssh") else []
         for place in (f"s3:http://{address}/bucket", *sftp):
-            with self.assertRaises(SilentError):
+            with self.assertRaises(RepositoryTimeoutError):
                 await here.backups.use(place, KEY)
 
     async def test_hanging_mount_times_out_and_recovers(self) -> None:
         self.patch(activity, "STALLED_SECONDS", 0.1)
-        mounts, answers = Mounts(reactor, deferToThread), threading.Event()
+        mounts, answers = TimedDiskAccess(reactor, deferToThread), threading.Event()
         self.addCleanup(answers.set)
         for call in (answers.wait, self.fail):  # a second thread would hang as well
-            with self.assertRaises(SilentError):
+            with self.assertRaises(RepositoryTimeoutError):
                 await mounts.access(Path("/mnt/nas"), call)
         answers.set()
         self.patch(activity, "STALLED_SECONDS", 60.0)
         while True:
-            with contextlib.suppress(SilentError):
+            with contextlib.suppress(RepositoryTimeoutError):
                 return await mounts.access(Path("/mnt/nas"), lambda: None)
             await deferLater(reactor, 0.01)
 

@@ -12,7 +12,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from ood.backups.restic import Restic
-from ood.data.contents.saved import FORMAT, SavedDirectory
+from ood.data.contents.saved import FORMAT, SavedAppDirectory
 from ood.data.databases import Databases
 from ood.errors import OodError
 from ood.model.copies import UPDATE
@@ -65,7 +65,7 @@ class InPlaceTests(AppBackupCase):
         for tree in ("data", "release"):
             self.assertEqual(described(fetched / tree), described(copy / tree))
         self.assertEqual(texts(fetched / "data/up"), {"a $b*": "a", "é\n": "", "\udcff": "odd"})
-        self.assertEqual(SavedDirectory(fetched).copied("data").files, 4)
+        self.assertEqual(SavedAppDirectory(fetched).tree_summary("data").files, 4)
         self.assertEqual(
             {*await self.read_in_place()}, {"notes.txt", "up/a $b*", "up/é\n", "up/\udcff"}
         )
@@ -115,7 +115,7 @@ class InPlaceTests(AppBackupCase):
 
         async def update(read: Any) -> None:
             await read()
-            await self.real.sites.keep("shop", self.real.sites.occasion("the update"))
+            await self.real.sites.take("shop", self.real.sites.occasion("the update"))
             self.real.make(release=NEW)
 
         self.around_reading(update)
@@ -148,7 +148,7 @@ class InPlaceTests(AppBackupCase):
         self.start()
         await self.back_up()
         restic = await self.restic()
-        (saved,) = (found for found in await restic.snapshots() if found.site)
+        (saved,) = (found for found in await restic.snapshots() if found.app)
         file = Path(self.here.backups.status().place, "snapshots", saved.id)
         file.chmod(0o600)
         file.write_bytes(bytes(100))
@@ -174,18 +174,18 @@ class InPlaceTests(AppBackupCase):
         self.assertEqual((self.data / "notes.txt").read_text(), OLD)
         fetched = await self.fetched()
         self.assertEqual((fetched / "data/video").stat().st_size, 25 << 20)
-        self.assertEqual(SavedDirectory(fetched).site().format, FORMAT)
+        self.assertEqual(SavedAppDirectory(fetched).read_info().format, FORMAT)
 
     async def test_old_snapshots_give_way_to_the_copy_of_a_database(self) -> None:
         await self.start_on_small_disk()
         sites = self.real.sites
         self.real.note(self.data / "notes.db", "n" * (9 << 20))
         for number in range(3):
-            await sites.keep("shop", occasion := sites.occasion("the update", kind=UPDATE))
+            await sites.take("shop", occasion := sites.occasion("the update", kind=UPDATE))
             await sites.conclude("shop", occasion)
             self.real.note(self.data / "notes.db", str(number))
         await self.back_up()
-        self.assertLess(len(sites.copies("shop")), 3)
+        self.assertLess(len(sites.list_snapshots("shop")), 3)
 
     @unittest.skipIf(NO_POSTGRES, NO_POSTGRES)
     async def test_large_dump_is_streamed_and_gives_way_to_a_deployment(self) -> None:

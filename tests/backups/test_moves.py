@@ -42,10 +42,10 @@ class Mover(Machine):
         tools = MoveContext(
             clock=self.clock,
             directory=home / "moves",
-            copied=home / "copies",
+            snapshot_directory=home / "copies",
             store=self.store,
             data=self.sites,
-            copies=self.sites,
+            snapshots=self.sites,
             ports=lambda: (80, 443),
             start=lambda name: self.monitor.find(name).settled(),
             in_thread=maybeDeferred,
@@ -86,14 +86,15 @@ async def move(
     async def first() -> None:
         await step(new, moves.RECEIVE)
         send(
-            transfer.full_copy(results[moves.COPY]), f"{results[moves.RECEIVE]['directory']}/first"
+            transfer.full_copy_arguments(results[moves.COPY]),
+            f"{results[moves.RECEIVE]['directory']}/first",
         )
         between()
 
     async def rest() -> None:
         await step(old, moves.HOLD)
         send(
-            transfer.incremental_copy(results[moves.HOLD]),
+            transfer.incremental_copy_arguments(results[moves.HOLD]),
             f"{results[moves.RECEIVE]['directory']}/last",
         )
 
@@ -166,9 +167,9 @@ class MoveTests(SynchronousTestCase):
         self.moved(self.new, self.old)
         self.assertEqual(self.old.state(), after)
         self.assertEqual(self.new.store.document.apps["shop"].type, "proxy")
-        copies = self.old.sites.copies("shop")
+        copies = self.old.sites.list_snapshots("shop")
         first = next(one for one in copies if one.release == OLD)
-        done(self.old.sites.take_back("shop", [("shop", first.name)]))
+        done(self.old.sites.roll_back("shop", [("shop", first.name)]))
         self.assertEqual(self.old.state(), before)
 
     def test_disconnect_before_the_commit_changes_neither_machine(self) -> None:
@@ -183,7 +184,7 @@ class MoveTests(SynchronousTestCase):
                 ending.addErrback(lambda _: None)
                 ending.cancel()
             self.assertEqual(self.old.state(), before, last)
-            self.assertEqual(self.old.sites.copies("shop"), [])
+            self.assertEqual(self.old.sites.list_snapshots("shop"), [])
             self.assertEqual(self.new.store.document, document, last)
             self.assertEqual(self.new.left(), [], last)
 
@@ -191,7 +192,7 @@ class MoveTests(SynchronousTestCase):
         self.new.make(release=NEW)
         before = self.new.state()
         app = self.new.store.document.apps["shop"]
-        self.new.sites.remember("shop", app)
+        self.new.sites.record_settings("shop", app)
         self.new.store.update(lambda document: document.without_app("shop"))
         for last in (4, 5):
             for ending in self.moved(self.old, self.new, last=last):
@@ -278,13 +279,13 @@ class MoveTests(SynchronousTestCase):
         self.old.make(release=NEW, part_of="front")
         for side in self.moved(self.old, self.new):
             self.successResultOf(side)
-        self.assertFalse(self.new.store.document.inherits_guards("shop"))
+        self.assertFalse(self.new.store.document.inherits_access_rules("shop"))
 
     def test_moved_worker_is_not_started_again_with_its_former_site(self) -> None:
         self.old.make("front", port=3002)
         self.old.make(release=NEW, part_of="front", type="worker", port=0)
         self.moved(self.old, self.new)
-        self.assertFalse(self.old.store.document.parts("front"))
+        self.assertFalse(self.old.store.document.components("front"))
 
     def test_target_removes_the_partial_site_if_the_cli_goes_silent(self) -> None:
         """If the CLI goes silent, the target times out and removes the partial site."""

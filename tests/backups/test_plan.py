@@ -9,11 +9,16 @@ from zoneinfo import ZoneInfo
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.backups.core.keys import find_key
+from ood.backups.core.keys import parse_recovery_key
 from ood.backups.core.periods import parse_period
 from ood.backups.core.selection import select_snapshots
-from ood.backups.core.snapshots import Origin, Snapshot, expired_snapshots, sets_of
-from ood.backups.restic import Lock, is_abandoned
+from ood.backups.core.snapshots import (
+    BackupOrigin,
+    ResticSnapshot,
+    expired_backups,
+    group_into_backups,
+)
+from ood.backups.restic import ResticLock, is_stale_lock
 from ood.errors import InvalidError, NotFoundError, QuestionError
 from ood.model.data.backups import RestoreOrder
 from tests.backups.quick import KEY
@@ -21,22 +26,24 @@ from tests.backups.quick import KEY
 MONDAY = datetime(2026, 3, 2, 2, tzinfo=timezone.utc)
 TUESDAY = MONDAY + timedelta(days=1)
 FRIDAY = MONDAY + timedelta(days=4)
-WEB, BEFORE_IDS, DB = Origin("web", "aa"), Origin("web"), Origin("db", "bb")
-NAMESAKE, NEW = Origin("web", "cc"), Origin("new", "dd")
+WEB, BEFORE_IDS, DB = BackupOrigin("web", "aa"), BackupOrigin("web"), BackupOrigin("db", "bb")
+NAMESAKE, NEW = BackupOrigin("web", "cc"), BackupOrigin("new", "dd")
 SNAPSHOTS = (
-    Snapshot("1", MONDAY, BEFORE_IDS, "shop"),
-    Snapshot("2", MONDAY, BEFORE_IDS, "old"),
-    Snapshot("3", MONDAY, BEFORE_IDS, "blog"),
-    Snapshot("4", MONDAY, BEFORE_IDS, sites=("shop", "old", "blog")),
-    Snapshot("5", TUESDAY, WEB, "shop"),
-    Snapshot("6", TUESDAY, WEB, sites=("shop", "blog", "new")),
-    Snapshot("7", TUESDAY, DB, "shop"),
+    ResticSnapshot("1", MONDAY, BEFORE_IDS, "shop"),
+    ResticSnapshot("2", MONDAY, BEFORE_IDS, "old"),
+    ResticSnapshot("3", MONDAY, BEFORE_IDS, "blog"),
+    ResticSnapshot("4", MONDAY, BEFORE_IDS, apps=("shop", "old", "blog")),
+    ResticSnapshot("5", TUESDAY, WEB, "shop"),
+    ResticSnapshot("6", TUESDAY, WEB, apps=("shop", "blog", "new")),
+    ResticSnapshot("7", TUESDAY, DB, "shop"),
 )
 
 
-def selected(here: Origin = WEB, more: Sequence[Snapshot] = (), **order: Any) -> list[str]:
+def selected(
+    here: BackupOrigin = WEB, more: Sequence[ResticSnapshot] = (), **order: Any
+) -> list[str]:
     found = select_snapshots((*SNAPSHOTS, *more), RestoreOrder(**order), here, FRIDAY)
-    return [snapshot.id for snapshot in found.sites]
+    return [snapshot.id for snapshot in found.apps]
 
 
 class SelectionTests(SynchronousTestCase):
@@ -45,13 +52,13 @@ class SelectionTests(SynchronousTestCase):
         return sorted(choice.value for choice in error.choices)
 
     def test_machine_that_has_replaced_its_namesake_is_chosen_without_a_question(self) -> None:
-        third, later = Origin("web", "ee"), FRIDAY - timedelta(days=1)
+        third, later = BackupOrigin("web", "ee"), FRIDAY - timedelta(days=1)
         successor = [
-            Snapshot("8", later, NAMESAKE, "shop"),
-            Snapshot("9", later, NAMESAKE, sites=("shop",)),
+            ResticSnapshot("8", later, NAMESAKE, "shop"),
+            ResticSnapshot("9", later, NAMESAKE, apps=("shop",)),
         ]
         self.assertEqual(selected(third, successor), ["8"])
-        beside = Snapshot("10", FRIDAY, WEB, "shop")
+        beside = ResticSnapshot("10", FRIDAY, WEB, "shop")
         self.assertEqual(self.choices(third, [*successor, beside]), ["db", "web/aa", "web/cc"])
 
     def test_each_site_comes_from_its_newest_backup(self) -> None:
@@ -62,13 +69,13 @@ class SelectionTests(SynchronousTestCase):
         self.assertRaises(NotFoundError, selected, sites=("new",))
 
     def test_backup_made_after_the_plan_is_not_used(self) -> None:
-        later = [Snapshot("8", FRIDAY, WEB, "shop")]
+        later = [ResticSnapshot("8", FRIDAY, WEB, "shop")]
         self.assertEqual(selected(WEB, later, sites=("shop",), until="20260303-020000"), ["5"])
 
     def test_newer_backup_of_another_machine_is_named(self) -> None:
         order = RestoreOrder(sites=("shop",), machine=WEB.host, until="20260303-020000")
         self.assertEqual(select_snapshots(SNAPSHOTS, order, WEB, FRIDAY).notes, ())
-        later = (*SNAPSHOTS, Snapshot("8", FRIDAY, DB, "shop"))
+        later = (*SNAPSHOTS, ResticSnapshot("8", FRIDAY, DB, "shop"))
         (note,) = select_snapshots(later, order, WEB, FRIDAY).notes
         self.assertIn("--machine db", note)
 
@@ -83,35 +90,35 @@ class SelectionTests(SynchronousTestCase):
     def test_reinstalled_machine_finds_its_host_name(self) -> None:
         """That holds even if it has made a backup before anything was restored."""
         self.assertEqual(selected(NAMESAKE), ["5", "3"])
-        self.assertEqual(selected(NAMESAKE, [Snapshot("8", FRIDAY, NAMESAKE)]), ["5", "3"])
+        self.assertEqual(selected(NAMESAKE, [ResticSnapshot("8", FRIDAY, NAMESAKE)]), ["5", "3"])
 
     def test_namesakes_are_told_apart(self) -> None:
-        more = [Snapshot("8", FRIDAY, NAMESAKE, "shop")]
+        more = [ResticSnapshot("8", FRIDAY, NAMESAKE, "shop")]
         self.assertEqual(selected(WEB, more), ["5", "3"])
         self.assertEqual(self.choices(NEW, more, machine="web"), ["web/aa", "web/cc"])
         self.assertEqual(selected(NEW, more, machine="web/cc", sites=("shop",)), ["8"])
-        for backup in sets_of((*SNAPSHOTS, *more)):
+        for backup in group_into_backups((*SNAPSHOTS, *more)):
             selected(WEB, more, at=backup.name, machine=backup.machine)
 
     def test_machine_is_found_by_its_name_in_the_cluster(self) -> None:
-        clone = Origin("db", "ff")
-        more = [Snapshot("8", FRIDAY, clone, "shop", member="third")]
+        clone = BackupOrigin("db", "ff")
+        more = [ResticSnapshot("8", FRIDAY, clone, "shop", member="third")]
         self.assertEqual(selected(WEB, more, machine="third", sites=("shop",)), ["8"])
         self.assertEqual(selected(clone, more, machine="db", sites=("shop",)), ["7"])
 
     def test_namesake_without_id_does_not_pass_for_this_machine(self) -> None:
-        more = [Snapshot("8", FRIDAY, BEFORE_IDS, "shop")]
+        more = [ResticSnapshot("8", FRIDAY, BEFORE_IDS, "shop")]
         self.assertEqual(selected(WEB, more, sites=("shop",)), ["5"])
 
     def test_other_machine_stands_in_only_for_a_full_name(self) -> None:
-        more = [Snapshot("8", FRIDAY, DB, "shop")]
+        more = [ResticSnapshot("8", FRIDAY, DB, "shop")]
         self.assertEqual(self.choices(WEB, more, at="today"), ["db"])
         self.assertEqual(selected(WEB, more, at="20260306-020000"), ["8"])
 
     def test_only_backups_of_deleted_sites_expire_by_age(self) -> None:
         later = TUESDAY + timedelta(days=366)
-        self.assertEqual(expired_snapshots(SNAPSHOTS, {"shop", "blog"}, later), ["2"])
-        self.assertEqual(expired_snapshots(SNAPSHOTS, {"shop", "blog"}, TUESDAY), [])
+        self.assertEqual(expired_backups(SNAPSHOTS, {"shop", "blog"}, later), ["2"])
+        self.assertEqual(expired_backups(SNAPSHOTS, {"shop", "blog"}, TUESDAY), [])
 
 
 class PeriodTests(SynchronousTestCase):
@@ -164,18 +171,20 @@ class KeyTests(SynchronousTestCase):
             KEY.lower().replace("-", " "),
             KEY.replace("-", "\u2013"),
         ):
-            self.assertEqual(find_key(text), KEY, text)
+            self.assertEqual(parse_recovery_key(text), KEY, text)
 
     def test_own_password_is_left_alone(self) -> None:
-        self.assertEqual(find_key("Recovery key: correct horse\r\nKeep it"), "correct horse")
+        self.assertEqual(
+            parse_recovery_key("Recovery key: correct horse\r\nKeep it"), "correct horse"
+        )
 
 
 class LockTests(SynchronousTestCase):
     def test_lock_is_abandoned_when_old_or_its_process_is_gone(self) -> None:
         """A local lock is abandoned when its process is gone, any other when it is old."""
-        lock = Lock(time=MONDAY, hostname="a", pid=7)
+        lock = ResticLock(time=MONDAY, hostname="a", pid=7)
         soon, late = MONDAY + timedelta(minutes=1), MONDAY + timedelta(hours=1)
-        self.assertTrue(is_abandoned(lock, soon, runs=False))
-        self.assertFalse(is_abandoned(lock, late, runs=True))
-        self.assertFalse(is_abandoned(lock, soon, runs=None))
-        self.assertTrue(is_abandoned(lock, late, runs=None))
+        self.assertTrue(is_stale_lock(lock, soon, runs=False))
+        self.assertFalse(is_stale_lock(lock, late, runs=True))
+        self.assertFalse(is_stale_lock(lock, soon, runs=None))
+        self.assertTrue(is_stale_lock(lock, late, runs=None))

@@ -8,9 +8,9 @@ from pathlib import Path
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.backups.core.plan import RETRY_SECONDS, BackupRecord, needs_check, state_of
-from ood.backups.errors import IncompleteError
-from ood.backups.schedule import Schedule
+from ood.backups.core.plan import RETRY_SECONDS, BackupRecord, backup_state, needs_check
+from ood.backups.errors import IncompleteBackupError
+from ood.backups.schedule import BackupSchedule
 from ood.common.recordfile import RecordFile
 from ood.errors import OodError
 from ood.events import EventBus
@@ -32,9 +32,9 @@ class ScheduleTests(SynchronousTestCase):
         self.checked: list[datetime] = []
         self.schedule = self.begin()
 
-    def begin(self) -> Schedule:
+    def begin(self) -> BackupSchedule:
         self.record = RecordFile(self.directory / "record.json", BackupRecord)
-        schedule = Schedule(
+        schedule = BackupSchedule(
             self.clock,
             self.directory / "schedule.json",
             self.record,
@@ -106,7 +106,7 @@ class ScheduleTests(SynchronousTestCase):
         self.assertEqual(self.told()[1:], ["Backups are working again."])
 
     def test_saved_sites_are_tested_although_one_fails(self) -> None:
-        self.fault, self.kind = "shop: can't read notes.txt", IncompleteError
+        self.fault, self.kind = "shop: can't read notes.txt", IncompleteBackupError
         self.wait(8 * DAY)
         self.assertEqual([time.day for time in self.checked], [5, 12])
 
@@ -138,7 +138,7 @@ class StateTests(SynchronousTestCase):
             (GOOD, BackupRecord(since=BEGIN - timedelta(days=9), good=BEGIN)),
             (FAILED, BackupRecord(good=BEGIN, fault="it can't be restored")),
         ):
-            self.assertEqual(state_of(record, "/backups", BEGIN, installed=True), expected)
-        self.assertEqual(state_of(BackupRecord(), "/backups", BEGIN, installed=False), NONE)
+            self.assertEqual(backup_state(record, "/backups", BEGIN, installed=True), expected)
+        self.assertEqual(backup_state(BackupRecord(), "/backups", BEGIN, installed=False), NONE)
         wanted = BackupRecord(wanted=True, good=BEGIN)
-        self.assertEqual(state_of(wanted, "/backups", BEGIN, installed=False), FAILED)
+        self.assertEqual(backup_state(wanted, "/backups", BEGIN, installed=False), FAILED)

@@ -29,11 +29,11 @@ from ood.common.netlink import (
     DUMP,
     ERROR,
     HEADER_BYTES,
-    Message,
-    attribute,
-    attributes,
-    messages,
-    request,
+    NetlinkMessage,
+    decode_attributes,
+    decode_messages,
+    encode_attribute,
+    encode_request,
 )
 from ood.model.services import SCHEDULERS
 
@@ -65,16 +65,17 @@ def done(sequence: int) -> bytes:
 
 def encode_family(sequence: int, name: str, number: int) -> bytes:
     """Encode the answer to :func:`family_request`, as the kernel does."""
-    payload = attribute(1, _U16.pack(number)) + attribute(2, name.encode() + b"\0")
-    return request(CONTROL_FAMILY, 1, 0, sequence, payload)
+    payload = encode_attribute(1, _U16.pack(number)) + encode_attribute(2, name.encode() + b"\0")
+    return encode_request(CONTROL_FAMILY, 1, 0, sequence, payload)
 
 
 def traffic_fields(kind: int, traffic: TrafficCounts) -> bytes:
     """Encode 64-bit statistics as the kernel does."""
     numbers = (
-        attribute(index, value.to_bytes(8, sys.byteorder)) for index, value in enumerate(traffic, 1)
+        encode_attribute(index, value.to_bytes(8, sys.byteorder))
+        for index, value in enumerate(traffic, 1)
     )
-    return attribute(kind, b"".join(numbers))
+    return encode_attribute(kind, b"".join(numbers))
 
 
 class KernelError(Exception):
@@ -113,13 +114,15 @@ class FakeKernel:
 
     def send(self, data: bytes) -> int:
         self.datagrams += 1
-        for message in messages(data):
+        for message in decode_messages(data):
             if message.type == CONTROL_FAMILY:
                 self._answers.append(encode_family(message.sequence, ipvs.FAMILY_NAME, FAMILY))
             elif message.flags & DUMP == DUMP:
                 self._dump(message)
             elif message.command == ipvs.GET_INFO:
-                self._answers.append(request(FAMILY, ipvs.GET_INFO, 0, message.sequence, b""))
+                self._answers.append(
+                    encode_request(FAMILY, ipvs.GET_INFO, 0, message.sequence, b"")
+                )
             else:
                 self._change(message)
         return len(data)
@@ -143,7 +146,7 @@ class FakeKernel:
         servers = self.services[service].servers
         servers[server] = servers[server]._replace(counts=counts)
 
-    def _change(self, message: Message) -> None:
+    def _change(self, message: NetlinkMessage) -> None:
         error = 0
         try:
             self._handlers[message.command](message.payload)
@@ -153,14 +156,14 @@ class FakeKernel:
             error = errno.EINVAL  # an attribute is missing
         self._answers.append(acknowledgement(message.sequence, error))
 
-    def _dump(self, message: Message) -> None:
+    def _dump(self, message: NetlinkMessage) -> None:
         if message.command == ipvs.GET_SERVICE:
             rows = [
                 _service_row(message.sequence, key, service)
                 for key, service in self.services.items()
             ]
         else:
-            key = ipvs.read_key(_nested(message.payload, ipvs.SERVICE))
+            key = ipvs.decode_service_key(_nested(message.payload, ipvs.SERVICE))
             found = self.services.get(key)
             servers = found.servers.items() if found else ()
             rows = [_server_row(message.sequence, *item) for item in reversed(servers or [])]
@@ -175,14 +178,14 @@ class FakeKernel:
         self._answers.append(done(message.sequence))
 
     def _service(self, payload: bytes) -> tuple[VirtualKey, _Service]:
-        key = ipvs.read_key(_nested(payload, ipvs.SERVICE))
+        key = ipvs.decode_service_key(_nested(payload, ipvs.SERVICE))
         service = self.services.get(key)
         if service is None:
             raise KernelError(errno.ESRCH)
         return key, service
 
     def _new_service(self, payload: bytes) -> None:
-        key = ipvs.read_key(_nested(payload, ipvs.SERVICE))
+        key = ipvs.decode_service_key(_nested(payload, ipvs.SERVICE))
         settings = _settings(payload)
         if key in self.services:
             raise KernelError(errno.EEXIST)
@@ -218,11 +221,11 @@ class FakeKernel:
 
 
 def _nested(payload: bytes, kind: int) -> dict[int, bytes]:
-    return attributes(attributes(payload)[kind])
+    return decode_attributes(decode_attributes(payload)[kind])
 
 
 def _settings(payload: bytes) -> VirtualSettings:
-    settings = ipvs.read_service(payload).settings
+    settings = ipvs.decode_service(payload).settings
     if settings.scheduler not in SCHEDULERS:
         raise KernelError(errno.ENOENT)
     return settings
@@ -244,17 +247,17 @@ def _server(payload: bytes) -> tuple[ServerKey, ServerSettings]:
 
 
 def _service_row(sequence: int, key: VirtualKey, service: _Service) -> bytes:
-    return request(
-        FAMILY, ipvs.NEW_SERVICE, 0, sequence, ipvs.service_fields(key, service.settings)
+    return encode_request(
+        FAMILY, ipvs.NEW_SERVICE, 0, sequence, ipvs.encode_service(key, service.settings)
     )
 
 
 def _server_row(sequence: int, key: ServerKey, server: ActualServer) -> bytes:
-    fields = ipvs.server_fields(key, server.settings)[4:]
+    fields = ipvs.encode_server(key, server.settings)[4:]
     counts = b"".join(
-        attribute(kind, _U32.pack(server.counts[index])) for kind, index in _COUNTERS.items()
+        encode_attribute(kind, _U32.pack(server.counts[index])) for kind, index in _COUNTERS.items()
     )
     stats = traffic_fields(ipvs.DEST_STATS64, server.traffic)
-    return request(
-        FAMILY, ipvs.NEW_DEST, 0, sequence, attribute(ipvs.DEST, fields + counts + stats)
+    return encode_request(
+        FAMILY, ipvs.NEW_DEST, 0, sequence, encode_attribute(ipvs.DEST, fields + counts + stats)
     )

@@ -11,7 +11,7 @@ from ood.balancer.core.plan import AddServer, AddService, EditServer
 from ood.balancer.core.state import ServerKey
 from ood.balancer.kernel import STEPS_PER_TURN, KernelEngine
 from ood.balancer.netlink import BATCH_REQUESTS, IpvsUnavailableError, NetlinkChannel
-from ood.common.netlink import request
+from ood.common.netlink import encode_request
 from tests.balancer.contract import CONTRACT, PLAIN, RR, SERVICE
 from tests.balancer.fakekernel import FakeKernel, acknowledgement, done, encode_family
 
@@ -111,8 +111,8 @@ class UnavailableTests(SynchronousTestCase):
         """A dump is repeated if the table changes while it is being read."""
         interrupted = bytearray(done(2))
         interrupted[6:8] = (2 | 0x10).to_bytes(2, "little")
-        row = request(28, 1, 0x10 | 2, 2, b"")
-        again = request(28, 1, 2, 3, b"")
+        row = encode_request(28, 1, 0x10 | 2, 2, b"")
+        again = encode_request(28, 1, 2, 3, b"")
         transport = Scripted(encode_family(1, "IPVS", 28), row, done(2), again, done(3))
         channel = NetlinkChannel(transport, "IPVS")
         answers = channel.ask(4, 0x300)

@@ -10,11 +10,11 @@ from zope.interface.verify import verifyObject
 from ood.balancer.engines import SplitBalancer
 from ood.balancer.interfaces import ILayer4Admin
 from ood.balancer.kernel import KernelEngine
-from ood.balancer.layer4 import Layer4
+from ood.balancer.layer4 import Layer4Admin
 from ood.balancer.service import BalancerService
-from ood.balancer.userspace import refused
+from ood.balancer.userspace import unsupported_features
 from ood.errors import ConflictError, InvalidError, StoreError
-from ood.model.schema.services import Leniency, read_services
+from ood.model.schema.services import ParseOptions, read_services
 from ood.model.services import ANY_FORWARDER
 from tests.balancer import fakekernel as testing
 from tests.balancer.fakekernel import FakeKernel
@@ -28,7 +28,7 @@ class UserspaceBalancer:
     """Accepts only services that the relay supports."""
 
     def check(self, services):
-        faults = [fault for service in services for fault in refused(service)]
+        faults = [fault for service in services for fault in unsupported_features(service)]
         if faults:
             raise InvalidError(faults)
 
@@ -42,7 +42,7 @@ class Layer4Tests(SynchronousTestCase):
         self.balancer.startService()
         self.addCleanup(lambda: self.successResultOf(self.balancer.stopService()))
         self.kept = ()
-        self.layer4 = Layer4(self.balancer, lambda: self.kept, self.commit)
+        self.layer4 = Layer4Admin(self.balancer, lambda: self.kept, self.commit)
         verifyObject(ILayer4Admin, self.layer4)
 
     def commit(self, wanted):
@@ -60,7 +60,7 @@ class Layer4Tests(SynchronousTestCase):
     def test_a_store_that_fails(self):
         """A change that can't be stored is not applied."""
         self.commit = lambda wanted: fail(StoreError("the disk is full"))
-        self.layer4 = Layer4(self.balancer, lambda: self.kept, self.commit)
+        self.layer4 = Layer4Admin(self.balancer, lambda: self.kept, self.commit)
         self.failureResultOf(self.layer4.replace(services(80)), StoreError)
         self.assertEqual(self.ports(), [])
 
@@ -76,21 +76,21 @@ class Layer4Tests(SynchronousTestCase):
     def test_server_without_a_forwarder_gets_a_supported_one(self):
         """A server with no forwarder specified gets one that the engine supports."""
         for balancer, forwarder in ((self.balancer, "m"), (UserspaceBalancer(), "r")):
-            layer4 = Layer4(balancer, lambda: (), self.commit)
-            completed = layer4.completed(self.open_service({}))
+            layer4 = Layer4Admin(balancer, lambda: (), self.commit)
+            completed = layer4.with_default_forwarders(self.open_service({}))
             self.assertEqual(completed.servers[0].forwarder, forwarder)
 
     def open_service(self, *servers):
         servers = [{"host": f"10.0.1.{n}", "port": 80, **one} for n, one in enumerate(servers)]
         service = {"host": "10.0.0.1", "port": 80, "servers": servers}
-        (read,) = read_services([service], leniency=Leniency(forwarder=ANY_FORWARDER))
+        (read,) = read_services([service], leniency=ParseOptions(forwarder=ANY_FORWARDER))
         return read
 
     def test_like_the_others(self):
         """An added server inherits the forwarder of the existing servers."""
         for forwarder in ("g", "i", "m"):
             wanted = self.open_service({"forwarder": forwarder}, {"forwarder": "auto"})
-            completed = self.layer4.completed(wanted)
+            completed = self.layer4.with_default_forwarders(wanted)
             self.assertEqual([one.forwarder for one in completed.servers], [forwarder] * 2)
 
     def test_what_an_engine_refuses(self):

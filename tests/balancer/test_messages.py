@@ -17,7 +17,14 @@ from ood.balancer.core.state import (
     VirtualKey,
     VirtualSettings,
 )
-from ood.common.netlink import ERROR, NetlinkError, attribute, attributes, messages, request
+from ood.common.netlink import (
+    ERROR,
+    NetlinkError,
+    decode_attributes,
+    decode_messages,
+    encode_attribute,
+    encode_request,
+)
 from ood.model.services import SCHEDULERS
 from tests.balancer.fakekernel import acknowledgement, traffic_fields
 
@@ -53,46 +60,46 @@ class FramingTests(SynchronousTestCase):
         """Several requests in one datagram are parsed separately."""
 
         def padded(number, kind, body):
-            one = request(kind, 7, 4, number, body)
+            one = encode_request(kind, 7, 4, number, body)
             return one + bytes(-len(one) % 4)
 
         data = b"".join(padded(number, *one) for number, one in enumerate(sent))
-        found = [(message.type, message.payload) for message in messages(data)]
+        found = [(message.type, message.payload) for message in decode_messages(data)]
         self.assertEqual(found, sent)
 
     def test_acknowledgement_carries_its_sequence_number_and_errno(self):
-        (message,) = messages(acknowledgement(9, 17))
+        (message,) = decode_messages(acknowledgement(9, 17))
         self.assertEqual((message.type, message.sequence, message.error), (ERROR, 9, 17))
 
     @given(st.dictionaries(st.integers(0, 0x3FFF), st.binary(max_size=20)))
     def test_attributes_of_any_length_round_trip(self, values):
         """Attributes of any length round-trip, with or without padding."""
-        data = b"".join(attribute(kind, value) for kind, value in values.items())
-        self.assertEqual(attributes(data), values)
+        data = b"".join(encode_attribute(kind, value) for kind, value in values.items())
+        self.assertEqual(decode_attributes(data), values)
 
     @given(st.binary(max_size=200))
     def test_arbitrary_bytes_raise_only_netlink_error(self, data):
         with contextlib.suppress(NetlinkError):
-            list(messages(data))
+            list(decode_messages(data))
         with contextlib.suppress(NetlinkError):
-            attributes(data)
+            decode_attributes(data)
 
 
 class IpvsTests(SynchronousTestCase):
     @given(virtual_keys(), virtual_settings)
     def test_service_is_read_as_it_was_written(self, key, settings):
-        record = ipvs.read_service(ipvs.service_fields(key, settings))
+        record = ipvs.decode_service(ipvs.encode_service(key, settings))
         self.assertEqual((record.key, record.settings), (key, settings))
 
     @given(server_keys, server_settings, st.builds(Counts, u32, u32, u32))
     def test_server_is_read_as_it_was_written(self, key, settings, counts):
         """A server, its connections and its statistics are read as they were written."""
         traffic = TrafficCounts(*range(2**40, 2**40 + 10))
-        body = ipvs.server_fields(key, settings)[4:]
+        body = ipvs.encode_server(key, settings)[4:]
         for kind, value in zip((7, 8, 9), counts, strict=True):
-            body += attribute(kind, value.to_bytes(4, "little"))
+            body += encode_attribute(kind, value.to_bytes(4, "little"))
         body += traffic_fields(ipvs.DEST_STATS64, traffic)
-        record = ipvs.read_server(attribute(ipvs.DEST, body), 4)
+        record = ipvs.decode_server(encode_attribute(ipvs.DEST, body), 4)
         self.assertEqual(record.key, key)
         self.assertEqual(record.server, (settings, counts, traffic))
 
@@ -102,17 +109,19 @@ class IpvsTests(SynchronousTestCase):
         settings = ServerSettings(3, 5, 9, 4)
         numbers = [(3, 3), (4, 5), (5, 9), (6, 4)]
         by_one = (
-            attribute(1, key.address + bytes(12))
-            + attribute(2, b"\x1f\x90")
-            + b"".join(attribute(kind, value.to_bytes(4, "little")) for kind, value in numbers)
-            + attribute(11, (2).to_bytes(2, "little"))
+            encode_attribute(1, key.address + bytes(12))
+            + encode_attribute(2, b"\x1f\x90")
+            + b"".join(
+                encode_attribute(kind, value.to_bytes(4, "little")) for kind, value in numbers
+            )
+            + encode_attribute(11, (2).to_bytes(2, "little"))
         )
-        self.assertEqual(ipvs.server_fields(key, settings), attribute(2, by_one))
+        self.assertEqual(ipvs.encode_server(key, settings), encode_attribute(2, by_one))
 
     def test_32_bit_counters_are_used_without_64_bit_ones(self):
         """The 32-bit counters are used on kernels without 64-bit ones."""
         narrow = b"".join(
-            attribute(kind, (kind * 7).to_bytes(4, "little")) for kind in range(1, 11)
+            encode_attribute(kind, (kind * 7).to_bytes(4, "little")) for kind in range(1, 11)
         )
-        traffic = ipvs.read_traffic({10: narrow}, 12, 10)
+        traffic = ipvs.decode_traffic({10: narrow}, 12, 10)
         self.assertEqual(traffic, TrafficCounts(*(kind * 7 for kind in range(1, 11))))

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.balancer.engines import SplitBalancer
 from ood.balancer.kernel import KernelEngine
-from ood.balancer.part import BalancerPart
+from ood.balancer.part import BalancerSubsystem
 from ood.balancer.service import BalancerService
 from ood.balancer.userspace import UserspaceEngine
 from ood.errors import InvalidError
@@ -40,7 +40,7 @@ class Watched:
     addWriter = removeReader = removeWriter = addReader
 
 
-class PartTests(SynchronousTestCase):
+class SubsystemTests(SynchronousTestCase):
     """The L4 routes backed by a real store."""
 
     def setUp(self):
@@ -49,7 +49,7 @@ class PartTests(SynchronousTestCase):
         directory.mkdir()
         self.store = FileStore(directory, lambda work: succeed(work()))
         self.events = EventBus()
-        self.part = BalancerPart(
+        self.subsystem = BalancerSubsystem(
             self.store,
             "userspace",
             Watched(),
@@ -59,10 +59,10 @@ class PartTests(SynchronousTestCase):
             handshakes=None,
             run=self.run_script,
         )
-        self.store.subscribe(self.part.converge)
-        self.part.startService()
-        self.addCleanup(self.part.stopService)
-        resource = self.part.resource(TOKEN, lambda: [("", 80)], lambda _: True)
+        self.store.subscribe(self.subsystem.converge)
+        self.subsystem.startService()
+        self.addCleanup(self.subsystem.stopService)
+        resource = self.subsystem.resource(TOKEN, lambda: [("", 80)], lambda _: True)
         self.treq = StubTreq(resource)
 
     async def run_script(self, *_):
@@ -102,7 +102,7 @@ class PartTests(SynchronousTestCase):
     def test_no_engine_starts_without_services(self):
         """No engine starts without services, even when the document changes."""
         self.store.update(lambda _: check_document({"settings": {"apiPort": 2017}}))
-        self.assertEqual(list(self.part), [])
+        self.assertEqual(list(self.subsystem), [])
 
     def test_kept_and_applied(self):
         """A change made through the API reaches both the store and the engine."""
@@ -119,10 +119,10 @@ class PartTests(SynchronousTestCase):
 
     def test_filter_for_local_services_can_change_at_any_time(self):
         """The filter for locally served services can change before and after services exist."""
-        self.part.serve(lambda _: False)
+        self.subsystem.serve(lambda _: False)
         self.store.update(lambda _: check_document({"services": [SERVICE]}))
         self.assertEqual(self.statistics(), {NAME: False})
-        self.part.serve(lambda _: True)
+        self.subsystem.serve(lambda _: True)
         self.assertEqual(self.statistics(), {NAME: True})
 
     def test_app_receives_connections_only_while_it_is_running(self):
@@ -137,7 +137,7 @@ class PartTests(SynchronousTestCase):
 
     def running_servers(self):
         """Return how many servers the engine sends new connections to."""
-        ((balancer,),) = self.part
+        ((balancer,),) = self.subsystem
         (service,) = self.successResultOf(balancer.engine.read()).values()
         return sum(server.settings.weight > 0 for server in service.servers.values())
 
@@ -160,11 +160,11 @@ class SplitTests(SynchronousTestCase):
         self.clock = Clock()
         self.kernel = KernelEngine(self.clock, FakeKernel)
         self.relay = UserspaceEngine(Watched(), self.clock)
-        parts = [
+        subsystems = [
             BalancerService(engine, self.clock, lambda *_: None, port_of=lambda _: 3001)
             for engine in (self.kernel, self.relay)
         ]
-        self.balancer = SplitBalancer(*parts)
+        self.balancer = SplitBalancer(*subsystems)
         self.balancer.startService()
         self.addCleanup(self.balancer.stopService)
 

@@ -13,8 +13,8 @@ from ood.balancer.core.plan import (
     RemoveService,
 )
 from ood.balancer.core.state import ServerKey, ServerSettings, VirtualKey, VirtualSettings
-from ood.balancer.relay import SAMPLE_SECONDS, Meter
-from ood.balancer.report import describe
+from ood.balancer.relay import SAMPLE_SECONDS, TrafficMeter
+from ood.balancer.report import describe_step
 
 SIX = VirtualKey(6, 17, bytes(15) + b"\x01", 53)
 MARK = VirtualKey(4, 0, b"", 0, 7)
@@ -33,13 +33,13 @@ class WordsTests(SynchronousTestCase):
             (EditServer(MARK, SERVER, WEIGHT), "change 10.0.0.1:80 (weight 4) of firewall mark 7"),
             (RemoveServer(MARK, SERVER), "remove 10.0.0.1:80 from firewall mark 7"),
         ):
-            self.assertEqual(describe(step), words)
+            self.assertEqual(describe_step(step), words)
 
 
 class RateTests(SynchronousTestCase):
     def test_a_steady_rate_is_found(self):
         """Each sample moves the estimate a quarter of the way to the rate; idle, it decays to 0."""
-        meter = Meter()
+        meter = TrafficMeter()
         found = []
         for _ in range(40):
             meter.bytes_in += 1000 * SAMPLE_SECONDS

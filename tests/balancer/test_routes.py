@@ -31,7 +31,7 @@ class Memory:
     def services(self):
         return self.kept
 
-    def completed(self, service):
+    def with_default_forwarders(self, service):
         return service.with_forwarder("r")
 
     def replace(self, services):

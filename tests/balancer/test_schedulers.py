@@ -8,8 +8,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.balancer.core.hashing import MAGLEV_SLOTS, MaglevHashing, bucket_of, fold, half_sip_hash
-from ood.balancer.core.pool import SCHEDULERS, Pool, masked
+from ood.balancer.core.hashing import (
+    MAGLEV_SLOTS,
+    MaglevHashing,
+    bucket_of,
+    fold_address,
+    half_sip_hash,
+)
+from ood.balancer.core.pool import SCHEDULERS, ServerPool, mask_address
 from ood.balancer.core.schedulers import UNCHANGED_SECONDS, Flow, Target
 from ood.balancer.core.state import FLAG_BITS, ServerKey, ServerSettings, VirtualSettings
 
@@ -23,7 +29,7 @@ def key(number):
 def pool(scheduler, *weights, flags=(), **settings):
     """Return a pool with servers 1, 2, 3 ... added in that order."""
     bits = sum(FLAG_BITS[flag] for flag in flags)
-    made = Pool(VirtualSettings(scheduler, bits, **settings))
+    made = ServerPool(VirtualSettings(scheduler, bits, **settings))
     for number, weight in enumerate(weights, 1):
         made.add(key(number), ServerSettings(0, weight))
     return made
@@ -171,8 +177,8 @@ class HashingTests(SynchronousTestCase):
 
     def test_ipv6_addresses_are_folded_to_32_bits(self):
         """IPv6 addresses are folded to the 32 bits that are hashed."""
-        self.assertEqual(fold(bytes(15) + b"\x01"), 1)
-        self.assertEqual(fold(bytes([0, 0, 0, 3] * 4)), 0)
+        self.assertEqual(fold_address(bytes(15) + b"\x01"), 1)
+        self.assertEqual(fold_address(bytes([0, 0, 0, 3] * 4)), 0)
 
 
 class LocalityTests(SynchronousTestCase):
@@ -283,8 +289,8 @@ class PersistenceTests(SynchronousTestCase):
 
     def test_addresses_are_masked_by_netmask_or_prefix_length(self):
         """IPv4 addresses are masked by netmask, IPv6 addresses by prefix length."""
-        self.assertEqual(masked(bytes([10, 1, 2, 3]), 0xFFFF0000), bytes([10, 1, 0, 0]))
-        self.assertEqual(masked(bytes([255] * 16), 64), bytes([255] * 8 + [0] * 8))
+        self.assertEqual(mask_address(bytes([10, 1, 2, 3]), 0xFFFF0000), bytes([10, 1, 0, 0]))
+        self.assertEqual(mask_address(bytes([255] * 16), 64), bytes([255] * 8 + [0] * 8))
 
 
 class MembershipTests(SynchronousTestCase):

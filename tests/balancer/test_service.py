@@ -18,9 +18,9 @@ from ood.balancer.service import (
     DRIFT_SECONDS,
     RETRY_SECONDS,
     BalancerService,
-    Ownership,
+    OwnedServicesFile,
 )
-from ood.balancer.userspace import refused
+from ood.balancer.userspace import unsupported_features
 from ood.errors import InvalidError
 from ood.model.schema.services import read_services
 from tests.balancer.fakekernel import FakeKernel
@@ -61,7 +61,7 @@ class ServiceCase(SynchronousTestCase):
         self.service = self.start()
 
     def ownership(self):
-        return Ownership(self.record, self.boot)
+        return OwnedServicesFile(self.record, self.boot)
 
     def start(self):
         service = BalancerService(
@@ -188,7 +188,9 @@ class ConvergenceTests(ServiceCase):
         """A service that the engine does not support is rejected with the reason."""
         (service,) = read_services(documents(1))
         SplitBalancer(self.start()).check([service])
-        self.patch(self.service.engine, "refusals", lambda services: refused(gatewayed()))
+        self.patch(
+            self.service.engine, "refusals", lambda services: unsupported_features(gatewayed())
+        )
         self.assertIn("only the kernel can forward without masquerading", self.refuse([service]))
 
 

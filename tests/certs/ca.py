@@ -20,10 +20,10 @@ from ood.certs.client import AcmeClient
 from ood.certs.errors import AcmeError
 from ood.certs.issuing import AcmeIssuingService
 from ood.certs.jose import AccountKey, unb64
-from ood.certs.journal import Journal
+from ood.certs.journal import IssuanceJournal
 from ood.certs.responders import HttpResponder
 from ood.certs.store import DirectoryStore, IssuedCertificates
-from ood.common.signing import unsigned
+from ood.common.signing import certificate_builder
 from ood.net.httpsclient import Response
 
 EPOCH = datetime(2026, 1, 1, tzinfo=timezone.utc)
@@ -177,7 +177,7 @@ class MemoryCa:
         return self._reply(200, self._shown(int(rest)))
 
     def sign(self, request: Any) -> bytes:
-        builder = unsigned("leaf", "a CA in memory", self.key, self.now(), self.lifetime)
+        builder = certificate_builder("leaf", "a CA in memory", self.key, self.now(), self.lifetime)
         alternative = request.extensions.get_extension_for_class(x509.SubjectAlternativeName)
         issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
         builder._public_key = request.public_key()
@@ -242,7 +242,7 @@ class Machine:
             self.clock,
             self.responders,
             now=self.ca.now,
-            journal=Journal(self.directory),
+            journal=IssuanceJournal(self.directory),
             profile=self.profile,
             panic=lambda failure, name: self.panics.append(name),
             diagnose=self.diagnose,

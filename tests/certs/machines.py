@@ -10,8 +10,8 @@ import msgspec
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.interfaces import IReactorTime
 
-from ood.certs.part import CertificatesPart
-from ood.certs.sharing.manager import ORDERING, PREFIX, Ordering, Peers
+from ood.certs.part import CertificateService
+from ood.certs.sharing.manager import ORDERING, PREFIX, ClusterDependencies, IssuingServer
 from ood.errors import UnavailableError
 from ood.model.status import CertificateStatus
 from tests.support.cluster import Members, SharedValues
@@ -31,8 +31,8 @@ class Connection:
         self.died: Deferred[None] = Deferred()
 
     @property
-    def majority(self) -> bool:
-        return self._shared.majority and not self.dead
+    def quorum(self) -> bool:
+        return self._shared.quorum and not self.dead
 
     def watch(
         self, prefix: str, changed: Callable[[Mapping[str, bytes | None]], None]
@@ -49,8 +49,8 @@ class Connection:
             return Deferred()  # the caller is dead too
         return done
 
-    def alone(self, what: str, seconds: int | None = None) -> Deferred[Any]:
-        return self._shared.alone(what, seconds)
+    def acquire_lease(self, what: str, seconds: int | None = None) -> Deferred[Any]:
+        return self._shared.acquire_lease(what, seconds)
 
 
 class ClusterMachines:
@@ -76,15 +76,15 @@ class ClusterMachines:
         self._options = options
         self.events: list[tuple[str, str, str]] = []
         self.connections: dict[str, Connection] = {}
-        self.parts: dict[str, CertificatesPart] = {}
+        self.parts: dict[str, CertificateService] = {}
 
-    def make(self, name: str, *, alone: bool = False) -> CertificatesPart:
+    def make(self, name: str, *, alone: bool = False) -> CertificateService:
         """Return a fresh certificates part for a machine."""
 
         def publish(kind: str, text: str, *_: Any, **__: Any) -> None:
             self.events.append((name, kind, text))
 
-        part = CertificatesPart(
+        part = CertificateService(
             self.home(name) / "certs",
             self._reactor,
             self._clock,
@@ -97,7 +97,7 @@ class ClusterMachines:
             connection = self.connections[name] = Connection(self.shared)
             members = Members(name, {one: None for one in self._names if one != name})
             agreed = self.home(name) / "cluster" / "certificates.json"
-            part.share(Peers(connection, members, agreed, self._ask, lambda _: False))
+            part.share(ClusterDependencies(connection, members, agreed, self._ask, lambda _: False))
         self.parts[name] = part
         return part
 
@@ -109,4 +109,6 @@ class ClusterMachines:
 
     def orders(self) -> str:
         """Return the machine that last announced its turn to order."""
-        return msgspec.msgpack.decode(self.shared.values[PREFIX + ORDERING], type=Ordering).machine
+        return msgspec.msgpack.decode(
+            self.shared.values[PREFIX + ORDERING], type=IssuingServer
+        ).machine

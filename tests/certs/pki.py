@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID, NameOID
 
-from ood.common.signing import SIGNS, key_pem, unsigned
+from ood.common.signing import CA_KEY_USAGE, certificate_builder, key_pem
 
 
 def make_pair(
@@ -19,7 +19,7 @@ def make_pair(
 ) -> tuple[bytes, bytes]:
     """Return certificate and key as PEM."""
     key = ec.generate_private_key(ec.SECP256R1())
-    builder = unsigned("test", "test", key, now, lifetime)
+    builder = certificate_builder("test", "test", key, now, lifetime)
     if names:
         alternative = x509.SubjectAlternativeName([x509.DNSName(name) for name in names])
         builder = builder.add_extension(alternative, critical=False)
@@ -54,7 +54,7 @@ class Authority:
         signed = (
             _builder(self._name, above, self._key, timedelta(days=90))
             .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-            .add_extension(SIGNS, critical=True)
+            .add_extension(CA_KEY_USAGE, critical=True)
             .sign(above._key, hashes.SHA256())
         )
         self.pem = signed.public_bytes(serialization.Encoding.PEM)

@@ -6,25 +6,25 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.certs.core.plan import covers, is_local, plan, why_not_public
+from ood.certs.core.plan import covers_name, is_local, plan_certificates, why_not_public
 from ood.certs.core.schedule import (
     FAILURE_PAUSES_SECONDS,
     HOPELESS_PAUSE_SECONDS,
     ORDERS_MAX,
     ORDERS_WINDOW_SECONDS,
     RETRY_AFTER_MAX_SECONDS,
-    Leaf,
-    OrderRate,
+    LeafInfo,
+    OrderRateLimit,
     RenewalState,
+    RenewalWindow,
     Validity,
-    Window,
-    next_change,
-    pause_after,
+    backoff_seconds,
     renewal_state,
+    renewal_time,
     why_unfit,
     why_worse,
 )
-from ood.certs.errors import DETAIL_CHARACTERS, MEANINGS, explain, problem_of
+from ood.certs.errors import DETAIL_CHARACTERS, MEANINGS, error_from_problem, explain_acme_error
 from ood.model.values.hostnames import wildcard_of
 
 DAY = 86_400.0
@@ -69,12 +69,12 @@ class NameTests(SynchronousTestCase):
 
     def test_wildcard_matches_exactly_one_label(self) -> None:
         names = ("example.com", "*.example.com")
-        self.assertTrue(covers(names, "example.com"))
-        self.assertTrue(covers(names, "a.example.com"))
-        self.assertTrue(covers(names, "*.example.com"))
-        self.assertFalse(covers(names, "a.b.example.com"))
-        self.assertFalse(covers(["*.example.com"], "example.com"))
-        self.assertFalse(covers(["a.example.com"], "*.example.com"))
+        self.assertTrue(covers_name(names, "example.com"))
+        self.assertTrue(covers_name(names, "a.example.com"))
+        self.assertTrue(covers_name(names, "*.example.com"))
+        self.assertFalse(covers_name(names, "a.b.example.com"))
+        self.assertFalse(covers_name(["*.example.com"], "example.com"))
+        self.assertFalse(covers_name(["a.example.com"], "*.example.com"))
         self.assertEqual(wildcard_of("a.b.example.com"), "*.b.example.com")
 
 
@@ -86,7 +86,7 @@ class PlanTests(SynchronousTestCase):
             "old.example.com": ("old.example.com", "old.localhost"),
             "api": ("intranet", "api.localhost", "shop.example.com"),
         }
-        made = plan(hosts, ["shop.example.com", "api"])
+        made = plan_certificates(hosts, ["shop.example.com", "api"])
         self.assertEqual(made.public, ("shop.example.com", "*.shop.example.com"))
         self.assertEqual(
             made.local, {"localhost", "shop.localhost", "old.localhost", "api.localhost"}
@@ -111,7 +111,7 @@ class ScheduleTests(SynchronousTestCase):
             (100, RenewalState.PANIC),
         ):
             self.assertEqual(renewal_state(validity, day * DAY), expected, day)
-        self.assertEqual(next_change(validity), 60 * DAY)
+        self.assertEqual(renewal_time(validity), 60 * DAY)
 
     def test_short_certificate_is_due_with_a_third_of_its_life_left(self) -> None:
         """Shorter certificates are due with a third of their life left, overdue with a sixth."""
@@ -124,13 +124,13 @@ class ScheduleTests(SynchronousTestCase):
     def test_window_of_the_ca_can_only_bring_renewal_forward(self) -> None:
         """The CA's window can only bring renewal forward, and not into the first hours."""
         validity = Validity(0, 90 * DAY)
-        window = Window(20 * DAY, 30 * DAY, 25 * DAY, 0)
+        window = RenewalWindow(20 * DAY, 30 * DAY, 25 * DAY, 0)
         self.assertEqual(renewal_state(validity, 24 * DAY, window), RenewalState.VALID)
         self.assertEqual(renewal_state(validity, 25 * DAY, window), RenewalState.REISSUE)
-        self.assertEqual(next_change(validity, window), 25 * DAY)
-        late = Window(80 * DAY, 81 * DAY, 80 * DAY, 0)
+        self.assertEqual(renewal_time(validity, window), 25 * DAY)
+        late = RenewalWindow(80 * DAY, 81 * DAY, 80 * DAY, 0)
         self.assertEqual(renewal_state(validity, 61 * DAY, late), RenewalState.REISSUE)
-        past = Window(0, 1, 0, 0)
+        past = RenewalWindow(0, 1, 0, 0)
         self.assertEqual(renewal_state(validity, 3600, past), RenewalState.VALID)
         self.assertEqual(renewal_state(validity, 7 * 3600, past), RenewalState.REISSUE)
 
@@ -142,28 +142,28 @@ class ScheduleTests(SynchronousTestCase):
         """A certificate stays valid until exactly the time that next_change returns."""
         validity = Validity(0, life)
         valid = renewal_state(validity, now) is RenewalState.VALID
-        self.assertEqual(valid, now < next_change(validity))
+        self.assertEqual(valid, now < renewal_time(validity))
 
     def test_backoff_grows_from_a_minute_to_a_day(self) -> None:
         """Backoff as in CertMagic: 1, 2, 2, 5, 10 minutes, up to 6 hours; daily after 30 days."""
-        minutes = [pause_after(count) / 60 for count in range(1, 8)]
+        minutes = [backoff_seconds(count) / 60 for count in range(1, 8)]
         self.assertEqual(minutes, [1, 2, 2, 5, 10, 20, 20])
-        self.assertEqual(pause_after(12), 6 * 3600)
-        self.assertEqual(pause_after(100), 6 * 3600)
-        self.assertEqual(pause_after(1000), HOPELESS_PAUSE_SECONDS)
-        total = sum(pause_after(count) for count in range(1, len(FAILURE_PAUSES_SECONDS) + 117))
+        self.assertEqual(backoff_seconds(12), 6 * 3600)
+        self.assertEqual(backoff_seconds(100), 6 * 3600)
+        self.assertEqual(backoff_seconds(1000), HOPELESS_PAUSE_SECONDS)
+        total = sum(backoff_seconds(count) for count in range(1, len(FAILURE_PAUSES_SECONDS) + 117))
         self.assertLess(abs(total / DAY - 30), 1)
 
     def test_retry_after_can_lengthen_but_never_shorten_a_delay(self) -> None:
         """Retry-After can lengthen a delay up to a cap, but never shortens it."""
-        self.assertEqual(pause_after(1, 7200), 7200)
-        self.assertEqual(pause_after(12, 5), 6 * 3600)
-        self.assertEqual(pause_after(1, 1e12), RETRY_AFTER_MAX_SECONDS)
+        self.assertEqual(backoff_seconds(1, 7200), 7200)
+        self.assertEqual(backoff_seconds(12, 5), 6 * 3600)
+        self.assertEqual(backoff_seconds(1, 1e12), RETRY_AFTER_MAX_SECONDS)
 
     @given(st.lists(st.floats(0, 5), max_size=60))
     def test_no_window_contains_more_than_ten_orders(self, steps: list[float]) -> None:
         """No window contains more than ten orders, whenever they are requested."""
-        rate, now, places = OrderRate(), 0.0, []
+        rate, now, places = OrderRateLimit(), 0.0, []
         for step in steps:
             now += step
             wait = rate.reserve(now)
@@ -179,17 +179,17 @@ class KeepingTests(SynchronousTestCase):
 
     def test_fewer_names_or_an_earlier_start_make_a_certificate_worse(self) -> None:
         """Fewer names or an earlier start make a certificate worse, unless the old one expired."""
-        old = Leaf(("a.de", "b.de"), Validity(0, 100))
-        same = Leaf(("b.de", "a.de"), Validity(10, 110))
+        old = LeafInfo(("a.de", "b.de"), Validity(0, 100))
+        same = LeafInfo(("b.de", "a.de"), Validity(10, 110))
         self.assertEqual(why_worse(None, same, 50), "")
         self.assertEqual(why_worse(old, same, 50), "")
-        self.assertIn("b.de", why_worse(old, Leaf(("a.de",), Validity(10, 110)), 50))
-        self.assertIn("older", why_worse(old, Leaf(old.names, Validity(-10, 90)), 50))
-        self.assertEqual(why_worse(old, Leaf(old.names, Validity(10, 90)), 50), "")
-        self.assertEqual(why_worse(old, Leaf(("c.de",), Validity(100, 101)), 100), "")
+        self.assertIn("b.de", why_worse(old, LeafInfo(("a.de",), Validity(10, 110)), 50))
+        self.assertIn("older", why_worse(old, LeafInfo(old.names, Validity(-10, 90)), 50))
+        self.assertEqual(why_worse(old, LeafInfo(old.names, Validity(10, 90)), 50), "")
+        self.assertEqual(why_worse(old, LeafInfo(("c.de",), Validity(100, 101)), 100), "")
 
     def test_certificate_is_unfit_if_expired_or_for_another_name(self) -> None:
-        facts = Leaf(("*.a.de",), Validity(0, 100))
+        facts = LeafInfo(("*.a.de",), Validity(0, 100))
         self.assertEqual(why_unfit(facts, ["x.a.de"], 50), "")
         self.assertIn("a.de", why_unfit(facts, ["a.de"], 50))
         self.assertIn("expired", why_unfit(facts, ["x.a.de"], 100))
@@ -201,24 +201,24 @@ class ProblemTests(SynchronousTestCase):
     def test_every_known_error_type_has_an_explanation(self) -> None:
         """Every known error type has an explanation, followed by the CA's detail."""
         for kind, meaning in MEANINGS.items():
-            self.assertEqual(explain(kind, " no\n good "), f"{meaning}: no good")
+            self.assertEqual(explain_acme_error(kind, " no\n good "), f"{meaning}: no good")
 
     def test_unknown_and_malformed_problems_are_handled(self) -> None:
         """Unknown types, very long details and malformed problem documents are handled."""
-        self.assertEqual(explain("odd", "hm"), "the CA says: hm")
-        self.assertLess(len(explain("dns", "x" * 10_000)), DETAIL_CHARACTERS + 60)
+        self.assertEqual(explain_acme_error("odd", "hm"), "the CA says: hm")
+        self.assertLess(len(explain_acme_error("dns", "x" * 10_000)), DETAIL_CHARACTERS + 60)
         for plain in (None, [], {"type": 7, "detail": {}}, {"subproblems": [1, {}]}):
-            self.assertTrue(problem_of(plain, 500).message)
+            self.assertTrue(error_from_problem(plain, 500).message)
 
     def test_unauthorized_refers_to_the_account_or_the_name(self) -> None:
         """An "unauthorized" response refers to the account; in a validation, to the name."""
         plain = {"type": "urn:ietf:params:acme:error:unauthorized", "detail": "no"}
-        self.assertIn("rejects the account", problem_of(plain, 403).message)
-        self.assertIn("a different server answers", problem_of(plain).message)
-        self.assertEqual(problem_of(plain, 403).kind, "unauthorized")
+        self.assertIn("rejects the account", error_from_problem(plain, 403).message)
+        self.assertIn("a different server answers", error_from_problem(plain).message)
+        self.assertEqual(error_from_problem(plain, 403).kind, "unauthorized")
 
     def test_subproblems_are_included_in_the_message(self) -> None:
         parts = [{"detail": "a is wrong"}, {"detail": "b too"}]
-        error = problem_of({"type": "urn:ietf:params:acme:error:dns", "subproblems": parts})
+        error = error_from_problem({"type": "urn:ietf:params:acme:error:dns", "subproblems": parts})
         self.assertIn("a is wrong; b too", error.message)
         self.assertEqual(error.kind, "dns")

@@ -14,12 +14,12 @@ from cryptography.hazmat.primitives.serialization.pkcs12 import serialize_key_an
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.certs.errors import CertificateError
-from ood.certs.fromfiles import CertificatePaths, FileCertificates, absolute
+from ood.certs.fromfiles import CertificatePaths, FileCertificates, require_absolute_paths
 from ood.certs.pem import load_signer
-from ood.certs.sharing.files import SharedFiles, keep_shared_files
+from ood.certs.sharing.files import ReplicatedCertificates, import_peer_certificates
 from ood.common import userfiles
 from ood.common.clock import wall_time
-from ood.common.signing import key_pem, unsigned
+from ood.common.signing import certificate_builder, key_pem
 from ood.errors import ConflictError, NotFoundError
 from tests.certs.ca import EPOCH
 from tests.certs.pki import Authority, make_pair, write_pair
@@ -82,7 +82,7 @@ class AddTests(OwnCase):
             own = every.certificates["shop.example.com"]
             self.assertEqual(own.certificate.names, ("shop.example.com",))
             self.assertIn("it wasn't added for bank.example.com", own.warning)
-        others = SharedFiles(self.directory / "files")
+        others = ReplicatedCertificates(self.directory / "files")
         others.publish("one", self.own.certificates)
         shared = others.certificates["shop.example.com"]
         self.assertEqual(shared.certificate.names, ("shop.example.com",))
@@ -145,7 +145,7 @@ class AddTests(OwnCase):
         """Keys that OpenSSL or browsers would refuse are rejected."""
         for key in (rsa.generate_private_key(65537, 1024), ec.generate_private_key(ec.SECP256K1())):
             paths = self.write(["shop.example.com"])
-            builder = unsigned("a", "b", key, self.now, timedelta(days=9))
+            builder = certificate_builder("a", "b", key, self.now, timedelta(days=9))
             alternative = x509.SubjectAlternativeName([x509.DNSName("shop.example.com")])
             signed = builder.add_extension(alternative, False).sign(key, hashes.SHA256())
             Path(paths.cert).write_bytes(signed.public_bytes(serialization.Encoding.PEM))
@@ -157,7 +157,7 @@ class AddTests(OwnCase):
         paths = self.write(["shop.example.com"])
         key = rsa.generate_private_key(65537, 1024)
         for issuer in ("a root", "a CA"):
-            builder = unsigned("a CA", issuer, key, self.now, timedelta(days=9))
+            builder = certificate_builder("a CA", issuer, key, self.now, timedelta(days=9))
             weak = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
             (self.files / "chain.pem").write_bytes(weak)
             with_chain = CertificatePaths(paths.cert, paths.key, str(self.files / "chain.pem"))
@@ -246,7 +246,7 @@ class AddTests(OwnCase):
 
     def test_relative_paths_are_rejected(self) -> None:
         """Relative paths are rejected, since they would depend on the service's directory."""
-        self.assertRaises(ConflictError, absolute, "cert.pem", "/key.pem", "")
+        self.assertRaises(ConflictError, require_absolute_paths, "cert.pem", "/key.pem", "")
 
 
 class ChangeTests(OwnCase):
@@ -333,13 +333,13 @@ class LeavingTests(OwnCase):
         """The machine keeps serving those certificates without access to the files."""
         self.add()
         one = self.own.certificates["shop.example.com"]
-        others = SharedFiles(self.directory / "files")
+        others = ReplicatedCertificates(self.directory / "files")
         others.publish("one", self.own.certificates)
         wild = FileCertificates(self.directory / "two", self.moment, tuple)
         name = wild.add(self.write(["*.example.com"]))
         others.publish("two", wild.certificates)
 
-        keep_shared_files(self.directory, "one")
+        import_peer_certificates(self.directory, "one")
         wild.remove(name)
         own = self.begin().certificates
         self.assertEqual(own["shop.example.com"].paths, one.paths)

@@ -13,16 +13,16 @@ from zope.interface.verify import verifyObject
 
 from ood.certs.local import LEAF_DAYS
 from ood.certs.manager import FILE_CHECK_SECONDS
-from ood.certs.part import CertificatesPart
+from ood.certs.part import CertificateService
 from ood.certs.report import rfc3339
 from ood.certs.store import DirectoryStore
 from ood.errors import ConflictError, NotFoundError
-from ood.interfaces import Certificate, ICertificateAdmin, ICertificateCopies, ICertificates
+from ood.interfaces import Certificate, ICertificateAdmin, ICertificateExports, ICertificates
 from ood.model.document import App, Document, Settings
 from ood.model.monitoring.notify import Event, NotifyTarget
-from ood.notify.core.selection import wants
-from ood.proxy.ipc.certificates import EdgeCertificates
-from ood.proxy.ipc.state import EdgeState
+from ood.notify.core.selection import wants_event
+from ood.proxy.ipc.certificates import ProxyCertificates
+from ood.proxy.ipc.state import ProxyState
 from tests.certs.ca import EPOCH
 from tests.certs.pki import make_pair, write_pair
 from tests.support.commands import run_command
@@ -49,7 +49,7 @@ class PartCase(SynchronousTestCase):
         def publish(kind: str, text: str, app: str, **data: Any) -> None:
             self.events.append((kind, text, app, data))
 
-        self.part = CertificatesPart(
+        self.part = CertificateService(
             self.directory,
             None,
             self.clock,
@@ -87,7 +87,7 @@ class PartCase(SynchronousTestCase):
         cert, key = write_pair(self.files, list(names), self.now())
         return self.successResultOf(self.part.add_certificate(cert, key, ""))
 
-    def find(self, name: str, part: CertificatesPart | None = None) -> Certificate | None:
+    def find(self, name: str, part: CertificateService | None = None) -> Certificate | None:
         """Return the certificate served for ``name``."""
         return shown(part or self.part, name, self.now)
 
@@ -101,16 +101,16 @@ class ServedTests(PartCase):
 
     def test_interfaces_for_api_and_proxy_are_provided(self) -> None:
         """The part and the edge's certificates provide the interfaces the API and proxy use."""
-        verifyObject(ICertificates, EdgeCertificates(EdgeState(), lambda _: None))
+        verifyObject(ICertificates, ProxyCertificates(ProxyState(), lambda _: None))
         verifyObject(ICertificateAdmin, self.part)
-        verifyObject(ICertificateCopies, self.part)
+        verifyObject(ICertificateExports, self.part)
 
     def test_copied_certificates_serve_names_that_have_none(self) -> None:
         self.keep(SHOP)
         self.begin(SHOP, "www.example.com")
         self.add("www.example.com")
         names = (SHOP, "www.example.com", "none.example.com")
-        served, copied = [self.find(name) for name in names], self.part.copies(names)
+        served, copied = [self.find(name) for name in names], self.part.export(names)
         self.directory = Path(self.mktemp()).absolute()
         for _ in range(2):
             self.begin(*names)
@@ -204,7 +204,7 @@ class ServedTests(PartCase):
         """Added certificates are loaded before the service is started."""
         self.add(SHOP)
         before = self.find(SHOP)
-        again = CertificatesPart(
+        again = CertificateService(
             self.directory, None, self.clock, root=False, run=run_command, now=self.now
         )
         again.converge(Document(settings=Settings(https_port=443)))
@@ -251,7 +251,7 @@ class SaidTests(PartCase):
         self.assertIn("replace the file", self.events[1][1])
         for kind, text, app, data in self.events[1:]:
             event = Event(id=1, time="", kind=kind, app=app, text=text, data=data)
-            self.assertTrue(wants(NotifyTarget(webhook="https://example.com/"), event))
+            self.assertTrue(wants_event(NotifyTarget(webhook="https://example.com/"), event))
 
     def test_expired_certificate_from_files_needs_the_ca_again(self) -> None:
         """An expired certificate from files is shown as such, and the CA is needed again."""

@@ -12,11 +12,11 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 import ood.plugins
 from ood.certs.account import AccountRecord, ExternalAccountBinding
-from ood.certs.acme import AccountFiles, Acme, diagnose, is_ours, lookup
+from ood.certs.acme import AccountFiles, AcmeIssuer, diagnose_dns, is_own_address, resolve_addresses
 from ood.certs.client import Challenge
 from ood.certs.context import CertificateContext
 from ood.certs.errors import AcmeError, CertificateError
-from ood.certs.journal import Journal
+from ood.certs.journal import IssuanceJournal
 from ood.certs.responders import DnsHookResponder, HttpResponder, TlsResponder
 from ood.certs.store import DirectoryStore, IssuedCertificates
 from ood.common.clock import wall_time
@@ -138,7 +138,7 @@ class DiagnosisTests(SynchronousTestCase):
         def ours(address: str) -> bool:
             return address.startswith("127.")
 
-        found = Deferred.fromCoroutine(diagnose(name, lambda _: succeed(addresses), ours))
+        found = Deferred.fromCoroutine(diagnose_dns(name, lambda _: succeed(addresses), ours))
         return self.successResultOf(found)
 
     def test_name_that_does_not_resolve_to_this_machine_is_reported(self) -> None:
@@ -151,11 +151,11 @@ class DiagnosisTests(SynchronousTestCase):
 
     def test_local_addresses_are_recognized(self) -> None:
         """Local addresses are recognized, and an invalid name resolves to nothing."""
-        self.assertTrue(is_ours("127.0.0.1"))
-        self.assertFalse(is_ours("203.0.113.7"))
-        self.assertFalse(is_ours("2001:db8::7"))
-        self.assertIn("127.0.0.1", lookup("localhost"))
-        self.assertEqual(lookup("a" * 300 + ".invalid"), [])
+        self.assertTrue(is_own_address("127.0.0.1"))
+        self.assertFalse(is_own_address("203.0.113.7"))
+        self.assertFalse(is_own_address("2001:db8::7"))
+        self.assertIn("127.0.0.1", resolve_addresses("localhost"))
+        self.assertEqual(resolve_addresses("a" * 300 + ".invalid"), [])
 
 
 class AccountTests(SynchronousTestCase):
@@ -179,7 +179,7 @@ class AccountTests(SynchronousTestCase):
 
 
 class SettingsTests(SynchronousTestCase):
-    def make(self, **settings: object) -> Acme:
+    def make(self, **settings: object) -> AcmeIssuer:
         directory = Path(self.mktemp()).absolute()
         context = CertificateContext(
             directory,
@@ -191,11 +191,11 @@ class SettingsTests(SynchronousTestCase):
             report=lambda _name, _text, _outcome: None,
             run=run_command,
         )
-        return Acme(
+        return AcmeIssuer(
             context,
             Settings(**settings),
             issued=IssuedCertificates(DirectoryStore(directory / "acme")),
-            journal=Journal(directory),
+            journal=IssuanceJournal(directory),
             responders=(HttpResponder(), TlsResponder(wall_time)),
             ended=lambda _name, _obtained: None,
         )

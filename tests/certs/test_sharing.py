@@ -14,12 +14,12 @@ from ood.certs.context import CertificateContext
 from ood.certs.files import write_record
 from ood.certs.manager import FILE_CHECK_SECONDS
 from ood.certs.sharing.directory import RETRY_SECONDS
-from ood.certs.sharing.manager import Peers, SharedCertificateManager
+from ood.certs.sharing.manager import ClusterCertificateManager, ClusterDependencies
 from ood.certs.store import DirectoryStore
 from ood.errors import NotFoundError, UnavailableError
 from ood.interfaces import Certificate
 from ood.model.document import App, Document, Settings
-from ood.problems.known import Certificates
+from ood.problems.known import CertificateSource
 from tests.certs.ca import EPOCH
 from tests.certs.machines import ClusterMachines
 from tests.certs.pki import make_pair, write_pair
@@ -86,14 +86,16 @@ class SharingTests(SynchronousTestCase):
 
     def test_missing_majority_is_reported_once_a_certificate_is_due(self) -> None:
         self.keep("one")
-        self.machines.shared.majority = False
+        self.machines.shared.quorum = False
         part = self.start("one")
         app = App(cwd="/", port=3001, domains=(SHOP,), running=True)
         settings = Settings(https_port=443, acme_agree_tos=True)
         part.converge(Document(settings=settings, apps={"shop": app}))
-        self.assertEqual([status.trouble for status in part.loaded()], [""])
+        self.assertEqual([status.trouble for status in part.statuses_if_loaded()], [""])
         self.clock.advance(61 * DAY)
-        (problem,) = Certificates(self.clock, part.loaded, lambda _: True, self.now)()
+        (problem,) = CertificateSource(
+            self.clock, part.statuses_if_loaded, lambda _: True, self.now
+        )()
         self.assertIn(
             "can't be renewed: no certificates are ordered while the cluster has no quorum",
             problem.cause,
@@ -134,7 +136,7 @@ class SharingTests(SynchronousTestCase):
         """Without a majority a machine keeps serving but refuses changes; it syncs up later."""
         self.start("one")
         self.add("one")
-        self.machines.shared.majority = False
+        self.machines.shared.quorum = False
         part = self.machines.parts["one"]
         before = self.find("one")
         cert, key = write_pair(self.machines.directory / "one-files", [SHOP], self.now())
@@ -144,7 +146,7 @@ class SharingTests(SynchronousTestCase):
         self.clock.advance(FILE_CHECK_SECONDS)
         after = self.find("one")
         self.assertNotEqual(after, before)
-        self.machines.shared.majority = True
+        self.machines.shared.quorum = True
         self.clock.advance(RETRY_SECONDS)
         self.start("two")
         self.assertEqual(self.find("two"), after)
@@ -171,7 +173,7 @@ class SharingTests(SynchronousTestCase):
         self.start("two")
         self.stop("one")
         self.stop("two")
-        self.machines.shared.majority = False
+        self.machines.shared.quorum = False
         self.start("two")
         self.assertEqual(self.find("two"), served)
 
@@ -234,8 +236,8 @@ class SharingTests(SynchronousTestCase):
         home = self.machines.home("one")
         context = CertificateContext(home, None, self.clock, self.now, *[lambda *_: None] * 4)
         members, has = Members("one", {"two": None}), {"203.0.113.10"}.__contains__
-        peers = Peers(self.machines.shared, members, home / "agreed.json", None, has)
-        manager = SharedCertificateManager(peers, context)
+        peers = ClusterDependencies(self.machines.shared, members, home / "agreed.json", None, has)
+        manager = ClusterCertificateManager(peers, context)
         self.assertTrue(manager.is_ours("203.0.113.10"))
         self.assertFalse(manager.is_ours("203.0.113.11"))
 

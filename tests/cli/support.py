@@ -21,7 +21,7 @@ from ood.cli.connection.access import ApiAccess
 from ood.cli.connection.client import ApiClient
 from ood.cli.console.output import Output
 from ood.cli.main import run
-from ood.cli.session import CommandContext, Invocation, Work
+from ood.cli.session import BoundCommand, CommandContext, Invocation
 from ood.events import EventBus
 from ood.testing.certificate_admin import MemoryCertificateAdmin
 from ood.testing.cluster import MemoryCluster
@@ -77,7 +77,7 @@ class CliCase(SynchronousTestCase):
         )
         self.stub = StubTreq(self.api.root)
 
-    def begin(self, invocation: Invocation, work: Work) -> Deferred[None]:
+    def begin(self, invocation: Invocation, work: BoundCommand) -> Deferred[None]:
         access = ApiAccess(self.home, 2016, self.token)
         client = ApiClient(self.stub, access, self.clock)
         return Deferred.fromCoroutine(work(CommandContext(client, invocation)))
@@ -99,7 +99,7 @@ class CliCase(SynchronousTestCase):
             status = run(arguments, invocation)
         return Result(status, out.getvalue(), err.getvalue())
 
-    def _runner(self, invocation: Invocation, work: Work) -> None:
+    def _runner(self, invocation: Invocation, work: BoundCommand) -> None:
         done = self.begin(invocation, work)
         failures: list[BaseException] = []
         done.addErrback(lambda failure: failures.append(failure.value))

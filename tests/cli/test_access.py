@@ -16,9 +16,9 @@ from ood.cli.connection import access
 from ood.cli.connection.access import (
     ANY_USER,
     find_access,
-    is_taken,
+    is_port_hijacked,
     listening_user,
-    not_running,
+    not_running_error,
     resolve_home,
 )
 from ood.cli.settings.offline import change_settings
@@ -91,7 +91,7 @@ class AccessTests(SynchronousTestCase):
         stranger = os.geteuid() + 12345
         for user, taken in ((stranger, True), (os.geteuid(), False)):
             self.listen(row("0100007F", DEFAULT_PORT, user))
-            self.assertIs(is_taken(self.home, DEFAULT_PORT, self.sockets), taken)
+            self.assertIs(is_port_hijacked(self.home, DEFAULT_PORT, self.sockets), taken)
 
     def test_wildcard_listener_is_not_taken_for_the_service(self) -> None:
         """A wildcard listener is not taken for the service, which listens on 127.0.0.1."""
@@ -118,8 +118,8 @@ class AccessTests(SynchronousTestCase):
         default, other = self.home / "default", self.home / "other"
         with mock.patch.dict(os.environ, OOD_HOME=str(default)):
             change = {"httpPort": 8081}
-            self.assertRaises(OodError, change_settings, other, change, not_running(other))
-            change_settings(default, change, not_running(default))
+            self.assertRaises(OodError, change_settings, other, change, not_running_error(other))
+            change_settings(default, change, not_running_error(default))
         self.assertEqual(json.loads((default / "config.json").read_text())["settings"], change)
         self.assertFalse(other.exists())
 

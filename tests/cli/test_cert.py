@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.hazmat.primitives.serialization.pkcs12 import serialize_key_and_certificates
 
 from ood.certs.pem import load_signer
-from ood.cli.console.text import visible
+from ood.cli.console.text import escape_controls
 from ood.common.clock import wall_time
 from ood.model.status import AppCertificate, AppStatus
 from tests.certs.pki import make_pair
@@ -48,7 +48,7 @@ class CertTests(CliCase):
         issuer = "DigiCert Global G2 TLS RSA SHA256 2020 CA1"
         self.certificate_admin.put("assets.shop.example", apps=apps, issuer=issuer)
         out = self.ood("cert", "list", terminal=True).out
-        self.assertLessEqual(max(len(visible(line)) for line in out.splitlines()), 80, out)
+        self.assertLessEqual(max(len(escape_controls(line)) for line in out.splitlines()), 80, out)
         self.assertLessEqual({"assets.shop.example", "valid", "2027-01-31", *apps}, {*out.split()})
         self.assertNotIn("…", out)
 

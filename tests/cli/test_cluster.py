@@ -136,7 +136,7 @@ class FormingTests(CliCase):
         self.patch(forming, "is_interactive", lambda _: True)
         self.patch(prompts, "is_interactive", lambda _: True)
         self.patch(prompts, "confirm", questions.append)
-        self.patch(forming, "database_places", lambda _: succeed([("pinned", ""), ("shop", "")]))
+        self.patch(forming, "database_machines", lambda _: succeed([("pinned", ""), ("shop", "")]))
         self.patch(forming, "_apps_elsewhere", lambda *_, **__: succeed({"shop", "wiki"}))
         self.assertNotEqual(self.ood("cluster", "leave").status, 0)
         self.assertRegex(questions[0], "^shop would keep running")
@@ -146,7 +146,7 @@ class FormingTests(CliCase):
         self.cluster.machines = (HERE, OTHER)
         self.ood("start", "shop.example")
         elsewhere = {"shop.example": "server2", "wiki": "server2"}
-        self.patch(forming, "database_places", lambda _: succeed([*elsewhere.items()]))
+        self.patch(forming, "database_machines", lambda _: succeed([*elsewhere.items()]))
         told = self.ood("cluster", "leave", "--force").out
         self.assertIn("shop.example runs without its database, which is on server2", told)
         self.assertNotIn("wiki", told)

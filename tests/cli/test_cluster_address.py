@@ -6,7 +6,7 @@ from unittest import mock
 
 from ood.cli import packages
 from ood.errors import OodError
-from ood.model.cluster.addresses import NO_KEEPALIVED, Trouble
+from ood.model.cluster.addresses import NO_KEEPALIVED, AddressFault
 from ood.testing.addresses import MemoryAddresses
 from tests.cli.support import CliCase
 
@@ -57,7 +57,9 @@ class AddressTests(CliCase):
     def test_machine_that_cannot_hold_addresses_is_reported_once(self) -> None:
         """A machine that can't hold addresses is reported once. An unheld address exits with 3."""
         self.ood("cluster", "address", ADDRESS, "203.0.113.11")
-        trouble = Trouble(code=NO_KEEPALIVED, reason="there is no program keepalived", hint=HINT)
+        trouble = AddressFault(
+            code=NO_KEEPALIVED, reason="there is no program keepalived", hint=HINT
+        )
         for address in self.addresses.known:
             self.addresses.change(address, troubles={"server2": trouble})
         result = self.ood("cluster", "address")
@@ -74,10 +76,12 @@ class AddressTests(CliCase):
         self.addresses.failures.append(NoKeepalivedError("there is no program keepalived", HINT))
         installed = []
 
-        async def install(_output: object, package: packages.Package, _missing: object) -> None:
+        async def install(
+            _output: object, package: packages.DebianPackage, _missing: object
+        ) -> None:
             installed.append(package.name)
 
-        with mock.patch.object(packages, "install", install):
+        with mock.patch.object(packages, "install_package", install):
             result = self.ood("cluster", "address", ADDRESS)
         self.assertEqual((result.status, installed), (0, ["keepalived"]), result.err)
         self.assertEqual(self.addresses.known, (ADDRESS,))

@@ -14,9 +14,9 @@ from zope.interface import implementer
 
 from ood.api.site import Api
 from ood.common import userfiles
-from ood.errors import MissingPackagesError, OodError, UnsafeError
+from ood.errors import DataLossRiskError, MissingPackagesError, OodError
 from ood.interfaces.data import IDatabaseAdmin
-from ood.model.copies import Replaced
+from ood.model.copies import ReplacementResult
 from ood.model.logins import ClientProgram, Database, DumpFile
 from ood.testing.cluster import HERE, OTHER
 from tests.cli.support import TOKEN, PackageCase, piped
@@ -53,9 +53,9 @@ class MemoryDatabaseAdmin:
         )
         return self.kept[-1]
 
-    async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> Replaced:
+    async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> ReplacementResult:
         self.kept = [one for one in self.kept if (one.app, one.engine) != (app, engine)]
-        return Replaced()
+        return ReplacementResult()
 
     async def program(self, app: str, engine: str, *, dumps: bool) -> ClientProgram:
         return ClientProgram(arguments=("sh", "-c", self.script), secret=f"{engine} {dumps}")
@@ -66,11 +66,13 @@ class MemoryDatabaseAdmin:
     async def dump(self, app: str, engine: str, path: Path) -> DumpFile:
         raise NotImplementedError
 
-    async def load(self, app: str, engine: str, path: str, *, overwrite: bool = False) -> Replaced:
+    async def load(
+        self, app: str, engine: str, path: str, *, overwrite: bool = False
+    ) -> ReplacementResult:
         assert userfiles.read_file(path, -1) == b"a dump"
         if self.is_unsafe and not overwrite:
-            raise UnsafeError("there is no way back")
-        return Replaced(undo="ood rollback shop.example --snapshot 1")
+            raise DataLossRiskError("there is no way back")
+        return ReplacementResult(undo="ood rollback shop.example --snapshot 1")
 
 
 class AdminCase(PackageCase):

@@ -10,8 +10,8 @@ from typing import Any
 from twisted.internet.defer import Deferred, fail
 
 from ood.errors import MissingProgramError, ReleaseError, Remedy
-from ood.model.copies import KeptCopy
-from ood.model.deployment.release import MIGRATING, Order, Step
+from ood.model.copies import Snapshot
+from ood.model.deployment.release import MIGRATING, DeployOrder, Step
 from ood.model.status import AppStatus
 from tests.cli.support import CliCase, PackageCase, WaitingCase
 
@@ -44,7 +44,9 @@ class DeployTests(CliCase):
         orders = []
         deploy = self.controller.deploy
 
-        def noted(name: str, order: Order, told: Callable[[Step], None]) -> Deferred[AppStatus]:
+        def noted(
+            name: str, order: DeployOrder, told: Callable[[Step], None]
+        ) -> Deferred[AppStatus]:
             orders.append(order.script)
             return deploy(name, order, told)
 
@@ -57,7 +59,7 @@ class DeployTests(CliCase):
         orders = []
         init_from = self.controller.init_from
 
-        def noted(name: str, order: Order, *rest: Any) -> Deferred[AppStatus]:
+        def noted(name: str, order: DeployOrder, *rest: Any) -> Deferred[AppStatus]:
             orders.append((order.ref, dict(order.answers)))
             return init_from(name, order, *rest)
 
@@ -96,7 +98,7 @@ class DeployTests(CliCase):
         self.assertIn("no snapshot of shop.example from before", nothing.err)
         copies = (("3", "R2", False), ("2", "R1", True), ("1", "R1", False), ("0", "", False))
         self.controller.kept = [
-            KeptCopy(name=name, time="2026-01-02T03:04:05Z", release=of, size=1, previous=previous)
+            Snapshot(name=name, time="2026-01-02T03:04:05Z", release=of, size=1, previous=previous)
             for name, of, previous in copies
         ]
         refused = self.ood("rollback", "shop.example", "--data")
@@ -118,7 +120,7 @@ class DeployTests(CliCase):
     def test_rollback_names_the_copy_from_before_failed_attempts(self) -> None:
         kinds = ("update", "failed", "unstarted", "failed", "update", "failed")
         self.controller.kept = [
-            KeptCopy(name=str(age), time="2026-01-02T03:04:05Z", release="R1", size=1, kind=kind)
+            Snapshot(name=str(age), time="2026-01-02T03:04:05Z", release="R1", size=1, kind=kind)
             for age, kind in enumerate(kinds)
         ]
         told = self.ood("rollback", "shop.example", "--snapshot", "0").err
@@ -128,7 +130,7 @@ class DeployTests(CliCase):
         )
 
     def test_rollback_names_an_earlier_failure_that_a_restore_may_not_have_undone(self) -> None:
-        copy = partial(KeptCopy, time="2026-01-02T03:04:05Z", release="R1", size=1, kind="failed")
+        copy = partial(Snapshot, time="2026-01-02T03:04:05Z", release="R1", size=1, kind="failed")
         self.controller.kept = [
             copy(name="retry", previous=True),
             copy(name="restore", kind="replaced"),
@@ -138,7 +140,7 @@ class DeployTests(CliCase):
         self.assertRegex(told, r"(?s)also failed.*ood rollback shop.example --snapshot good")
 
     def test_rollback_names_the_copy_from_before_a_later_release_that_did_not_start(self) -> None:
-        copy = partial(KeptCopy, time="2026-01-02T03:04:05Z", release="R1", size=1)
+        copy = partial(Snapshot, time="2026-01-02T03:04:05Z", release="R1", size=1)
         self.controller.kept = [
             copy(name="retry", kind="unstarted"),
             copy(name="first", kind="unstarted"),
@@ -151,7 +153,7 @@ class DeployTests(CliCase):
         self.assertIn("no snapshots", self.ood("copies", "shop.example").out)
         time, apps = "2026-01-02T03:04:05Z", ("shop.example", "api")
         self.controller.kept = [
-            KeptCopy(name="7", time=time, release="R1", size=1, reason="the restore", apps=apps)
+            Snapshot(name="7", time=time, release="R1", size=1, reason="the restore", apps=apps)
         ]
         _, row, advice = self.ood("copies", "shop.example").out.splitlines()
         self.assertRegex(row, r"^7\s.*before the restore\s+R1, api")
@@ -212,7 +214,9 @@ class PackageTests(PackageCase):
         self.program("apt-get")
         failed = MissingProgramError("it has native code", "build-essential")
 
-        def deploy(name: str, order: Order, told: Callable[[Step], None]) -> Deferred[AppStatus]:
+        def deploy(
+            name: str, order: DeployOrder, told: Callable[[Step], None]
+        ) -> Deferred[AppStatus]:
             told(Step(step="compiling", elapsed_ms=0))
             return fail(failed)
 

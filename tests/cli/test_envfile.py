@@ -9,7 +9,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.adminpage import FILES
-from ood.cli.settings.env_file import variables_in
+from ood.cli.settings.env_file import read_env_file
 from ood.errors import InvalidError
 from ood.text.dotenv import format_dotenv
 from tests.support.apps import every_node
@@ -52,7 +52,7 @@ class EnvFileTests(SynchronousTestCase):
 
     def read(self, text: str) -> dict[str, str]:
         self.file.write_text(text)
-        return variables_in(str(self.file))
+        return read_env_file(str(self.file))
 
     def test_values_match_those_of_node(self) -> None:
         """The values match those of ``node --env-file``."""

@@ -17,7 +17,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.status.logs import parse_moment
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.model.status import LogLine
 from tests.cli.support import CliCase
 
@@ -86,7 +86,7 @@ class FilesCase(CliCase):
     def lines(self, begin: int, end: int, stream: str = "out", worker: int = 0) -> bytes:
         """Return a line for each minute."""
         return b"".join(
-            f"{stamp(START + timedelta(minutes=number))} {worker} {stream} line {number}\n".encode()
+            f"{to_rfc3339(START + timedelta(minutes=number))} {worker} {stream} line {number}\n".encode()
             for number in range(begin, end)
         )
 
@@ -235,7 +235,7 @@ class FollowTests(FilesCase):
 
     def meanwhile(self, done: Deferred[None]) -> None:
         for number in (201, 202, 203):
-            now = stamp(wall_time())
+            now = to_rfc3339(wall_time())
             self.write_now(LogLine(time=now, instance=0, stream="out", text=f"line {number}"))
             self.stub.flush()
         self.api.stop()

@@ -19,12 +19,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.cli.connection.access import ApiError
 from ood.cli.connection.client import NEW_VERSION
 from ood.cli.console.output import Output
-from ood.cli.doctor.facts import ListeningPort, Unit
+from ood.cli.doctor.facts import ListeningPort, UnitState
 from ood.cli.server import install as module
 from ood.cli.server.install import Machine, install, uninstall
 from ood.cli.session import Invocation
 from ood.cli.systemd import AT_NEXT_START, WRITTEN, Installation, unit_text
-from ood.common.system import EDGE_USER, SYSTEM_PATH
+from ood.common.system import PROXY_USER, SYSTEM_PATH
 from ood.errors import OodError
 from ood.system.command import NodeRuntime
 from tests.cli.support import CliCase
@@ -79,7 +79,7 @@ class InstallTests(SynchronousTestCase):
             nginx_dump=lambda: "",
         )
         self.listening: dict[int, ListeningPort] = {}
-        self.state = Unit(False)
+        self.state = UnitState(False)
         self.renews = False
         self.lost: list[str] = []
         self.refusal: ApiError | None = None
@@ -132,18 +132,18 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual(self.calls()[-1], "enable ood.service")
 
     def test_user_of_the_edges_is_created_only_if_missing(self) -> None:
-        users = {EDGE_USER: pwd.getpwuid(0)}
+        users = {PROXY_USER: pwd.getpwuid(0)}
         self.patch(pwd, "getpwnam", users.__getitem__)
         calls = self.base / "calls-of-useradd"
         install(self.invocation, self.machine)
         self.assertFalse(calls.exists())
         users.clear()
         install(self.invocation, self.machine)
-        self.assertRegex(calls.read_text(), f"^useradd --system [^:]* {EDGE_USER}\n$")
+        self.assertRegex(calls.read_text(), f"^useradd --system [^:]* {PROXY_USER}\n$")
 
     def test_refused_installation_stays_disabled_and_offers_both_arrangements(self) -> None:
         self.listening = {80: ListeningPort(7, "nginx"), 8080: ListeningPort(8, "java")}
-        self.state = Unit(True, "activating", "enabled")
+        self.state = UnitState(True, "activating", "enabled")
         with self.assertRaisesRegex(OodError, r"port 80 \(httpPort\) is in use by nginx"):
             install(self.invocation, self.machine)
         self.assertEqual(list(self.machine.units.iterdir()), [])
@@ -154,7 +154,7 @@ class InstallTests(SynchronousTestCase):
         self.assertIn("enable ood.service", self.calls())
 
     def test_running_service_is_neither_disabled_nor_taken_for_another_program(self) -> None:
-        self.state = Unit(True, "active", "enabled", os.getpid(), keeps=True)
+        self.state = UnitState(True, "active", "enabled", os.getpid(), holds_sockets=True)
         self.listening = {80: ListeningPort(7, "nginx")}
         self.assertRaises(OodError, install, self.invocation, self.machine)
         self.assertEqual(self.calls(), [])

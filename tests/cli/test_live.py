@@ -14,15 +14,15 @@ from hypothesis import strategies as st
 from rich.console import Console
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.api.snapshot import SharedState
+from ood.api.snapshot import StatusTracker
 from ood.api.types import LOG_STREAMS
 from ood.cli.console.output import Output
-from ood.cli.status.command import app_report
-from ood.cli.status.describe import is_healthy, one_line_status, remarks
-from ood.cli.status.live import LiveApps, at, merged
-from ood.cli.status.monit import View
-from ood.cli.status.screen import actions
-from ood.cli.status.watch import draw
+from ood.cli.status.command import show_app_details
+from ood.cli.status.describe import app_remarks, is_healthy, one_line_status
+from ood.cli.status.live import LiveApps, apply_status_change, with_current_uptimes
+from ood.cli.status.monit import MonitView
+from ood.cli.status.screen import parse_keystrokes
+from ood.cli.status.watch import draw_status
 from ood.model.remarks import HELD
 from ood.model.status import AppCertificate, AppStatus, UpstreamStatus, WorkerStatus
 from tests.cli.support import CliCase
@@ -64,26 +64,34 @@ class FollowTests(SynchronousTestCase):
         self, states: list[list[AppStatus]]
     ) -> None:
         """After any sequence of updates, the client's state equals the service's."""
-        snapshot = SharedState()
+        snapshot = StatusTracker()
         snapshot.update(map(plain, states[0]))
-        known = merged({}, msgspec.json.decode(msgspec.json.encode(snapshot.whole())), 0)
+        known = apply_status_change(
+            {}, msgspec.json.decode(msgspec.json.encode(snapshot.full_state())), 0
+        )
         for state in states[1:]:
             change = snapshot.update(map(plain, state))
             if change is not None:
-                known = merged(known, msgspec.json.decode(msgspec.json.encode(change)), 0)
-        self.assertEqual(at(known, 0), plain(sorted(states[-1], key=lambda one: one.name)))
+                known = apply_status_change(
+                    known, msgspec.json.decode(msgspec.json.encode(change)), 0
+                )
+        self.assertEqual(
+            with_current_uptimes(known, 0), plain(sorted(states[-1], key=lambda one: one.name))
+        )
 
     def test_time_goes_on(self) -> None:
         """Uptimes keep advancing between updates, except for workers without a process."""
         first = app("shop", worker(uptime_ms=500), worker(1, pid=None))
-        known = merged({}, {"full": True, "removed": [], "apps": {"shop": plain(first)}}, 10)
+        known = apply_status_change(
+            {}, {"full": True, "removed": [], "apps": {"shop": plain(first)}}, 10
+        )
         change = {
             "full": False,
             "removed": [],
             "apps": {"shop": {"workers": {"0": {"requests": 3}}}},
         }
-        known = merged(known, change, 11)
-        [shown] = at(known, 12.5)
+        known = apply_status_change(known, change, 11)
+        [shown] = with_current_uptimes(known, 12.5)
         self.assertEqual([one["uptimeMs"] for one in shown["workers"]], [3000, 0])
         self.assertEqual(shown["workers"][0]["requests"], 3)
 
@@ -136,7 +144,7 @@ class AsWantedTests(CliCase):
         ):
             out = io.StringIO()
             certificate = AppCertificate(state=state)
-            app_report(Output(out, out), plain(app("a", worker(), certificate=certificate)))
+            show_app_details(Output(out, out), plain(app("a", worker(), certificate=certificate)))
             self.assertIn(
                 f"https       no certificate yet: {text}", out.getvalue().replace("it is ", "")
             )
@@ -151,7 +159,7 @@ class AsWantedTests(CliCase):
         )
         status = app("a", worker(), certificate=certificate, latency_p50_ms=1.2, loop_lag_ms=20.4)
         out = io.StringIO()
-        app_report(Output(out, out), plain(status))
+        show_app_details(Output(out, out), plain(status))
         for text in (
             "https       partial for a.example until 2026-12-01",
             "traffic     0.0 requests/s, 0.0 errors/s, p50 1.2 ms, lag 20 ms",
@@ -163,25 +171,25 @@ class AsWantedTests(CliCase):
         status = plain(app("shop", worker(), worker(1, reason="waits", reason_code=HELD)))
         self.assertEqual(one_line_status(status), "shop is online, 1 worker.")
         self.assertEqual(
-            list(remarks(status)), ["worker 1 is on standby: other workers serve the requests"]
+            list(app_remarks(status)), ["worker 1 is on standby: other workers serve the requests"]
         )
 
     def test_where_the_reason_is(self) -> None:
         """Failed workers point to ``ood why``, and failed upstreams to ``ood log``."""
         for kind, verb in (("node", "why"), ("proxy", "log")):
-            said = list(remarks(plain(app("shop", state="errored", type=kind))))
+            said = list(app_remarks(plain(app("shop", state="errored", type=kind))))
             self.assertEqual(said, [f"to see why: ood {verb} shop"])
         again = worker(
             state="launching", restarts=2, reason="the previous worker exited with status 3"
         )
-        said = list(remarks(plain(app("shop", again, state="launching"))))
+        said = list(app_remarks(plain(app("shop", again, state="launching"))))
         self.assertEqual(said[-1], "to see why: ood why shop")
         first = worker(state="launching", reason="waits for db")
-        said = list(remarks(plain(app("shop", first, state="launching"))))
+        said = list(app_remarks(plain(app("shop", first, state="launching"))))
         self.assertEqual(said, ["worker 0 is launching: waits for db"])
 
     def test_pending_restart_is_shown_with_the_command_to_run(self) -> None:
-        said = list(remarks(plain(app("shop", worker(), pending_restart=True))))
+        said = list(app_remarks(plain(app("shop", worker(), pending_restart=True))))
         self.assertEqual(said, ["restart it to apply changed settings: ood restart shop"])
 
 
@@ -195,7 +203,7 @@ class ViewTests(SynchronousTestCase):
     """The screen of ``ood monit``."""
 
     def setUp(self) -> None:
-        self.view = View()
+        self.view = MonitView()
         apps = [
             app("api", worker(cpu_percent=50.0, requests_per_second=12.0)),
             app("shop", worker(0), worker(1, state="errored"), state="errored"),
@@ -292,9 +300,9 @@ class WatchTests(SynchronousTestCase):
     def test_upstreams_of_a_proxy_app_are_shown(self) -> None:
         servers = (UpstreamStatus(address="10.0.0.5:8080", state="errored"),)
         known = plain([app("far", upstreams=servers)])
-        apps = SimpleNamespace(now=lambda: known, warning="", cluster={}, problems=())
+        apps = SimpleNamespace(statuses=lambda: known, warning="", cluster={}, problems=())
         out = io.StringIO()
-        Console(file=out, width=100).print(draw(cast("LiveApps", apps), 100, 20))
+        Console(file=out, width=100).print(draw_status(cast("LiveApps", apps), 100, 20))
         self.assertIn("10.0.0.5:8080   errored", out.getvalue())
 
 
@@ -308,4 +316,4 @@ class KeyTests(SynchronousTestCase):
             (b"\x1b[5~x\xff", []),
             (b"\x1b", []),
         ):
-            self.assertEqual(actions(data), expected, data)
+            self.assertEqual(parse_keystrokes(data), expected, data)

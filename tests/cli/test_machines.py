@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from treq.testing import StubTreq
 
-from ood.cli.status.tables import apps_over_machines
+from ood.cli.status.tables import cluster_table
 from ood.model.death import DeathList, DeathReport
 from ood.model.monitoring.problems import Trouble
 from tests.cli.support import CliCase
@@ -49,11 +49,11 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
         result = self.ood("status")
         self.assertEqual(result.status, 3)
         self.assertIn("On server3: The disk is full.", result.out)
-        id_ = other.problems.lasting()[0].id
+        id_ = other.problems.unresolved()[0].id
         self.assertEqual(self.ood("problems", "silence", id_).status, 0)
         self.assertEqual(self.ood("status").status, 0)
         self.ood("problems", "unsilence", id_)
-        self.assertIsNone(other.problems.lasting()[0].silenced_until)
+        self.assertIsNone(other.problems.unresolved()[0].silenced_until)
 
     def test_unreachable_machine_is_reported_first(self) -> None:
         """An unreachable machine is reported first, and the exit status is 3."""
@@ -72,7 +72,7 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
         self.assertRegex(out, r"(?m)^server +instance .*\nserver1 +0 +4001")
 
     def test_status_warns_that_changes_are_refused_without_a_majority(self) -> None:
-        self.cluster.shared.majority = False
+        self.cluster.shared.quorum = False
         self.cluster.members[0].away("server1", "server2", "server3")
         lines = self.ood("status").out.splitlines()
         self.assertEqual(lines[0], "server2 doesn't respond (10.0.0.2)")
@@ -83,7 +83,7 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
         """If the machine columns don't fit, only the machines that lack workers are named."""
         answer = self.ood("--json", "status").value
         answer["apps"][0]["machines"][1] |= {"online": 1}
-        headers, [row], _ = apps_over_machines(answer["apps"], answer["machines"], 40)
+        headers, [row], _ = cluster_table(answer["apps"], answer["machines"], 40)
         self.assertEqual(headers[2:4], ["workers", "missing on"])
         self.assertEqual(row[2:4], ["5/6", "server2"])
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ood.cli.help import PAGES
 from ood.cli.manual.__main__ import GENERATED
-from ood.cli.manual.rendering import render
+from ood.cli.manual.rendering import render_page
 from ood.cli.topics import ALIASES, FOLDERS, GUIDES, INSTALLED, REFERENCE, find_page, topics
 from tests.cli.support import CliCase
 from tests.compat.surface import released
@@ -53,7 +53,7 @@ class ManualTests(CliCase):
         self.assertIn("(ood help reference/apt-repository)", text)
 
     def test_long_words_in_tables_are_not_truncated(self) -> None:
-        self.assertEqual(render(f"| Path |\n|---|\n| {'x' * 300} |", GUIDES).count("x"), 300)
+        self.assertEqual(render_page(f"| Path |\n|---|\n| {'x' * 300} |", GUIDES).count("x"), 300)
 
     def test_generated_pages_are_up_to_date(self) -> None:
         for name, generate in GENERATED.items():

@@ -13,8 +13,8 @@ from unittest import mock
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from ood.cli.move import transfer
-from ood.cli.move.command import server_of
-from ood.cli.move.moving import PASSTHROUGH, UnreachableError, check_reachable, upstream_of
+from ood.cli.move.command import parse_destination
+from ood.cli.move.moving import PASSTHROUGH, UnreachableError, check_reachable, forwarding_upstream
 from ood.common import activity
 from ood.testing.certificates import make_certificate
 from tests.support.ports import free_ports
@@ -29,7 +29,7 @@ class MoveTests(SynchronousTestCase):
             ("ssh://root@new:2222", ("ssh://root@new:2222", "")),
             ("root@2001:db8::1:/srv/ood", ("root@2001:db8::1", "/srv/ood")),
         ):
-            self.assertEqual(server_of(typed), expected)
+            self.assertEqual(parse_destination(typed), expected)
 
     def test_upstream_scheme_and_port_follow_the_tls_of_the_target(self) -> None:
         """A target without TLS gets plain HTTP, and passthrough goes to its HTTPS port."""
@@ -39,10 +39,10 @@ class MoveTests(SynchronousTestCase):
         with socket.create_server(("127.0.0.1", http)):
             check_reachable("127.0.0.1", target)
         self.assertEqual(
-            upstream_of("127.0.0.1", target, "shop.example"), f"http://127.0.0.1:{http}"
+            forwarding_upstream("127.0.0.1", target, "shop.example"), f"http://127.0.0.1:{http}"
         )
-        self.assertEqual(upstream_of("::1", target, ""), f"http://[::1]:{http}")
-        self.assertEqual(upstream_of("::1", target, PASSTHROUGH), f"[::1]:{https}")
+        self.assertEqual(forwarding_upstream("::1", target, ""), f"http://[::1]:{http}")
+        self.assertEqual(forwarding_upstream("::1", target, PASSTHROUGH), f"[::1]:{https}")
 
     def test_tls_is_used_only_if_the_certificate_is_valid(self) -> None:
         """Traffic is forwarded over TLS only if the certificate is trusted and has the name."""
@@ -63,7 +63,7 @@ class MoveTests(SynchronousTestCase):
         def upstream(name: str) -> str:
             with ThreadPoolExecutor() as server:
                 server.submit(shake_hands)
-                return upstream_of("127.0.0.1", {"httpPort": 80, "httpsPort": port}, name)
+                return forwarding_upstream("127.0.0.1", {"httpPort": 80, "httpsPort": port}, name)
 
         self.assertEqual(upstream("shop.example"), "http://127.0.0.1:80")
         with mock.patch.dict(os.environ, SSL_CERT_FILE=str(pem)):
@@ -86,5 +86,5 @@ class TransferTests(TestCase):
         directory.mkdir()
         (directory / "video").write_bytes(os.urandom(1 << 20))
         with self.assertRaises(transfer.TransferError) as caught:
-            await transfer.send(StalledTunnel(), (f"--directory={directory}", "."), "/unused")
+            await transfer.send_files(StalledTunnel(), (f"--directory={directory}", "."), "/unused")
         self.assertIn("accepted no files", caught.exception.message)

@@ -13,12 +13,12 @@ from ood.cli.console.output import Output
 from ood.cli.deploying import plan_review
 from ood.cli.deploying.plan_text import show_changes
 from ood.errors import ReleaseError
-from ood.model.plan import DECLARED, Entry, PlanChanges, Suggestion
+from ood.model.plan import DECLARED, PlanChanges, PlanEntry, Suggestion
 from tests.cli.support import CliCase
 
 
-def _entry(kind: str, evidence: str = "a.js:1", **fields: object) -> Entry:
-    return Entry(kind=kind, basis=DECLARED, evidence=evidence, setting="", **fields)
+def _entry(kind: str, evidence: str = "a.js:1", **fields: object) -> PlanEntry:
+    return PlanEntry(kind=kind, basis=DECLARED, evidence=evidence, setting="", **fields)
 
 
 def _printed(**fields: object) -> list[str]:

@@ -12,8 +12,8 @@ from unittest import skipUnless
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.pm2.convert import translate, valid_name
-from ood.cli.pm2.files import entries_of, gather, load, non_app_notes
+from ood.cli.pm2.convert import convert_entry, to_app_name
+from ood.cli.pm2.files import app_entries, load_pm2_file, merge_dump_entries, non_app_notes
 from ood.errors import InvalidError
 from ood.model.http.passwords import verify
 from ood.model.schema import APP_KEYS, check_app
@@ -25,7 +25,7 @@ STOPPED = {"stopSignal": "SIGINT"}
 
 
 def read(path, node):
-    return entries_of(path, load(path, node))
+    return app_entries(path, load_pm2_file(path, node))
 
 
 def _find(name: str, _cwd: str) -> str | None:
@@ -45,7 +45,7 @@ class TranslateTests(SynchronousTestCase):
             "kill_timeout": 3000,
             "interpreter": "node",
         }
-        result = translate(entry, BASE, processors=4)
+        result = convert_entry(entry, BASE, cpus=4)
         self.assertEqual(result.name, "comic-app")
         self.assertEqual(
             result.values,
@@ -65,7 +65,7 @@ class TranslateTests(SynchronousTestCase):
         """npm, pnpm or yarn as the script becomes a script of package.json."""
         for script, args in (("npm", "run start"), ("pnpm", "start"), ("yarn", ["run", "start"])):
             entry = {"name": "web", "cwd": "./apps/web", "script": script, "args": args}
-            result = translate(entry, BASE)
+            result = convert_entry(entry, BASE)
             self.assertEqual(
                 result.values,
                 {"cwd": "/srv/site/apps/web", "script": "start", "interpreter": "npm", **STOPPED},
@@ -73,7 +73,7 @@ class TranslateTests(SynchronousTestCase):
 
     def runs(self, entry: dict[str, object]) -> dict[str, object]:
         """Return the command-related settings for an entry in /srv/site, with bash on the PATH."""
-        result = translate(entry, BASE, find=_find)
+        result = convert_entry(entry, BASE, find=_find)
         names = ("script", "args", "interpreter", "nodeArgs")
         return {name: result.values[name] for name in names if name in result.values}
 
@@ -103,15 +103,17 @@ class TranslateTests(SynchronousTestCase):
             self.assertNotIn("interpreter", self.runs({"script": odd}), odd)
 
     def test_instance_var_is_set_to_the_number_of_the_worker(self) -> None:
-        values = translate({"script": "x.js", "instance_var": "INSTANCE_ID"}, BASE).values
+        values = convert_entry({"script": "x.js", "instance_var": "INSTANCE_ID"}, BASE).values
         self.assertEqual({"INSTANCE_ID": "{instance}"}, values["env"])
         for usual in ("NODE_APP_INSTANCE", ""):
-            self.assertNotIn("env", translate({"script": "x", "instance_var": usual}, BASE).values)
+            self.assertNotIn(
+                "env", convert_entry({"script": "x", "instance_var": usual}, BASE).values
+            )
 
     def test_for_a_shell(self) -> None:
         """A leading ``cd`` and variable assignments in a command become settings."""
         entry = {"script": "cd app && A='1 2' NODE_ENV=test node x.js", "env": {"A": "0", "B": "b"}}
-        values = translate(entry, BASE).values
+        values = convert_entry(entry, BASE).values
         self.assertEqual((values["cwd"], values["script"]), ("/srv/site/app", "x.js"))
         self.assertEqual(values["env"], {"A": "1 2", "B": "b", "NODE_ENV": "test"})
 
@@ -124,14 +126,14 @@ class TranslateTests(SynchronousTestCase):
             "/usr/bin/node": None,
         }
         entries = {name: {"script": "x.js", "interpreter": name} for name in table}
-        found = {name: translate(one, BASE).values.get("node") for name, one in entries.items()}
+        found = {name: convert_entry(one, BASE).values.get("node") for name, one in entries.items()}
         self.assertEqual(found, table)
-        own = translate({"script": "x.ts", "interpreter": "./node_modules/.bin/tsx"}, BASE)
+        own = convert_entry({"script": "x.ts", "interpreter": "./node_modules/.bin/tsx"}, BASE)
         self.assertEqual(own.values["interpreter"], "/srv/site/node_modules/.bin/tsx")
 
     def test_keys_can_be_camel_case_or_snake_case(self) -> None:
         entry = {"script": "x.js", "maxMemoryRestart": "300M", "user": "dev", "windowsHide": True}
-        result = translate(entry | {"killTimeout": 5, "ignoreWatch": ["logs"]}, BASE)
+        result = convert_entry(entry | {"killTimeout": 5, "ignoreWatch": ["logs"]}, BASE)
         wanted = {"maxMemoryRestart": "300M", "user": "dev", "killTimeout": 5}
         self.assertEqual(
             result.values,
@@ -140,13 +142,13 @@ class TranslateTests(SynchronousTestCase):
 
     def test_names_are_transliterated_to_ascii(self) -> None:
         names = {"Магазин": "magazin", "Блог": "blog", "Shop Köln": "shop-koln", "Ελλάδα": "ellada"}
-        self.assertEqual({name: valid_name(name) for name in names}, names)
-        self.assertEqual((valid_name("商店"), valid_name("a.-b")), ("app", "a.b"))
+        self.assertEqual({name: to_app_name(name) for name in names}, names)
+        self.assertEqual((to_app_name("商店"), to_app_name("a.-b")), ("app", "a.b"))
 
     def test_values_are_converted_or_produce_notes(self) -> None:
         """Values are converted to ood's types, and untranslatable ones produce notes."""
         entry = {"script": "x.js", "uid": 33, "gid": 33, "wait_ready": 1, "max_restarts": 0}
-        result = translate(entry | {"cron": "0 4 * * *", "env": {"x.y": 1, "Z": None}}, BASE)
+        result = convert_entry(entry | {"cron": "0 4 * * *", "env": {"x.y": 1, "Z": None}}, BASE)
         values = {"user": "33", "group": "33", "waitReady": True, "cronRestart": "0 4 * * *"}
         self.assertEqual(result.values, values | STOPPED | {"script": "x.js", "cwd": "/srv/site"})
         told = [note.partition(":")[0] for note in result.notes]
@@ -155,7 +157,7 @@ class TranslateTests(SynchronousTestCase):
     def test_cron_entry_without_autorestart_becomes_a_job(self) -> None:
         """An entry with ``cron_restart`` and no ``autorestart`` becomes a job."""
         entry = {"script": "x.js", "cron_restart": "0 4 * * *", "autorestart": False}
-        result = translate({**entry, "instances": 1, "max_memory_restart": "1G"}, BASE)
+        result = convert_entry({**entry, "instances": 1, "max_memory_restart": "1G"}, BASE)
         job = {"type": "job", "schedule": "0 4 * * *", "script": "x.js", "cwd": "/srv/site"}
         self.assertEqual(result.values, job | STOPPED)
         check_app("x", result.values)
@@ -168,7 +170,7 @@ class TranslateTests(SynchronousTestCase):
             "env_production": {"NODE_ENV": "production"},
             "env_test": {},
         }
-        result = translate(entry, BASE, choice="production")
+        result = convert_entry(entry, BASE, choice="production")
         self.assertEqual(result.values["env"], {"NODE_ENV": "production", "DEBUG": "true"})
         self.assertEqual(
             [note.partition(":")[0] for note in result.notes], ["env_test", "env.PORT"]
@@ -177,7 +179,7 @@ class TranslateTests(SynchronousTestCase):
     def test_nothing_is_dropped_in_silence(self) -> None:
         """Unsupported keys produce notes."""
         entry = {"name": "x", "script": "x.js", "err_file": "e.log", "shutdown_with_message": True}
-        result = translate(entry, BASE)
+        result = convert_entry(entry, BASE)
         noted = {note.partition(":")[0] for note in result.notes}
         self.assertEqual(noted, {"err_file", "shutdown_with_message"})
 
@@ -196,8 +198,8 @@ class TranslateTests(SynchronousTestCase):
             "HOME": "/home/dev",
             "_": "/usr/bin/pm2",
         }
-        (entry,) = gather([entry], {})
-        result = translate(entry, BASE)
+        (entry,) = merge_dump_entries([entry], {})
+        result = convert_entry(entry, BASE)
         self.assertEqual(
             result.values, {"script": "server.js", "cwd": "/srv/api", "instances": 2, **STOPPED}
         )
@@ -210,11 +212,11 @@ class TranslateTests(SynchronousTestCase):
         two = {"name": "two", "pm_exec_path": "/x/2.js", "env": {**shell, "BOTH": "2"}}
         for entry in (one, two):
             entry["env"]["NODE_ENV"] = "production"
-        first, second = gather([one, two, two], {})
+        first, second = merge_dump_entries([one, two, two], {})
         self.assertEqual(first["env"], {"A": "a", "BOTH": "1", "NODE_ENV": "production"})
         self.assertEqual(second["env"], {"BOTH": "2", "NODE_ENV": "production"})
         self.assertEqual((first.get("instances"), second["instances"]), (None, 2))
-        (alone,) = gather([one], {"CORP_PROXY": "p"})
+        (alone,) = merge_dump_entries([one], {"CORP_PROXY": "p"})
         self.assertEqual(alone["env"], {"A": "a", "BOTH": "1", "NODE_ENV": "production"})
 
     def test_static_server_becomes_a_static_site_with_its_password(self) -> None:
@@ -226,16 +228,16 @@ class TranslateTests(SynchronousTestCase):
             "PM2_SERVE_BASIC_AUTH_PASSWORD": "secret",
         }
         site = {"type": "static", "cwd": "/srv/site/build", "fallback": "index.html"}
-        self.assertEqual(translate({"script": "serve", "env": env}, BASE).values, site)
+        self.assertEqual(convert_entry({"script": "serve", "env": env}, BASE).values, site)
         program = "/usr/lib/node_modules/pm2/lib/API/Serve.js"
         saved = {"name": "web", "pm_exec_path": program, "pm_cwd": "/srv/site/build"}
         path = {"PM2_SERVE_PATH": "/srv/site/build", "PM2_SERVE_SPA": "true"}
-        entries = gather([{**saved, "env": {**path, **login}}] * 2, {})
+        entries = merge_dump_entries([{**saved, "env": {**path, **login}}] * 2, {})
         ann = {"username": "ann", "password": "secret"}
         static = {"name": "web", "path": "build", "spa": True, "basic_auth": ann}
-        entries += entries_of(BASE, {"static": [static]})
+        entries += app_entries(BASE, {"static": [static]})
         for entry in entries:
-            values = translate(entry, BASE).values
+            values = convert_entry(entry, BASE).values
             self.assertTrue(verify(values.pop("basicAuth")["ann"], b"secret"))
             self.assertEqual(values, site)
             check_app("web", {"port": 3001, **values})
@@ -247,36 +249,36 @@ class TranslateTests(SynchronousTestCase):
             ([], None, 0),
         ):
             entry = {"script": "x.js", "watch": ["src"], "ignore_watch": ignore}
-            result = translate(entry, BASE)
+            result = convert_entry(entry, BASE)
             self.assertEqual(result.values["watch"], ["src"])
             self.assertEqual(result.values.get("ignoreWatch"), globs)
             self.assertEqual(len(result.notes), notes)
             check_app("x", {"port": 3001, **result.values})
-        off = translate({"script": "x.js", "watch": False, "cron_restart": 0}, BASE)
+        off = convert_entry({"script": "x.js", "watch": False, "cron_restart": 0}, BASE)
         self.assertEqual(set(off.values), {"script", "cwd", *STOPPED})
 
     def test_false_is_a_value(self) -> None:
         """False and 0 are kept where they are real values and don't mean "unset"."""
-        result = translate({"script": "x.js", "autorestart": False, "restart_delay": 0}, BASE)
+        result = convert_entry({"script": "x.js", "autorestart": False, "restart_delay": 0}, BASE)
         self.assertIs(result.values["autorestart"], False)
         self.assertEqual(result.values["restartDelay"], 0)
 
     def test_arguments_for_other_interpreters_are_dropped_with_a_note(self) -> None:
         """Arguments for an interpreter other than node are dropped with a note."""
         entry = {"script": "x.py", "interpreter": "python3", "interpreter_args": "-u"}
-        result = translate(entry, BASE)
+        result = convert_entry(entry, BASE)
         self.assertNotIn("nodeArgs", result.values)
         self.assertIn("only supported for node", result.notes[0])
 
     def test_any_text_is_converted_to_a_valid_app_name(self) -> None:
         for text in ("A b", "..", "-x-", "Ünï", "", "a..b", "example.com", "x" * 200):
-            name = valid_name(text)
+            name = to_app_name(text)
             check_app(name, {"cwd": "/", "port": 1})
-        self.assertEqual(valid_name("example.com"), "example.com")
+        self.assertEqual(to_app_name("example.com"), "example.com")
 
     def test_translated_keys_are_valid_app_settings(self) -> None:
         entry = {"script": "x.js", "watch": True, "max_memory_restart": "300M"}
-        result = translate(entry, BASE)
+        result = convert_entry(entry, BASE)
         self.assertLessEqual(set(result.values), set(APP_KEYS))
 
 
@@ -389,7 +391,7 @@ class ReadTests(SynchronousTestCase):
         lines = [f"    V{number}: {text}" for number, text in enumerate(table)]
         text = "\n".join(["apps:", "- script: x.js", "  instances:", "  env:", *lines])
         (entry,) = read(self.file("values.yaml", text), None)
-        values = translate(entry, BASE).values
+        values = convert_entry(entry, BASE).values
         self.assertEqual(dict(zip(table, values["env"].values(), strict=True)), table)
         self.assertNotIn("instances", values)
 

@@ -9,7 +9,7 @@ from treq.testing import StubTreq
 from ood.api.operations.problems import ProblemHandlers
 from ood.api.site import Api
 from ood.model.monitoring.problems import Trouble
-from ood.problems.service import Problems
+from ood.problems.service import ProblemService
 from tests.cli.support import TOKEN, CliCase
 
 DISK = Trouble(kind="disk", subject="/srv", cause="The disk /srv is full.", command="df -h /srv")
@@ -18,11 +18,11 @@ DISK = Trouble(kind="disk", subject="/srv", cause="The disk /srv is full.", comm
 class ProblemTests(CliCase):
     def setUp(self) -> None:
         super().setUp()
-        self.problems = Problems(Path(self.mktemp()), self.clock, self.events)
+        self.problems = ProblemService(Path(self.mktemp()), self.clock, self.events)
         self.problems.add("the disks", lambda: [DISK])
         self.problems.startService()
         self.stub = StubTreq(Api(self.controller, TOKEN, problems=self.problems).root)
-        self.id_ = self.problems.look().problems[0].id
+        self.id_ = self.problems.refresh().problems[0].id
 
     def test_problem_counts_for_the_server_but_not_for_other_apps(self) -> None:
         for command in ("status", "problems"):
@@ -45,7 +45,7 @@ class ProblemTests(CliCase):
             self.assertEqual(self.ood("problems", "silence", self.id_, "--for", time).status, 2)
         for id_ in ("0123abcd", "../apps", "shop.example"):
             self.assertIn("ood problems", self.ood("problems", "silence", id_).err)
-        self.assertIsNone(self.problems.lasting()[0].silenced_until)
+        self.assertIsNone(self.problems.unresolved()[0].silenced_until)
 
     def test_status_and_why_work_with_an_older_service(self) -> None:
         self.patch(ProblemHandlers, "operations", staticmethod(list))

@@ -17,7 +17,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from twisted.web.resource import Resource
 from twisted.web.server import Site
 
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 from ood.composition.foundation import load_or_create_token
 from ood.model.deployment.release import STARTING, Step
 from ood.model.status import AppStatus
@@ -108,7 +108,7 @@ class ProcessTests(ProcessCase):
         status, _, err = await self.ood("config", "--set", "httpPort", "x", home=home)
         self.assertEqual(status, 1)
         self.assertIn("httpPort", err)
-        running = Home(home)
+        running = StateDirectory(home)
         running.open()
         self.addCleanup(running.close)
         status, _, err = await self.ood(*change, home=home)

@@ -13,7 +13,7 @@ from ood.cli import packages
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
 from ood.cli.data import restore
-from ood.model.data.backups import PlannedSite, Restored, RestoreOrder, RestorePlan
+from ood.model.data.backups import AppToRestore, RestoreOrder, RestorePlan, RestoreResult
 from ood.model.deployment.release import OnStep
 from tests.cli.support import TOKEN, PackageCase
 
@@ -39,20 +39,20 @@ class RestoreTests(PackageCase):
         return INSTALL in self.called.read_text()
 
     def plan(self, _: RestoreOrder) -> Deferred[RestorePlan]:
-        sites = tuple(PlannedSite(name=name, time=TIME) for name in ("blog", "shop"))
+        sites = tuple(AppToRestore(name=name, time=TIME) for name in ("blog", "shop"))
         missing = () if self.is_installed() else (("mariadb-server",),)
         return succeed(
             RestorePlan(label="web", machine="web/aa", until="2026", sites=sites, packages=missing)
         )
 
-    def restore(self, order: RestoreOrder, _: OnStep) -> Deferred[Restored]:
+    def restore(self, order: RestoreOrder, _: OnStep) -> Deferred[RestoreResult]:
         sites = () if self.orders else ("blog",)
         self.orders.append((order, self.is_installed()))
         failed = {"shop": "not its files"} if self.unsafe and not order.overwrite else {}
         sites += () if failed else ("shop",)
         times = dict.fromkeys(sites, TIME)
         return succeed(
-            Restored(time=TIME, sites=sites, times=times, failed=failed, unsafe=tuple(failed))
+            RestoreResult(time=TIME, sites=sites, times=times, failed=failed, unsafe=tuple(failed))
         )
 
     def test_servers_are_installed_before_anything_changes(self) -> None:

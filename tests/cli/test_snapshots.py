@@ -10,11 +10,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.site import Api
 from ood.cli.console.text import local_time
-from ood.cli.status.storage import storage_facts
+from ood.cli.status.storage import storage_details
 from ood.common.background import deferred
-from ood.common.progress import metered
+from ood.common.progress import track_progress
 from ood.errors import ConflictError
-from ood.model.copies import MANUAL, REPLACED, Gap, KeptCopy
+from ood.model.copies import MANUAL, REPLACED, DataGap, Snapshot
 from ood.model.data.backups import AppBackup
 from ood.model.data.storage import AppStorage, SpaceUse
 from tests.cli.support import TOKEN, CliCase
@@ -22,8 +22,8 @@ from tests.cli.support import TOKEN, CliCase
 APP, RELEASE = "shop.example", "20260102-030405-1a2b"
 
 
-def snapshot(name: str, **values: object) -> KeptCopy:
-    return KeptCopy(name=name, time="2026-01-02T03:04:05Z", release=RELEASE, size=1, **values)
+def snapshot(name: str, **values: object) -> Snapshot:
+    return Snapshot(name=name, time="2026-01-02T03:04:05Z", release=RELEASE, size=1, **values)
 
 
 class ListTests(CliCase):
@@ -31,7 +31,7 @@ class ListTests(CliCase):
         self.controller.kept = [
             snapshot("3", in_progress=True),
             snapshot("2", kind=MANUAL),
-            snapshot("1", gaps=(Gap(app=APP, text="its database"),)),
+            snapshot("1", gaps=(DataGap(app=APP, text="its database"),)),
         ]
         listed = self.ood("snapshots", APP).out
         self.assertRegex(listed, r"\n3 .*in progress\n2 .*taken manually.*\n1 .*\(incomplete\)")
@@ -72,7 +72,7 @@ class ProgressTests(CliCase):
 
     @deferred
     async def rollback(self, *_: object, overwrite: bool) -> None:
-        with metered("copying files to their place", total_bytes=700_000_000) as meter:
+        with track_progress("copying files to their place", total_bytes=700_000_000) as meter:
             while meter.bytes < meter.total_bytes:
                 meter.bytes += 10_000_000
                 meter.files += 1000
@@ -110,7 +110,7 @@ class StatusTests(SynchronousTestCase):
             measuring=True,
             backup=AppBackup(state="failed", good=time),
         )
-        facts = dict(storage_facts(to_builtins(storage), local_time("2026-01-02T05:00:00Z")))
+        facts = dict(storage_details(to_builtins(storage), local_time("2026-01-02T05:00:00Z")))
         self.assertIn("2h 0m ago; the last attempt failed", facts["backup"])
         self.assertIn("3.0 MB  as of 2h 0m ago, being measured again", facts["disk"])
         self.assertIn("uploads 2.0 MB", facts["  data"])

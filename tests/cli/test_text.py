@@ -11,11 +11,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.console.output import Output, plain_table
 from ood.cli.console.text import (
-    count,
-    duration,
+    binary_size,
+    escape_controls,
+    format_duration,
     format_value,
-    size,
-    visible,
+    pluralize,
     with_sudo,
     wrap_sentence,
 )
@@ -25,7 +25,7 @@ class VisibleTests(SynchronousTestCase):
     @given(st.text())
     def test_result_never_contains_control_characters(self, text: str) -> None:
         """The result never contains control characters, line breaks or bidi overrides."""
-        shown = visible(text)
+        shown = escape_controls(text)
         for character in shown:
             code = ord(character)
             self.assertFalse(code < 32 or 127 <= code < 160 or 0x202A <= code <= 0x202E, shown)
@@ -33,12 +33,12 @@ class VisibleTests(SynchronousTestCase):
     @given(st.text(st.characters(min_codepoint=32, max_codepoint=126)))
     def test_plain_text_stays(self, text: str) -> None:
         """Printable ASCII is unchanged."""
-        self.assertEqual(visible(text), text)
+        self.assertEqual(escape_controls(text), text)
 
     def test_colour_codes_are_removed_and_other_escapes_made_visible(self) -> None:
         """Colour codes are removed, and other escape sequences are made visible."""
-        self.assertEqual(visible("\x1b[1;31mred\x1b[0m\tx"), "red     x")
-        self.assertEqual(visible("\x1b[2J"), "\\x1b[2J")
+        self.assertEqual(escape_controls("\x1b[1;31mred\x1b[0m\tx"), "red     x")
+        self.assertEqual(escape_controls("\x1b[2J"), "\\x1b[2J")
 
 
 class SudoTests(SynchronousTestCase):
@@ -101,7 +101,7 @@ class SpellingTests(SynchronousTestCase):
             (3_600_000, "1h 0m"),
             (90_000_000, "1d 1h"),
         ):
-            self.assertEqual(duration(milliseconds), text)
+            self.assertEqual(format_duration(milliseconds), text)
 
     def test_sizes_use_the_largest_fitting_unit(self) -> None:
         """Sizes use the largest fitting unit, up to GB."""
@@ -113,11 +113,11 @@ class SpellingTests(SynchronousTestCase):
             (3 << 30, "3.0 GB"),
             (5000 << 30, "5000.0 GB"),
         ):
-            self.assertEqual(size(number), text)
+            self.assertEqual(binary_size(number), text)
 
     def test_noun_is_plural_unless_the_count_is_1(self) -> None:
         self.assertEqual(
-            [count(number, "app") for number in (0, 1, 2)], ["0 apps", "1 app", "2 apps"]
+            [pluralize(number, "app") for number in (0, 1, 2)], ["0 apps", "1 app", "2 apps"]
         )
 
     def test_values_are_formatted_as_config_accepts_them(self) -> None:
@@ -136,5 +136,5 @@ class TableTests(SynchronousTestCase):
 
     def test_pipe_gets_no_colours(self) -> None:
         out = io.StringIO()
-        Output(out, out).painted("x", "red")
+        Output(out, out).say_coloured("x", "red")
         self.assertEqual(out.getvalue(), "x\n")

@@ -6,7 +6,7 @@ import os
 
 from msgspec.structs import replace
 
-from ood.model.death import DeathList, DeathReport, RequestInFlight, Resizing
+from ood.model.death import DeathList, DeathReport, RequestInFlight, ScalingEvent
 from tests.cli.support import CliCase
 
 DEATH = DeathReport(
@@ -33,8 +33,8 @@ class WhyTests(CliCase):
     def test_changes_in_the_number_of_workers_are_listed_first(self) -> None:
         """Changes in the number of workers are listed first, each with its reason."""
         when = "2026-01-02T03:04:05.000Z"
-        slept = Resizing(time=when, workers=0, before=2, reason="nobody came")
-        grew = Resizing(time=when, workers=2, before=1, reason="the workers were busy")
+        slept = ScalingEvent(time=when, workers=0, before=2, reason="nobody came")
+        grew = ScalingEvent(time=when, workers=2, before=1, reason="the workers were busy")
         self.controller.dead = DeathList(resizings=(slept, grew))
         expected = f"""\
 {when}  shop.example: asleep, nobody came

@@ -15,8 +15,8 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.trial.unittest import TestCase
 
 from ood.api.site import Api
-from ood.cluster.features.channel import Channel
-from ood.cluster.membership.identity import Authority, Identity, new_authority
+from ood.cluster.features.channel import MemberChannel
+from ood.cluster.membership.identity import CertificateAuthority, MemberIdentity, new_authority
 from ood.common.clock import MonotonicClock, wall_time
 from ood.errors import OodError
 from ood.model.cluster.members import Machine
@@ -42,7 +42,7 @@ class Member:
         directory: Path,
         name: str,
         shared: SharedValues,
-        authority: Authority,
+        authority: CertificateAuthority,
         machine: Machine | None = None,
         key: EllipticCurvePrivateKey | None = None,
         ahead: timedelta = timedelta(0),
@@ -50,7 +50,7 @@ class Member:
     ) -> None:
         self.directory = directory / name
         self.machine = machine or Machine(name=name, address=ADDRESS, port=free_ports(1)[0])
-        self.identity = Identity.establish(
+        self.identity = MemberIdentity.establish(
             self.directory,
             name,
             self.machine.address,
@@ -64,7 +64,7 @@ class Member:
         self.token = f"token-of-{name}-0123456789"
         self.api = Api(self.controller, self.token)
         self.welcomed: list[Machine] = []
-        self.channel = Channel(
+        self.channel = MemberChannel(
             reactor,
             self.clock,
             self.directory,

@@ -21,12 +21,12 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 import ood
 from ood.cluster.address import check, keepalived
 from ood.cluster.address.configuration import (
-    Binding,
-    Instance,
+    InterfaceBinding,
     NoInterfaceError,
-    configuration,
+    VrrpInstance,
     find_binding,
     interface_address,
+    render_configuration,
 )
 from ood.errors import InvalidError
 from ood.model.cluster.addresses import FloatingAddress, parse_address
@@ -79,8 +79,8 @@ class KeepalivedTests(SynchronousTestCase):
         self.clock = Clock()
         self.found: list[set[str]] = []
         self.processes: list[SimpleNamespace] = []
-        self.patch(keepalived, "find_program", lambda: "keepalived")
-        self.patch(keepalived, "start_program", self.start)
+        self.patch(keepalived, "find_keepalived", lambda: "keepalived")
+        self.patch(keepalived, "start_daemon", self.start)
         self.keepalived = keepalived.Keepalived(None, self.clock, self.directory)
         self.keepalived.configure("text")
 
@@ -137,14 +137,14 @@ class KeepalivedTests(SynchronousTestCase):
 class PlaceTests(SynchronousTestCase):
     """Which network interface gets an address."""
 
-    def find(self, floating: FloatingAddress, **addresses: str) -> Binding:
+    def find(self, floating: FloatingAddress, **addresses: str) -> InterfaceBinding:
         taken = {"203.0.113.10", "203.0.113.11", "2001:db8::10"}
         return find_binding(floating, interfaces(**addresses), taken, MEMBER)
 
     def test_interface_on_the_network_of_the_address_is_chosen(self) -> None:
         """The interface on the address's network is chosen, along with its prefix length."""
         found = self.find(FLOATING, lan="10.0.0.1/8", wan="203.0.113.2/25")
-        self.assertEqual(found, Binding("wan", "203.0.113.2", 25))
+        self.assertEqual(found, InterfaceBinding("wan", "203.0.113.2", 25))
 
     def test_another_floating_address_is_never_used_as_the_source(self) -> None:
         found = self.find(FLOATING, wan="203.0.113.11/24 203.0.113.3/24")
@@ -153,7 +153,8 @@ class PlaceTests(SynchronousTestCase):
     def test_cluster_interface_is_the_fallback(self) -> None:
         """The fallback is the cluster interface, with /32 or the configured prefix length."""
         self.assertEqual(
-            self.find(FLOATING, lan="10.0.0.1/8", wan="198.51.100.2/24"), Binding("lan", MEMBER, 32)
+            self.find(FLOATING, lan="10.0.0.1/8", wan="198.51.100.2/24"),
+            InterfaceBinding("lan", MEMBER, 32),
         )
         named = FloatingAddress(address=FLOATING.address, length=28)
         self.assertEqual(self.find(named, lan="10.0.0.1/8").length, 28)
@@ -161,10 +162,10 @@ class PlaceTests(SynchronousTestCase):
     def test_link_local_address_is_enough_as_the_ipv6_source(self) -> None:
         floating = FloatingAddress(address="2001:db8::10")
         found = self.find(floating, lan="10.0.0.1/8 fe80::1/64", wan="fe80::2/64")
-        self.assertEqual(found, Binding("lan", "fe80::1", 128))
+        self.assertEqual(found, InterfaceBinding("lan", "fe80::1", 128))
         named = FloatingAddress(address=floating.address, length=64)
         found = self.find(named, wan="2001:db8::2/64")
-        self.assertEqual(found, Binding("wan", "2001:db8::2", 128))
+        self.assertEqual(found, InterfaceBinding("wan", "2001:db8::2", 128))
         error = self.assertRaises(NoInterfaceError, self.find, floating, lan="10.0.0.1/8")
         self.assertIn("lan has no IPv6 address", error.message)
 
@@ -180,10 +181,10 @@ class PlaceTests(SynchronousTestCase):
 class ConfigurationTests(SynchronousTestCase):
     """The generated keepalived configuration."""
 
-    def instance(self, *peers: str, address: str = "203.0.113.10", rank: int = 0) -> Instance:
+    def instance(self, *peers: str, address: str = "203.0.113.10", rank: int = 0) -> VrrpInstance:
         source, length = ("fe80::1", 64) if ":" in address else (MEMBER, 24)
         floating = FloatingAddress(address=address)
-        return Instance(floating, 1, Binding("wan", source, length), peers, rank)
+        return VrrpInstance(floating, 1, InterfaceBinding("wan", source, length), peers, rank)
 
     def test_keepalived_accepts_the_configuration(self) -> None:
         """keepalived's own config test passes, in a separate network namespace."""
@@ -192,7 +193,7 @@ class ConfigurationTests(SynchronousTestCase):
             raise SkipTest(reason)
         instances = [self.instance("10.0.0.2", "10.0.0.3"), self.instance(address="2001:db8::10")]
         path = Path(self.mktemp())
-        path.write_text(configuration("server1", instances, "/bin/true", ["127.0.0.1:80"]))
+        path.write_text(render_configuration("server1", instances, "/bin/true", ["127.0.0.1:80"]))
         script = 'ip link add wan type bridge; exec keepalived --config-test --use-file "$0"'
         done = subprocess.run(
             ["unshare", "--net", "sh", "-c", script, str(path)],
@@ -204,7 +205,7 @@ class ConfigurationTests(SynchronousTestCase):
 
     def test_lone_machine_lists_loopback_as_its_peer(self) -> None:
         """A lone machine lists loopback as its peer, since no peers would mean multicast."""
-        text = configuration("server1", [self.instance()], "check", [])
+        text = render_configuration("server1", [self.instance()], "check", [])
         self.assertIn("unicast_peer {\n        127.0.0.1 ", text)
 
     def test_every_machine_gets_a_distinct_priority(self) -> None:
@@ -212,7 +213,7 @@ class ConfigurationTests(SynchronousTestCase):
         peers = [f"10.0.1.{number}" for number in range(100)]
         found = set()
         for rank in range(101):
-            text = configuration("server1", [self.instance(*peers, rank=rank)], "check", [])
+            text = render_configuration("server1", [self.instance(*peers, rank=rank)], "check", [])
             found.add(int(text.split("priority ")[1].split()[0]))
         self.assertEqual(len(found), 101)
         self.assertTrue(found <= {*range(1, 255)})
@@ -256,7 +257,7 @@ class CheckTests(SynchronousTestCase):
             (mute, [mute, other], True),
             (mute, [], True),
         ):
-            self.assertIs(check.is_needed(here, *others), wanted)
+            self.assertIs(check.should_keep_addresses(here, *others), wanted)
 
     def test_address_stays_during_an_upgrade(self) -> None:
         """The address stays during an ood upgrade, even one that begins during the check."""

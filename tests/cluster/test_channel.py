@@ -13,15 +13,15 @@ from twisted.internet.defer import CancelledError, Deferred, DeferredList, gathe
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SkipTest
 
-from ood.api.follow import Follower
+from ood.api.follow import ResponseStream
 from ood.api.guard import Mount
-from ood.api.problems import WebRequest, answer
+from ood.api.problems import WebRequest, json_response
 from ood.api.requests import json_body
 from ood.api.router import Route, Router
 from ood.cluster.membership import invitations, joining
-from ood.cluster.membership.identity import new_key, pin_of
-from ood.cluster.membership.invitations import Token
-from ood.cluster.membership.joining import Admission, JoinRequest, join
+from ood.cluster.membership.identity import new_key, public_key_pin
+from ood.cluster.membership.invitations import JoinToken
+from ood.cluster.membership.joining import JoinRequest, JoinResponse, request_admission
 from ood.common.clock import wall_time
 from ood.errors import (
     ConflictError,
@@ -86,7 +86,7 @@ class AskTests(ChannelCase):
         two = Machine(name="two", address="::1", port=free_ports(1)[0])
         token = await one.invite()
         port = one.machine.port
-        await join(
+        await request_admission(
             reactor, one.clock, host="::1", port=port, token=token, machine=two, pin="0" * 64
         )
 
@@ -94,7 +94,7 @@ class AskTests(ChannelCase):
         """Members can call routes mounted under a topic; a topic can be mounted only once."""
 
         async def checksum(request: WebRequest, app: str) -> bytes:
-            return answer(request, 200, {"app": app, **json_body(request)})
+            return json_response(request, 200, {"app": app, **json_body(request)})
 
         one, two = await self.start("one", "two")
         two.channel.routes.mount("releases", Router([(Route("PUT", "/{app}"), checksum)]))
@@ -110,7 +110,7 @@ class AskTests(ChannelCase):
         """A route that checks tokens itself, like the balancer's, receives the local token."""
 
         async def shown(request: WebRequest) -> bytes:
-            return answer(request, 200, request.getHeader("x-auth-token"))
+            return json_response(request, 200, request.getHeader("x-auth-token"))
 
         one, two = await self.start("one", "two")
         mount = Mount(Router([(Route("GET", "/"), shown)]), "X-AUTH-TOKEN", checks_token=True)
@@ -121,7 +121,7 @@ class AskTests(ChannelCase):
         """Paths and queries arrive unchanged, with unsafe characters percent-encoded."""
 
         async def shown(request: WebRequest, name: str) -> bytes:
-            return answer(request, 200, [name, request.uri.decode()])
+            return json_response(request, 200, [name, request.uri.decode()])
 
         one, two = await self.start("one", "two")
         two.channel.routes.mount("shown", Router([(Route("GET", "/{name}"), shown)]))
@@ -195,7 +195,7 @@ class AskTests(ChannelCase):
         await until(lambda: len(gone) == 2)
 
 
-class WatchedFollower(Follower):
+class WatchedFollower(ResponseStream):
     was_paused = False
 
     def pauseProducing(self) -> None:
@@ -298,17 +298,17 @@ class JoinTests(ChannelCase):
 
     async def join(
         self, member: Member, token: str, name: str = "two", **options: Any
-    ) -> Admission:
+    ) -> JoinResponse:
         """Send ``member`` a join request for a new machine."""
         key = options.pop("key", None) or new_key()
         machine = Machine(name=name, address=ADDRESS, port=free_ports(1)[0])
-        return await join(
+        return await request_admission(
             reactor,
             member.clock,
             host=options.pop("host", ADDRESS),
             token=token,
             machine=machine,
-            pin=pin_of(key.public_key()),
+            pin=public_key_pin(key.public_key()),
             port=member.machine.port,
             **options,
         )
@@ -354,7 +354,9 @@ class JoinTests(ChannelCase):
         token = await one.invite()
         for text in ("", "nonsense", token[:-1], token + "a"):
             await self.refused("is not a complete token", one, text)
-        other = Token.make(pin_of(new_key().public_key()), wall_time() + timedelta(days=1))
+        other = JoinToken.make(
+            public_key_pin(new_key().public_key()), wall_time() + timedelta(days=1)
+        )
         slip = ("b" if token[3] == "a" else "a").join((token[:3], token[4:]))
         for text in (str(other), slip):
             await self.refused("not for the cluster of 127.0.0.1, or was not copied", one, text)
@@ -433,17 +435,17 @@ class JoinTests(ChannelCase):
 
     async def test_join_waits_while_another_machine_changes_the_membership(self) -> None:
         (one,) = await self.start("one")
-        lease = await self.shared.alone("machines")
+        lease = await self.shared.acquire_lease("machines")
         joining = await self.begin_joining(one)
         self.assertEqual(one.members.machines.keys(), {"one"})
         lease.release()
         await joining
         self.assertEqual(one.members.machines.keys(), {"one", "two"})
 
-    async def begin_joining(self, member: Member) -> Deferred[Admission]:
+    async def begin_joining(self, member: Member) -> Deferred[JoinResponse]:
         """Start a join and return once it is waiting for the membership lease."""
-        token, asked, alone = await member.invite(), [], self.shared.alone
-        self.patch(self.shared, "alone", lambda *lock: asked.append(lock) or alone(*lock))
+        token, asked, alone = await member.invite(), [], self.shared.acquire_lease
+        self.patch(self.shared, "acquire_lease", lambda *lock: asked.append(lock) or alone(*lock))
         joining = Deferred.fromCoroutine(self.join(member, token))
         await until(lambda: asked)
         return joining
@@ -451,7 +453,7 @@ class JoinTests(ChannelCase):
     async def test_stopping_during_a_join_leaves_no_machine_half_added(self) -> None:
         """A member that stops during a join does not leave the machine half added."""
         (one,) = await self.start("one")
-        lease = await self.shared.alone("machines")
+        lease = await self.shared.acquire_lease("machines")
         joining = await self.begin_joining(one)
         await one.stop()
         error = await self.fails(UnavailableError, joining)

@@ -38,7 +38,7 @@ class CodecTests(SynchronousTestCase):
         )
         self.assertIs(after.apps["x"], known.apps["x"])
         self.assertEqual((after.apps["y"].port, after.apps["z"]), (3, y))
-        two.learn(Document(apps={"new": y}))
+        two.cache_apps(Document(apps={"new": y}))
         self.assertIs(decoded(two, one.encode(Document(apps={"new": y}))).apps["new"], y)
         self.assertIs(decoded(one, one.encode(Document(apps={"x": x}))).apps["x"], x)
 
@@ -75,7 +75,7 @@ class NewerVersionTests(SynchronousTestCase):
         self.document, self.unread = self.codec.decode(stored(**self.newer), self.last)
 
     def written(self, new: Document) -> Any:
-        content = self.codec.encode(new, self.unread.after(self.document, new))
+        content = self.codec.encode(new, self.unread.after_change(self.document, new))
         return msgspec.json.decode(zlib.decompress(content))
 
     def test_only_the_unreadable_parts_keep_their_last_state(self) -> None:

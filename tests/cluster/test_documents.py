@@ -9,14 +9,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cluster.features.lifecycle.documents import (
     check_apps_choice,
-    check_namesake,
-    founding_document,
-    removed_document,
+    check_name_reuse,
+    document_after_quorum_loss,
+    document_after_removal,
+    new_cluster_document,
     standalone_document,
-    surviving_document,
     with_local_apps,
-    without,
-    without_deleted,
+    without_apps,
+    without_deleted_apps,
     without_machine,
 )
 from ood.errors import ConflictError, InvalidError, QuestionError
@@ -39,10 +39,10 @@ def machines(found: Document) -> dict[str, tuple[str, ...]]:
 class OwnAppsTests(SynchronousTestCase):
     def test_blank_machine_cannot_take_the_name_that_a_site_with_data_waits_for(self) -> None:
         shared = document(blog=App(machines=("two",)), shop=App(machines=("one", "two")))
-        refusal = self.assertRaises(ConflictError, check_namesake, shared, TWO, lambda _: False)
+        refusal = self.assertRaises(ConflictError, check_name_reuse, shared, TWO, lambda _: False)
         self.assertIn("ood restore blog --machine two", refusal.hint)
-        check_namesake(shared, TWO, lambda name: name == "blog")
-        check_namesake(shared, WITNESS, lambda _: False)
+        check_name_reuse(shared, TWO, lambda name: name == "blog")
+        check_name_reuse(shared, WITNESS, lambda _: False)
 
     def test_user_must_choose_to_keep_or_remove_local_apps(self) -> None:
         """The user must choose to keep or remove local apps; a witness can only remove them."""
@@ -86,7 +86,7 @@ class OwnAppsTests(SynchronousTestCase):
             writes=App(cwd=here, port=3003, release="r1"),
             stays=App(cwd=here, port=3004, release="r1", machines=("gone",)),
         )
-        found = machines(founding_document(own, ONE, {}, ["writes"]))
+        found = machines(new_cluster_document(own, ONE, {}, ["writes"]))
         everywhere = {name for name, machines in found.items() if not machines}
         self.assertEqual(everywhere, {"released", "away"})
         self.assertEqual({*found.values()}, {(), ("one",)})
@@ -107,12 +107,12 @@ class OwnAppsTests(SynchronousTestCase):
 
     def test_removed_machine_does_not_repeat_the_work_of_the_cluster(self) -> None:
         apps = {kind: App(type=kind, running=True) for kind in ("node", "worker", "job")}
-        left = removed_document(document(**apps), ONE).apps
+        left = document_after_removal(document(**apps), ONE).apps
         self.assertEqual([name for name, app in left.items() if app.running], ["node"])
 
     def test_removed_machine_turns_tasks_off(self) -> None:
         shop = App(running=True, background_workers={"mailer": "node mailer.js"})
-        left = removed_document(document(shop=shop), ONE).apps["shop"]
+        left = document_after_removal(document(shop=shop), ONE).apps["shop"]
         self.assertEqual((left.running, left.run_tasks), (True, False))
 
 
@@ -126,9 +126,9 @@ class SurvivorTests(SynchronousTestCase):
             second=App(port=3003, machines=("two",), running=True),
             lost=App(port=3004, machines=("three",), running=True),
         )
-        own, former = surviving_document(self.before, ONE)
-        self.founded = founding_document(own, ONE, {}, former=former)
-        self.own, self.former = surviving_document(self.before, TWO)
+        own, former = document_after_quorum_loss(self.before, ONE)
+        self.founded = new_cluster_document(own, ONE, {}, former=former)
+        self.own, self.former = document_after_quorum_loss(self.before, TWO)
 
     def test_apps_of_other_machines_are_kept_stopped_and_stay_theirs(self) -> None:
         self.assertEqual(machines(self.founded), machines(self.before))
@@ -144,8 +144,8 @@ class SurvivorTests(SynchronousTestCase):
         self.assertEqual(both.apps["second"].machines, ("new",))
 
     def test_app_that_the_new_cluster_has_deleted_does_not_come_back(self) -> None:
-        shared = without(self.founded, ("first", "lost"))
-        left = without_deleted(self.own, shared, self.former, {"one"})
+        shared = without_apps(self.founded, ("first", "lost"))
+        left = without_deleted_apps(self.own, shared, self.former, {"one"})
         self.assertEqual(left.apps.keys(), {"everywhere", "second", "lost"})
 
     def test_app_that_has_run_on_both_sides_is_a_conflict(self) -> None:

@@ -15,18 +15,23 @@ from twisted.internet.defer import CancelledError
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from ood.cluster.etcd import messages as m
-from ood.cluster.etcd.client import Client
+from ood.cluster.etcd.client import EtcdClient
 from ood.cluster.etcd.external import (
     AUTHORITY_FILE,
     LOGIN_FILE,
     ExternalCredentials,
-    write_files,
+    write_credentials,
 )
 from ood.cluster.etcd.files import EtcdFiles
-from ood.cluster.etcd.gateway import Credentials, NoAnswerError, RefusedError, url
+from ood.cluster.etcd.gateway import (
+    EtcdRefusedError,
+    MemberCredentials,
+    NoAnswerError,
+    endpoint_url,
+)
 from ood.cluster.etcd.space import NO_SPACE, SpaceWatcher
 from ood.cluster.features.lifecycle.joinfaults import etcd_failure
-from ood.cluster.membership.identity import Identity
+from ood.cluster.membership.identity import MemberIdentity
 from ood.errors import StoreError, UnavailableError
 from tests.support.etcd import ADDRESS, MISSING, Etcd, Etcds, clock, patiently, run, until
 from tests.support.gate import Gate
@@ -37,7 +42,7 @@ class AnswerTests(SynchronousTestCase):
     def test_truncated_response_raises_no_answer_error(self) -> None:
         """A truncated response from an exiting etcd raises NoAnswerError."""
         for answer in (b"", b'{"result":', b"{}"):
-            self.assertRaises(NoAnswerError, m.read, answer, m.KeptAliveReply)
+            self.assertRaises(NoAnswerError, m.decode_reply, answer, m.KeepAliveReply)
 
 
 class EtcdCase(TestCase):
@@ -68,17 +73,17 @@ class OneMember(EtcdCase):
     async def test_revoked_and_foreign_certificates_are_rejected(self) -> None:
         """etcd rejects revoked certificates and certificates from another CA."""
         authority = self.one.identity.shared_authority()
-        other = Identity.establish(Path(self.mktemp()), "other", ADDRESS, authority=authority)
-        stranger = Identity.establish(Path(self.mktemp()), "other", ADDRESS)
-        credentials = Credentials(other.authority_file, other.machine_file)
-        client = Client(reactor, clock, [self.one.url], credentials)
+        other = MemberIdentity.establish(Path(self.mktemp()), "other", ADDRESS, authority=authority)
+        stranger = MemberIdentity.establish(Path(self.mktemp()), "other", ADDRESS)
+        credentials = MemberCredentials(other.authority_file, other.machine_file)
+        client = EtcdClient(reactor, clock, [self.one.url], credentials)
         await client.range(b"key")
         await client.close()
         self.one.identity.revoke([other.certificate.serial_number])
         EtcdFiles(self.one.directory, self.one.directory / "etcd")
         await self.assertFailure(run(client.range(b"key")), UnavailableError)
-        credentials = Credentials(other.authority_file, stranger.machine_file)
-        client = Client(reactor, clock, [self.one.url], credentials)
+        credentials = MemberCredentials(other.authority_file, stranger.machine_file)
+        client = EtcdClient(reactor, clock, [self.one.url], credentials)
         await self.assertFailure(run(client.range(b"key")), UnavailableError)
         await self.client.range(b"key")
 
@@ -108,7 +113,7 @@ class OneMember(EtcdCase):
         gate = Gate(self.one.options.clients_port)
         self.addCleanup(gate.stop)
         values = self.etcds.values("one")
-        values.client.endpoints = (url(ADDRESS, gate.port),)
+        values.client.endpoints = (endpoint_url(ADDRESS, gate.port),)
         known: dict[bytes, Any] = {}
         values.mirror.watch(b"/ood/", known.update)
         keys = [b"/ood/1", b"/ood/2", b"/ood/3"]
@@ -131,10 +136,10 @@ class PasswordTests(TestCase):
 
     def setUp(self) -> None:
         port, peers_port = free_ports(2)
-        self.url = url(ADDRESS, port)
+        self.url = endpoint_url(ADDRESS, port)
         peers = f"http://{ADDRESS}:{peers_port}"
         self.files = Path(self.mktemp())
-        identity = Identity.establish(self.files, "etcd", ADDRESS)
+        identity = MemberIdentity.establish(self.files, "etcd", ADDRESS)
         options = (
             f"--data-dir={self.mktemp()}",
             *(f"--{kind}-client-urls={self.url}" for kind in ("listen", "advertise")),
@@ -147,13 +152,13 @@ class PasswordTests(TestCase):
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
 
-    def client(self, login: str) -> Client:
+    def client(self, login: str) -> EtcdClient:
         directory = Path(self.mktemp())
         directory.mkdir()
         authority = (self.files / "ca.pem").read_text()
-        write_files(directory, {AUTHORITY_FILE: authority, LOGIN_FILE: login})
+        write_credentials(directory, {AUTHORITY_FILE: authority, LOGIN_FILE: login})
         credentials = ExternalCredentials(directory)
-        client = Client(reactor, clock, [self.url], credentials, credentials.login)
+        client = EtcdClient(reactor, clock, [self.url], credentials, credentials.login)
         self.addCleanup(client.close)
         return client
 
@@ -176,7 +181,7 @@ class PasswordTests(TestCase):
         await until(lambda: any(one.events for one in told))
         watch.cancel()
         await self.assertFailure(watch, CancelledError)
-        error = await self.assertFailure(run(bad.range(b"key")), RefusedError)
+        error = await self.assertFailure(run(bad.range(b"key")), EtcdRefusedError)
         self.assertIn("invalid user ID or password", str(error))
 
 
@@ -193,7 +198,7 @@ class ThreeMembers(EtcdCase):
         try:
             for value in (b"1", b"2", b"3"):
                 await values.change({"key": value})
-                await until(lambda: known and values.opened(known[b"/ood/key"]).content == value)  # noqa: B023 - in this round
+                await until(lambda: known and values.decrypt(known[b"/ood/key"]).content == value)  # noqa: B023 - in this round
             self.assertTrue(values.mirror.has_quorum)
         finally:
             os.kill(self.one.pid, signal.SIGCONT)

@@ -9,8 +9,8 @@ from pathlib import Path
 from cryptography import x509
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.features.lifecycle.rollover import steps
-from ood.cluster.membership.identity import AUTHORITY_DAYS, Identity, new_authority
+from ood.cluster.features.lifecycle.rollover import rollover_steps
+from ood.cluster.membership.identity import AUTHORITY_DAYS, MemberIdentity, new_authority
 from ood.errors import StartupError
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
@@ -21,16 +21,16 @@ class IdentityTests(SynchronousTestCase):
         self.directory = Path(self.mktemp()).absolute() / "cluster"
         self.time = START
 
-    def establish(self, name: str = "server1", **options: object) -> Identity:
-        return Identity.establish(
+    def establish(self, name: str = "server1", **options: object) -> MemberIdentity:
+        return MemberIdentity.establish(
             self.directory / name, name, "10.0.0.1", now=lambda: self.time, **options
         )
 
-    def load(self, address: str = "10.0.0.1") -> Identity:
+    def load(self, address: str = "10.0.0.1") -> MemberIdentity:
         directory = self.directory / "server1"
-        return Identity(directory, "server1", address, now=lambda: self.time)
+        return MemberIdentity(directory, "server1", address, now=lambda: self.time)
 
-    def openssl(self, trusted: Identity, shown: Identity) -> str:
+    def openssl(self, trusted: MemberIdentity, shown: MemberIdentity) -> str:
         """Return the output of ``openssl verify`` for ``shown`` against ``trusted``'s CA."""
         at = str(int(self.time.timestamp()))
         command = ["openssl", "verify", "-x509_strict", "-attime", at, "-CAfile"]
@@ -78,7 +78,7 @@ class IdentityTests(SynchronousTestCase):
         """Machines trust each other at every step of a CA rollover, even after a crash."""
         old, new = new_authority(START), new_authority(START)
         one, other = (self.establish(name, authority=old) for name in ("server1", "server2"))
-        for step in steps(old, new, ()):
+        for step in rollover_steps(old, new, ()):
             for identity in (one, other):
                 identity.adopt(step)
                 self.assertIn("OK", self.openssl(one, other))
@@ -86,7 +86,7 @@ class IdentityTests(SynchronousTestCase):
         self.assertEqual(one.shared_authority(), new)
         self.assertNotIn("OK", self.openssl(one, self.establish("server3", authority=old)))
 
-        one.adopt(next(steps(new, old, ())))
+        one.adopt(next(rollover_steps(new, old, ())))
         (self.directory / "server1" / "ca.key").write_text(old.key)  # crash after this write
         loaded = self.load()
         self.assertEqual(loaded.shared_authority().key, old.key)

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.features.lifecycle.machine import machine_address, machine_name, parse_member
+from ood.cluster.features.lifecycle.machine import (
+    choose_machine_address,
+    choose_machine_name,
+    parse_member_address,
+)
 from ood.errors import InvalidError, QuestionError
 
 LOOPBACK = ["127.0.0.1", "::1"]
@@ -20,14 +24,16 @@ class AddressTests(SynchronousTestCase):
 
     def test_container_networks_are_ignored_and_ipv4_is_preferred(self) -> None:
         """Container networks are ignored, and IPv4 is preferred over IPv6."""
-        self.assertEqual(machine_address(None, SERVER), "10.0.0.1")
-        self.assertEqual(machine_address("2001:DB8::1", SERVER), "2001:db8::1")
-        self.assertEqual(machine_address(None, {"eth0": ["2001:db8::1", "fe80::1"]}), "2001:db8::1")
+        self.assertEqual(choose_machine_address(None, SERVER), "10.0.0.1")
+        self.assertEqual(choose_machine_address("2001:DB8::1", SERVER), "2001:db8::1")
+        self.assertEqual(
+            choose_machine_address(None, {"eth0": ["2001:db8::1", "fe80::1"]}), "2001:db8::1"
+        )
 
     def test_user_is_asked_if_there_are_several_candidates(self) -> None:
         """With several candidates the user is asked, with each address's interface as a hint."""
         own = {**SERVER, "eth1": ["203.0.113.1"]}
-        error = self.assertRaises(QuestionError, machine_address, None, own)
+        error = self.assertRaises(QuestionError, choose_machine_address, None, own)
         self.assertEqual(error.option, "address")
         choices = [(one.value, one.text) for one in error.choices]
         self.assertEqual(choices, [("10.0.0.1", "eth0"), ("203.0.113.1", "eth1")])
@@ -35,17 +41,17 @@ class AddressTests(SynchronousTestCase):
     def test_host_names_foreign_and_loopback_addresses_are_rejected(self) -> None:
         """Host names, other machines' addresses and loopback addresses are rejected."""
         for wanted in ("server1", "10.0.0.2", "127.0.0.1"):
-            error = self.assertRaises(InvalidError, machine_address, wanted, SERVER)
+            error = self.assertRaises(InvalidError, choose_machine_address, wanted, SERVER)
             self.assertIn("10.0.0.1", error.message)
-        self.assertRaises(InvalidError, machine_address, None, {"lo": LOOPBACK})
+        self.assertRaises(InvalidError, choose_machine_address, None, {"lo": LOOPBACK})
 
 
 class NameTests(SynchronousTestCase):
     def test_default_name_is_the_host_name_without_its_domain(self) -> None:
-        self.assertEqual(machine_name(None, "Web-1.example.com"), "web-1")
-        self.assertEqual(machine_name("web2", "other"), "web2")
+        self.assertEqual(choose_machine_name(None, "Web-1.example.com"), "web-1")
+        self.assertEqual(choose_machine_name("web2", "other"), "web2")
         for wrong in ("", "a b", "-a", "a.b", "a" * 64):
-            self.assertRaises(InvalidError, machine_name, wrong, "other")
+            self.assertRaises(InvalidError, choose_machine_name, wrong, "other")
 
     def test_member_is_a_name_or_address_with_an_optional_port(self) -> None:
         """The member to join through is a name or an address, with an optional port."""
@@ -55,6 +61,6 @@ class NameTests(SynchronousTestCase):
             ("2001:db8::1", ("2001:db8::1", 2017)),
             ("[2001:db8::1]:3000", ("2001:db8::1", 3000)),
         ):
-            self.assertEqual(parse_member(text), expected)
+            self.assertEqual(parse_member_address(text), expected)
         for wrong in ("", "http://server1", "server1/x", "server1:x", "a@server1"):
-            self.assertRaises(InvalidError, parse_member, wrong)
+            self.assertRaises(InvalidError, parse_member_address, wrong)

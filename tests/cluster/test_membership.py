@@ -11,10 +11,10 @@ from twisted.internet.task import Clock
 from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.api.follow import Follower
+from ood.api.follow import ResponseStream
 from ood.api.problems import WebRequest
 from ood.api.router import Route, Router
-from ood.cluster.membership.identity import Identity, new_authority
+from ood.cluster.membership.identity import MemberIdentity, new_authority
 from ood.cluster.membership.members import RENEWAL_SECONDS, Members
 from ood.cluster.membership.roster import Roster
 from ood.cluster.membership.tls import ServerTls
@@ -70,10 +70,10 @@ class ListTests(ChannelCase):
     async def test_removed_machine_is_cut_off_immediately(self) -> None:
         """All members immediately cut off a removed machine, even in the middle of a stream."""
         one, two, three = await self.start("one", "two", "three")
-        followers: list[Follower] = []
+        followers: list[ResponseStream] = []
 
         async def follow(request: WebRequest) -> bytes:
-            followers.append(Follower(request))
+            followers.append(ResponseStream(request))
             followers[-1].start(["first"])
             await followers[-1].done
             return b""
@@ -156,9 +156,9 @@ class ListTests(ChannelCase):
         unsubscribe = one.members.subscribe(lambda: told.append(one.members.answering))
         await two.stop()
         self.assertEqual(told.pop(), {"one"})
-        self.shared.majority = False
+        self.shared.quorum = False
         self.assertEqual(told.pop(), frozenset())
-        self.shared.majority = True
+        self.shared.quorum = True
         self.assertEqual(told.pop(), {"one"})
         unsubscribe()
         self.again(two)
@@ -170,7 +170,7 @@ class ListTests(ChannelCase):
         for member in (one, two):
             await member.stop()
         self.shared = SharedValues()
-        self.shared.majority = False
+        self.shared.quorum = False
         self.patch(self.shared, "watch", lambda _prefix, _changed: lambda: None)
         for before in (one, two):
             self.again(before)
@@ -188,7 +188,7 @@ class RenewalTests(SynchronousTestCase):
         def now() -> datetime:
             return begun + timedelta(seconds=clock.seconds())
 
-        identity = Identity.establish(directory, "one", ADDRESS, now=now)
+        identity = MemberIdentity.establish(directory, "one", ADDRESS, now=now)
         machine = Machine(name="one", address=ADDRESS)
         roster = Roster(directory, shared, identity, machine, now=now)
         members = Members(object(), clock, shared, identity, roster)

@@ -11,7 +11,7 @@ import psutil
 from twisted.trial.unittest import TestCase
 
 from ood.cluster.etcd.files import LOG, LOG_BYTES_MAX
-from ood.cluster.etcd.process import NoEtcdError, Options, find_program
+from ood.cluster.etcd.process import EtcdOptions, NoEtcdError, find_etcd
 from ood.common.system import ETCD_USER
 from tests.support.etcd import MISSING, Etcds, patiently, run, until
 from tests.support.ports import free_ports
@@ -82,7 +82,7 @@ class EtcdProcessTests(TestCase):
 
     async def test_etcd_that_listens_on_outdated_ports_is_replaced(self):
         pid, before = self.pid(), self.etcd.process
-        self.etcd.options = Options("one", "127.0.0.1", *free_ports(2))
+        self.etcd.options = EtcdOptions("one", "127.0.0.1", *free_ports(2))
         _ = before.running = 0  # as after an upgrade
         self.etcd.process = self.etcd.new_process()
         self.etcd.process.startService()
@@ -141,5 +141,5 @@ class EtcdProcessTests(TestCase):
 class NoEtcd(TestCase):
     def test_error_for_a_missing_etcd_says_how_to_install_it(self):
         self.patch(os, "environ", {"PATH": "/nowhere"})
-        error = self.assertRaises(NoEtcdError, find_program)
+        error = self.assertRaises(NoEtcdError, find_etcd)
         self.assertIn("apt install etcd-server", error.hint)

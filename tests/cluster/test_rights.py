@@ -13,9 +13,9 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
 from ood.cluster.rights import fence
-from ood.cluster.rights.leased import Rights
+from ood.cluster.rights.leased import LockManager
 from ood.common.clock import MonotonicClock
-from ood.common.rights import RightLostError, check_rights, holding
+from ood.common.rights import LockLostError, check_locks_held, hold_lock
 from ood.system import accounts
 from ood.system.command import ResolvedCommand
 from ood.system.command_result import CommandResult
@@ -23,37 +23,37 @@ from ood.system.runner import Runner
 from tests.support.cluster import SharedValues
 
 
-class RightTests(TestCase):
+class LockTests(TestCase):
     def setUp(self) -> None:
         clock = MonotonicClock(reactor)
         self.shared = SharedValues()
-        self.rights = Rights(reactor, clock, self.shared, Path(self.mktemp()).absolute())
+        self.locks = LockManager(reactor, clock, self.shared, Path(self.mktemp()).absolute())
         self.runner = Runner(reactor, clock)
 
     async def shell(self, script: str) -> CommandResult:
         """Run a command that loses the right as soon as it writes a line."""
-        command = ResolvedCommand(("sh", "-c", script), "/", accounts.find(None, None))
+        command = ResolvedCommand(("sh", "-c", script), "/", accounts.find_account(None, None))
         return await self.runner.run(
             command, os.environ, seconds=3600, on_line=lambda _: self.shared.lose("task")
         )
 
-    async def test_lost_right_ends_its_command_and_refuses_commits_but_not_cleanup(self) -> None:
-        with holding(await self.rights.acquire("task")):
-            check_rights()
+    async def test_lost_lock_ends_its_command_and_refuses_commits_but_not_cleanup(self) -> None:
+        with hold_lock(await self.locks.acquire("task")):
+            check_locks_held()
             running = Deferred.fromCoroutine(self.shell("echo begun; exec sleep 3600"))
-            await self.assertFailure(running, RightLostError)
-            self.assertRaises(RightLostError, check_rights)
+            await self.assertFailure(running, LockLostError)
+            self.assertRaises(LockLostError, check_locks_held)
             self.assertEqual((await self.shell("true")).fault, "")
-        check_rights()
+        check_locks_held()
 
-    async def test_background_work_outlives_the_right_under_which_it_began(self) -> None:
+    async def test_background_work_outlives_the_lock_under_which_it_began(self) -> None:
         later: Deferred[None] = Deferred()
 
         async def work() -> None:
             await later
-            check_rights()
+            check_locks_held()
 
-        with holding(await self.rights.acquire("task")):
+        with hold_lock(await self.locks.acquire("task")):
             working = Deferred.fromCoroutine(work())
         later.callback(None)
         await working

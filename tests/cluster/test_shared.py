@@ -10,10 +10,10 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import TestCase
 from zope.interface.verify import verifyObject
 
-from ood.cluster.store.shared import Shared
-from ood.cluster.store.values import Values, Vault
+from ood.cluster.store.shared import ReplicatedStore
+from ood.cluster.store.values import EncryptedValues, ValueCipher
 from ood.errors import UnavailableError
-from ood.interfaces import IShared
+from ood.interfaces import IReplicatedStore
 from tests.support.cluster import SharedValues
 from tests.support.etcd import MISSING, SECRET, Etcds, clock, run, until
 
@@ -39,7 +39,7 @@ class SharedSuite:
     two: Any
 
     def test_shared_interface_is_provided(self) -> None:
-        verifyObject(IShared, self.one)
+        verifyObject(IReplicatedStore, self.one)
 
     async def test_watcher_sees_every_change_under_its_prefix_and_no_others(self) -> None:
         certs, late = Watched(), Watched()
@@ -58,9 +58,9 @@ class SharedSuite:
 
     async def test_lease_has_one_holder_at_a_time(self) -> None:
         """A lease has one holder at a time, until it is released."""
-        first = await self.one.alone("order")
-        second, third = self.two.alone("order"), self.one.alone("order")
-        other = await self.two.alone("other")
+        first = await self.one.acquire_lease("order")
+        second, third = self.two.acquire_lease("order"), self.one.acquire_lease("order")
+        other = await self.two.acquire_lease("other")
         self.assertTrue(first.held and other.held)
         self.assertFalse(second.called or third.called)
         third.cancel()
@@ -100,8 +100,8 @@ class EtcdTests(SharedSuite, TestCase):
     async def setUp(self) -> None:
         self.etcds = await Etcds.start(Path(self.mktemp()).absolute(), "one")
         self.addCleanup(lambda: run(self.etcds.close()))
-        self.one = Shared(self.etcds.values("one"))
-        self.two = Shared(self.etcds.values("two"))
+        self.one = ReplicatedStore(self.etcds.values("one"))
+        self.two = ReplicatedStore(self.etcds.values("two"))
 
     async def test_values_are_encrypted_and_bound_to_their_key(self) -> None:
         """Values are encrypted in etcd and can't be moved to another key."""
@@ -118,8 +118,8 @@ class EtcdTests(SharedSuite, TestCase):
         seen = Watched()
         self.one.watch("here/", seen)
         self.two.announce("here/two", b"2")
-        await self.two.alone("order")
-        again: Deferred[Any] = self.one.alone("order")
+        await self.two.acquire_lease("order")
+        again: Deferred[Any] = self.one.acquire_lease("order")
         await until(lambda: seen.known)
         await self.etcds.stop_values("two")
         self.assertTrue((await again).held)
@@ -128,17 +128,17 @@ class EtcdTests(SharedSuite, TestCase):
     async def test_machine_that_loses_the_majority_loses_its_leases(self) -> None:
         """A machine that loses the majority loses its leases and notifies subscribers."""
         told: list[bool] = []
-        lease = await self.one.alone("order")
-        await until(lambda: self.one.majority)
-        self.one.subscribe(lambda: told.append(self.one.majority))
+        lease = await self.one.acquire_lease("order")
+        await until(lambda: self.one.quorum)
+        self.one.subscribe(lambda: told.append(self.one.quorum))
         process = self.etcds.members["one"].process
         await process.stopService()
-        await until(lambda: not self.one.majority and not lease.held)
+        await until(lambda: not self.one.quorum and not lease.held)
         error: Any = await self.assertFailure(self.one.put({"a": b"1"}), UnavailableError)
         self.assertIn("no quorum", error.message)
         process.startService()
-        await until(lambda: self.one.majority)
-        self.assertTrue((await self.two.alone("order")).held)
+        await until(lambda: self.one.quorum)
+        self.assertTrue((await self.two.acquire_lease("order")).held)
         self.assertEqual(told, [False, True])
 
     async def test_announcements_and_watches_resume_after_an_exception(self) -> None:
@@ -159,8 +159,8 @@ class EtcdTests(SharedSuite, TestCase):
 
         fail_once("grant")
         fail_once("newest")
-        values = Values(client, clock, Vault(SECRET), "/ood/", "three")
-        three, seen = Shared(values), Watched()
+        values = EncryptedValues(client, clock, ValueCipher(SECRET), "/ood/", "three")
+        three, seen = ReplicatedStore(values), Watched()
         values.startService()
         self.addCleanup(values.stopService)
         three.watch("here/", seen)

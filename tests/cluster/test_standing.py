@@ -5,8 +5,8 @@ from __future__ import annotations
 from twisted.internet.defer import Deferred, succeed
 
 from ood.cluster.membership import standing as module
-from ood.cluster.membership.probe import Verdict
-from ood.cluster.membership.standing import CheckedStanding, State
+from ood.cluster.membership.probe import ProbeVerdict
+from ood.cluster.membership.standing import MemberState, StandingMonitor
 from tests.cluster.support import ChannelCase, Member, until
 from tests.support.cluster import SharedValues
 
@@ -21,8 +21,8 @@ class StandingTests(ChannelCase):
         self.caught_up += 1
         return succeed(None)
 
-    def standing(self, member: Member, shared: SharedValues, boot: str) -> CheckedStanding:
-        standing = CheckedStanding(
+    def standing(self, member: Member, shared: SharedValues, boot: str) -> StandingMonitor:
+        standing = StandingMonitor(
             member.clock,
             member.directory,
             shared,
@@ -45,17 +45,17 @@ class StandingTests(ChannelCase):
         await members[-1].stop()
         return members
 
-    def without_majority(self, member: Member, boot: str) -> CheckedStanding:
+    def without_majority(self, member: Member, boot: str) -> StandingMonitor:
         """Start a machine that knows only what it knew when it stopped."""
         shared, current = SharedValues(), self.shared
-        shared.values, shared.majority = dict(self.stale), False
+        shared.values, shared.quorum = dict(self.stale), False
         self.shared = self.own = shared
         self.returned = self.again(member)
         self.shared = current
         return self.standing(self.returned, shared, boot)
 
-    async def assertBecomes(self, standing: CheckedStanding, state: State) -> None:
-        await until(lambda: standing.state is not State.ASKING)
+    async def assertBecomes(self, standing: StandingMonitor, state: MemberState) -> None:
+        await until(lambda: standing.state is not MemberState.ASKING)
         self.assertIs(standing.state, state)
 
     async def test_booted_machine_waits_until_a_majority_has_updated_its_document(self) -> None:
@@ -63,9 +63,9 @@ class StandingTests(ChannelCase):
         for member in (one, two):
             await member.stop()
         standing = self.without_majority(three, "second")
-        await self.assertBecomes(standing, State.WAITING)
+        await self.assertBecomes(standing, MemberState.WAITING)
         self.assertIn("leave --force", next(standing.problems()))
-        self.own.majority = True
+        self.own.quorum = True
         await standing.until_member()
         self.assertEqual(self.caught_up, 2)
 
@@ -73,12 +73,12 @@ class StandingTests(ChannelCase):
         one, two, three = await self.stopped_member("one", "two", "three")
         for member in (one, two):
             await member.stop()
-        await self.assertBecomes(self.without_majority(three, "first"), State.MEMBER)
+        await self.assertBecomes(self.without_majority(three, "first"), MemberState.MEMBER)
 
     async def test_one_of_two_machines_boots_without_the_other(self) -> None:
         one, two = await self.stopped_member("one", "two")
         await one.stop()
-        await self.assertBecomes(self.without_majority(two, "second"), State.MEMBER)
+        await self.assertBecomes(self.without_majority(two, "second"), MemberState.MEMBER)
 
     async def test_one_of_two_machines_waits_if_the_other_is_in_a_new_cluster(self) -> None:
         one, two = await self.stopped_member("one", "two")
@@ -86,18 +86,18 @@ class StandingTests(ChannelCase):
         self.shared = SharedValues()
         self.make("other", one.machine).start()
         standing = self.without_majority(two, "second")
-        self.assertIs(await self.returned.members.probe("one"), Verdict.STRANGER)
-        await self.assertBecomes(standing, State.WAITING)
+        self.assertIs(await self.returned.members.probe("one"), ProbeVerdict.STRANGER)
+        await self.assertBecomes(standing, MemberState.WAITING)
 
     async def test_removed_machine_is_told_by_one_other_and_remembers_it(self) -> None:
         one, two, three = await self.stopped_member("one", "two", "three")
         await one.channel.roster.remove("three")
         await two.stop()
         standing = self.without_majority(three, "first")
-        await until(lambda: standing.state is State.REMOVED)
+        await until(lambda: standing.state is MemberState.REMOVED)
         for member in (one, self.returned):
             await member.stop()
-        self.assertIs(self.without_majority(three, "first").state, State.REMOVED)
+        self.assertIs(self.without_majority(three, "first").state, MemberState.REMOVED)
 
     async def test_refusal_by_a_machine_that_missed_the_join_is_no_removal(self) -> None:
         one, two = await self.start("one", "two")
@@ -114,5 +114,5 @@ class StandingTests(ChannelCase):
         self.without_majority(two, "first")
         self.stale = after
         standing = self.without_majority(three, "first")
-        self.assertIs(await self.returned.members.probe("two"), Verdict.REFUSES)
-        await self.assertBecomes(standing, State.WAITING)
+        self.assertIs(await self.returned.members.probe("two"), ProbeVerdict.REFUSES)
+        await self.assertBecomes(standing, MemberState.WAITING)

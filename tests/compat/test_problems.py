@@ -19,7 +19,7 @@ class ProblemTests(ListCase):
         self.troubles = [DATABASE]
         self.start()
         self.wait(2 * MINUTE)
-        listed = self.problems.look()
+        listed = self.problems.refresh()
         (lasting,) = listed.problems
         self.assertIsNotNone(lasting.silenced_until)
         self.assertEqual([problem.kind for problem in listed.ended], ["disk"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from tests.compat.test_backup import PLACE, RestoredCase
 from tests.support.http import Client
 from tests.support.ood import wait_until
@@ -37,7 +37,9 @@ class SiteDataCase(RestoredCase):
     def forget_missed_backups(self) -> None:
         """Keep the service from starting with a backup, which would depend on today's date."""
         path = self.machine.home / "backups/schedule.json"
-        path.write_text(json.dumps(json.loads(path.read_text()) | {"since": stamp(wall_time())}))
+        path.write_text(
+            json.dumps(json.loads(path.read_text()) | {"since": to_rfc3339(wall_time())})
+        )
 
     def restore_without(self, *directories: str) -> None:
         """Delete directories of the example, start the service, and restore the backup."""

@@ -17,12 +17,12 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import MemoryReactor
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.landlock import checked
-from ood.common.userfiles import Identity, acting_as
+from ood.common.landlock import check_libc_result
+from ood.common.userfiles import UserIdentity, acting_as
 from ood.model.document import App, Document
 from ood.model.logins import Login
 from ood.system.confinement.outgoing import BUILDS, DOWNLOADS, INSTALLS
-from ood.system.confinement.ports import NeighbourPorts
+from ood.system.confinement.ports import AppFirewall
 from ood.system.confinement.watch import RulesetWatch
 
 SHOP, CLONE, LATER, SERVER = 61001, 61002, 61003, 61004
@@ -41,12 +41,12 @@ def shell(script: str, given: str = "") -> str:
 def new_network() -> Iterator[str]:
     """Move this thread to a new network namespace; yield the path of the previous one."""
     with open("/proc/thread-self/ns/net", "rb") as previous:
-        checked(libc.unshare(CLONE_NEWNET), "unshare")
+        check_libc_result(libc.unshare(CLONE_NEWNET), "unshare")
         try:
             shell("ip link set lo up")
             yield f"/proc/{os.getpid()}/fd/{previous.fileno()}"
         finally:
-            checked(libc.setns(previous.fileno(), CLONE_NEWNET), "setns")
+            check_libc_result(libc.setns(previous.fileno(), CLONE_NEWNET), "setns")
 
 
 class NetworkCase(SynchronousTestCase):
@@ -58,7 +58,7 @@ class NetworkCase(SynchronousTestCase):
         network.__enter__()
         self.addCleanup(network.__exit__, None, None, None)
         self.apps: dict[str, App] = {}
-        self.ports = NeighbourPorts("/home", lambda app: int(app.user or 0))
+        self.ports = AppFirewall("/home", lambda app: int(app.user or 0))
         self.addCleanup(self.ports.stop)
         self.ports.start({})
         self.use_database("127.0.0.1", DATABASE)
@@ -79,7 +79,7 @@ class NetworkCase(SynchronousTestCase):
 
     def listen(self, *ports: int, user: int = SERVER) -> None:
         for port in ports:
-            with acting_as(Identity(user, user, ())):
+            with acting_as(UserIdentity(user, user, ())):
                 server = socket.create_server(
                     ("", port), family=socket.AF_INET6, dualstack_ipv6=True
                 )
@@ -94,7 +94,7 @@ class NetworkCase(SynchronousTestCase):
         shell(up.format(1))
 
     def socket_of(self, user: int, host: str = LOCAL[0], group: int = 0) -> socket.socket:
-        with acting_as(Identity(user, group or user, ())):
+        with acting_as(UserIdentity(user, group or user, ())):
             client = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
         client.settimeout(10)
         return client

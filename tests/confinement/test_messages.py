@@ -10,5 +10,7 @@ from ood.system.confinement import messages
 class MessageTests(SynchronousTestCase):
     def test_node_that_cannot_start_its_threads_has_met_the_process_limit(self) -> None:
         line = "  #  Assertion failed: (0) == (uv_thread_create(t.get(), start_thread, this))"
-        self.assertTrue(messages.SIGNS.search(line))
-        self.assertEqual([attempt.action for attempt in messages.attempts(line)], [messages.FORK])
+        self.assertTrue(messages.DENIAL_MARKERS.search(line))
+        self.assertEqual(
+            [attempt.action for attempt in messages.failed_attempts(line)], [messages.FORK]
+        )

@@ -10,7 +10,7 @@ import subprocess
 
 import psutil
 
-from ood.net.connect import accepts
+from ood.net.connect import is_listening
 from tests.confinement.support import ConfinedTestCase
 from tests.support.http import get
 from tests.support.ood import wait_until
@@ -52,7 +52,7 @@ class PortTests(ConfinedTestCase):
         other.set("nodeArgs", f"--inspect=127.0.0.1:{debugger}")
         self.service.ood("restart", other.name)
         other.set("nodeArgs", "--no-warnings")
-        self.assertEqual((site.tries("connect", debugger), accepts(debugger)), (REFUSED, True))
+        self.assertEqual((site.tries("connect", debugger), is_listening(debugger)), (REFUSED, True))
 
     def test_site_gains_no_port_of_a_neighbour_by_listening_on_it(self) -> None:
         upstream, port, own = free_ports(3)
@@ -63,13 +63,13 @@ class PortTests(ConfinedTestCase):
         site, other = self.deployed(), self.deployed(handoff="never")
         worker_port = int(other.tries("env", "PORT"))
         other.tries("close")
-        wait_until(lambda: not accepts(worker_port), "the neighbour's program doesn't listen")
+        wait_until(lambda: not is_listening(worker_port), "the neighbour's program doesn't listen")
 
         for wanted in (upstream, worker_port, own):
             site.tries("listen", wanted)
         wait_until(lambda: site.tries("connect", own) == "done", "its own port is open")
         reached = site.tries("connect", upstream, "127.0.0.2")
-        self.assertEqual((reached, accepts(worker_port)), (REFUSED, False))
+        self.assertEqual((reached, is_listening(worker_port)), (REFUSED, False))
 
     def test_upstream_of_a_part_is_closed_by_the_guards_of_its_site(self) -> None:
         upstream, port = free_ports(2)

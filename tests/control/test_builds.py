@@ -8,9 +8,9 @@ from pathlib import Path
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.records.builds import BUILDS_KEPT, Builds
+from ood.control.records.builds import BUILDS_KEPT, BuildRecorder
 from ood.errors import Choice, NotFoundError, QuestionError, WorkerError
-from ood.model.deployment.release import Order, Step
+from ood.model.deployment.release import DeployOrder, Step
 from ood.model.status import AppStatus
 
 RELEASE = "20260102-030400-0000"
@@ -22,7 +22,7 @@ class BuildsTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.apps: set[str] = set()
         self.place = Path(self.mktemp())
-        self.builds = Builds(self.place, self.apps.__contains__)
+        self.builds = BuildRecorder(self.place, self.apps.__contains__)
         self.told: list[Step] = []
 
     def begin(self, app: str = "shop", *lines: str) -> tuple[Deferred[AppStatus], Deferred[None]]:
@@ -38,7 +38,7 @@ class BuildsTests(SynchronousTestCase):
                 name=app, state="stopped", running=False, wanted=1, port=1, user="", release=RELEASE
             )
 
-        order = Order(source="https://ann:secret@git.example/shop.git", ref="main")
+        order = DeployOrder(source="https://ann:secret@git.example/shop.git", ref="main")
         return self.builds.record(app, order, self.told.append, work), gate
 
     def test_late_follower_gets_the_output_from_the_start(self) -> None:
@@ -55,7 +55,7 @@ class BuildsTests(SynchronousTestCase):
         *_, last, end = heard
         self.assertEqual((json.loads(last)["state"], end), ("succeeded", b""))
         self.assertEqual(self.builds.present(), [])
-        again = Builds(self.place, self.apps.__contains__)
+        again = BuildRecorder(self.place, self.apps.__contains__)
         *_, last = again.follow("shop", build.name, heard.append).splitlines()
         self.assertEqual(json.loads(last)["release"], RELEASE)
 
@@ -85,7 +85,7 @@ class BuildsTests(SynchronousTestCase):
 
     def test_build_interrupted_by_a_kill_is_reported_as_failed(self) -> None:
         self.begin()
-        (build,) = Builds(self.place, self.apps.__contains__).listed("shop")
+        (build,) = BuildRecorder(self.place, self.apps.__contains__).listed("shop")
         self.assertEqual((build.state, build.reason), ("failed", "ood exited during the build"))
 
     def test_oldest_builds_are_pruned(self) -> None:

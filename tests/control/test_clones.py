@@ -9,9 +9,9 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.clones.rewriting import NOWHERE, Rewriter, database_variables
-from ood.control.clones.settings import Blueprint
-from ood.control.settings.provenance import on_release
+from ood.control.clones.rewriting import NOWHERE, AddressRewriter, rewrite_database_variables
+from ood.control.clones.settings import CloneBlueprint
+from ood.control.settings.provenance import configure_for_release
 from ood.model.access.grants import NO_GRANT
 from ood.model.deployment.clones import CloneOrder
 from ood.model.deployment.release import Release
@@ -20,13 +20,13 @@ from ood.model.http.passwords import make_hash
 from ood.model.logins import Login
 from ood.model.schema import APP_KEYS, check_app
 from ood.model.settings.cloning import CHANGED, COPIED, DROPPED, REWRITTEN
-from ood.system.redaction import blank_env_file, edit_text, redacted
+from ood.system.redaction import blank_env_file, edit_text, redact_passwords
 
 PASSWORD, GENERATED = "0123456789abcdef", "ab" * 32
 LOGIN = Login(
     engine="postgres", host="127.0.0.1", port=5432, database="shop", user="shop", password=PASSWORD
 )
-ADDRESSES = Rewriter(
+ADDRESSES = AddressRewriter(
     hosts={"shop.example": "staging.example"},
     ports={"3001": "3002"},
     paths={"/apps/shop": "/apps/staging"},
@@ -38,17 +38,17 @@ HASH = make_hash(b"secret", bytes(16))
 def cloned(values: dict[str, Any], release: dict[str, Any] | None = None, **order: Any) -> App:
     record = Release(name="20260101-000000-abcd", time="", source="", **release or {})
     app = check_app("shop", {"source": "/src", "port": 3001, **values})
-    blueprint = Blueprint(
+    blueprint = CloneBlueprint(
         original="shop",
-        app=on_release("shop", app, record)[0],
+        app=configure_for_release("shop", app, record)[0],
         order=CloneOrder(name="staging", **order),
         names={"shop": "staging", "shop-api": "staging-api"},
         addresses=ADDRESSES,
         from_files={},
         logins=[LOGIN],
-        visitors={"staging": HASH},
+        password_hashes={"staging": HASH},
     )
-    return on_release("staging", blueprint.settings(), blueprint.release(record))[0]
+    return configure_for_release("staging", blueprint.settings(), blueprint.release(record))[0]
 
 
 class SettingsTests(SynchronousTestCase):
@@ -79,7 +79,7 @@ class SettingsTests(SynchronousTestCase):
         }
         for clone in (cloned(values), cloned({}, {"config": values, "config_file": "ood.json"})):
             self.assertEqual(clone.hosts("staging"), ("staging.localhost",))
-            self.assertEqual(([*clone.redirects], clone.guards_paths), (["/old"], False))
+            self.assertEqual(([*clone.redirects], clone.restricts_paths), (["/old"], False))
             self.assertEqual([*clone.basic_auth], ["boss", "staging"])
 
     def test_links_lead_only_to_its_own_parts_and_files(self) -> None:
@@ -123,9 +123,9 @@ class RewritingTests(SynchronousTestCase):
             "--port=3001": "--port=3002",
             "file:/apps/shop/data/db": "file:/apps/staging/data/db",
         }.items():
-            self.assertEqual(ADDRESSES.text(old), new)
+            self.assertEqual(ADDRESSES.rewrite_text(old), new)
         for text in ("info@shop.example", "cdn.shop.example", "/apps/shop2", "13001", "30011"):
-            self.assertEqual(ADDRESSES.text(text), text)
+            self.assertEqual(ADDRESSES.rewrite_text(text), text)
 
     def test_spelled_out_logins_lead_to_the_copy_or_nowhere(self) -> None:
         cases = {
@@ -141,11 +141,11 @@ class RewritingTests(SynchronousTestCase):
         }
         env = {"SMTP_USER": "shop"} | {name: old for name, (old, _) in cases.items()}
         expected = {name: new for name, (_, new) in cases.items()}
-        self.assertEqual(database_variables(env, [LOGIN]), expected)
+        self.assertEqual(rewrite_database_variables(env, [LOGIN]), expected)
 
     def test_short_password_is_overwritten_only_where_it_is_one(self) -> None:
         text = b"pg://pg:%b@db {password: env.PW || '%b', client: 'pg'}"
-        self.assertEqual(redacted(text % (b"pg", b"pg"), ["pg", ""]), text % (b"xx", b"xx"))
+        self.assertEqual(redact_passwords(text % (b"pg", b"pg"), ["pg", ""]), text % (b"xx", b"xx"))
 
     def test_linked_env_file_is_blanked_without_touching_files_outside(self) -> None:
         (top := Path(self.mktemp())).mkdir()
@@ -161,6 +161,6 @@ class RewritingTests(SynchronousTestCase):
         original.write_text(PASSWORD)
         os.utime(original, (1, 1))
         os.link(original, copy)
-        edit_text(copy, partial(redacted, passwords=[PASSWORD]))
+        edit_text(copy, partial(redact_passwords, passwords=[PASSWORD]))
         self.assertEqual((original.read_text(), copy.read_text()), (PASSWORD, "x" * 16))
         self.assertEqual(copy.stat().st_mtime, 1)

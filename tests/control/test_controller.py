@@ -22,7 +22,7 @@ from ood.errors import (
 )
 from ood.events import EventBus
 from ood.interfaces import IApps, IController, IReleases
-from ood.model.deployment.release import Order, release_directory
+from ood.model.deployment.release import DeployOrder, release_directory
 from ood.model.document import Settings
 from ood.model.services import Service
 from ood.model.status import AppCertificate
@@ -111,7 +111,7 @@ class Verbs(ControllerCase):
 
         192.0.2.7 is an address reserved for documentation.
         """
-        self.patch(interfaces, "addresses", lambda: iter(("192.0.2.7",)))
+        self.patch(interfaces, "machine_addresses", lambda: iter(("192.0.2.7",)))
         port, _ = Settings().ports(root=os.geteuid() == 0)
         for host in ("127.0.0.1", "192.0.2.7"):
             values = {"type": "proxy", "upstreams": [f"http://{host}:{port}"]}
@@ -428,7 +428,7 @@ class NodeOfARelease(ControllerCase):
     def setUp(self):
         super().setUp()
         self.successResultOf(self.init())
-        self.successResultOf(self.controller.deploy(self.NAME, Order(), lambda _: None))
+        self.successResultOf(self.controller.deploy(self.NAME, DeployOrder(), lambda _: None))
         self.nodes.kept.add("22.1.0")
         self.change(node_choice=NodeChoice(version="22.1.0"))
         self.successResultOf(self.controller.start(self.NAME))
@@ -474,7 +474,7 @@ class Deployments(ControllerCase):
         self.successResultOf(self.controller.start(self.NAME))
 
     def deploy(self, **order):
-        return self.controller.deploy(self.NAME, Order(**order), self.steps.append)
+        return self.controller.deploy(self.NAME, DeployOrder(**order), self.steps.append)
 
     def names(self):
         return [one.name for one in self.controller.releases(self.NAME)]

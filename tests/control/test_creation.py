@@ -9,15 +9,15 @@ from twisted.internet.defer import Deferred, fail
 from ood.control.apps import creation
 from ood.errors import (
     ConflictError,
+    FrontendWithApi,
     InvalidError,
     NotFoundError,
     QuestionError,
     ReleaseError,
-    SiteWithApi,
     WorkerError,
 )
-from ood.model.data.persistent_files import Written
-from ood.model.deployment.release import Order
+from ood.model.data.persistent_files import WrittenPaths
+from ood.model.deployment.release import DeployOrder
 from ood.model.document import App
 from ood.model.http.rules import Route
 from ood.model.status import AppStatus
@@ -46,11 +46,11 @@ class SourceCase(ControllerCase):
         self, source: str | None = SOURCE, ref: str | None = None, **values: Any
     ) -> Deferred[AppStatus]:
         return self.controller.init_from(
-            self.NAME, Order(source=source, ref=ref), values, self.note
+            self.NAME, DeployOrder(source=source, ref=ref), values, self.note
         )
 
     def deploy(self, **order: Any) -> Deferred[AppStatus]:
-        return self.controller.deploy(self.NAME, Order(**order), self.note)
+        return self.controller.deploy(self.NAME, DeployOrder(**order), self.note)
 
 
 class InitTests(SourceCase):
@@ -134,7 +134,7 @@ class PartsTests(SourceCase):
         self.root = True
 
     def bring_both(self) -> Deferred[AppStatus]:
-        site = SiteWithApi("client", "server", ("/api", "/files"), strip=False, port=5000)
+        site = FrontendWithApi("client", "server", ("/api", "/files"), strip=False, port=5000)
         self.releases.failure = QuestionError("Which one?", "directory", (), site)
         return self.bring(env={"A": "1"}, instances=2)
 
@@ -259,7 +259,7 @@ class LaterTests(SourceCase):
 
     def test_written_files_are_shared_and_survive_a_rollback(self) -> None:
         """Files that the app wrote are recorded as shared, and survive a rollback too."""
-        self.data.wrote = Written(("uploads",))
+        self.data.wrote = WrittenPaths(("uploads",))
         self.successResultOf(self.deploy())
         app = self.app(self.NAME)
         self.assertEqual(app.shared, ("uploads",))

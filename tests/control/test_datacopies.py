@@ -6,20 +6,20 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 
 from ood.control.deploying import deployments
-from ood.control.deploying.startup_guard import Starts
+from ood.control.deploying.startup_guard import StartupSnapshotPolicy
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import StartupFacts
 from ood.errors import (
     ConflictError,
+    DataLossRiskError,
     NotFoundError,
     SnapshotFailedError,
-    UnsafeError,
     WorkerError,
 )
-from ood.model.copies import UPDATE, Gap, KeptCopy
-from ood.model.deployment.release import Order, Step
+from ood.model.copies import UPDATE, DataGap, Snapshot
+from ood.model.deployment.release import DeployOrder, Step
 from tests.control.test_controller import ControllerCase
-from tests.support.memory_snapshots import MemoryCopies
+from tests.support.memory_snapshots import MemorySnapshots
 
 SITE, PART = "example.com", "api"
 
@@ -34,35 +34,35 @@ class CopiesTests(ControllerCase):
         self.notes: list[str] = []
 
     def make_controller(self, **options):
-        self.copies = MemoryCopies(self.store)
+        self.copies = MemorySnapshots(self.store)
         facts = Facts(startup=StartupFacts(may_erase=False, may_reshape=False))
         return super().make_controller(
-            sites=self.copies, facts=lambda *_: succeed(facts), **options
+            snapshots=self.copies, facts=lambda *_: succeed(facts), **options
         )
 
     def deploy(self, **order) -> Deferred[object]:
         def told(step: Step) -> None:
             self.notes += filter(None, [step.note])
 
-        return self.controller.deploy("example.com", Order(**order), told)
+        return self.controller.deploy("example.com", DeployOrder(**order), told)
 
-    def listed(self) -> list[KeptCopy]:
+    def listed(self) -> list[Snapshot]:
         return self.successResultOf(self.controller.copies(SITE))
 
     def test_rollback_that_may_drop_columns_needs_a_copy_or_a_confirmation(self) -> None:
-        self.patch(Starts, "may_lose_data", lambda *_: succeed(True))
+        self.patch(StartupSnapshotPolicy, "may_lose_data", lambda *_: succeed(True))
         for _ in range(3):
             self.successResultOf(self.deploy())
         status = self.successResultOf(self.controller.rollback(SITE, None))
         self.assertEqual(self.listed()[0].reason, "the rollback")
         self.assertIn(f"--snapshot {self.listed()[0].name}", status.replaced.notes[-1])
         self.copies.full, release = True, self.app().release
-        self.failureResultOf(self.controller.rollback(SITE, None), UnsafeError)
+        self.failureResultOf(self.controller.rollback(SITE, None), DataLossRiskError)
         self.assertEqual(self.app().release, release)
         self.successResultOf(self.controller.rollback(SITE, None, overwrite=True))
         self.assertNotEqual(self.app().release, release)
 
-    def default(self) -> KeptCopy:
+    def default(self) -> Snapshot:
         (copy,) = (copy for copy in self.listed() if copy.previous)
         return copy
 
@@ -115,27 +115,29 @@ class CopiesTests(ControllerCase):
 
     def test_part_that_needs_a_confirmation_does_not_make_its_site_roll_back_twice(self) -> None:
         self.add_part()
-        self.patch(deployments, "of_same_source", lambda *_: [PART])
-        self.patch(Starts, "may_lose_data", lambda _, name, __: succeed(name == PART))
+        self.patch(deployments, "same_source_components", lambda *_: [PART])
+        self.patch(
+            StartupSnapshotPolicy, "may_lose_data", lambda _, name, __: succeed(name == PART)
+        )
         for _ in range(2):
             self.successResultOf(self.deploy())
         self.copies.full = True
         error = self.failureResultOf(self.controller.rollback(SITE, None), ConflictError).value
-        self.assertNotIsInstance(error, UnsafeError)
+        self.assertNotIsInstance(error, DataLossRiskError)
         self.assertRegex(error.hint, rf"ood rollback {PART} \S+ --overwrite")
 
     def test_undo_touches_no_part_that_the_command_left_alone(self) -> None:
         self.add_part()
         self.successResultOf(self.deploy())
         restore = self.copies.occasion("the restore")
-        self.copies.keep(SITE, restore)
+        self.copies.take(SITE, restore)
         self.successResultOf(self.controller.rollback(SITE, None, restore.name))
         self.assertEqual(self.copies.taken_back, [(SITE, restore.name)])
 
     def test_unlabelled_copy_of_a_part_belongs_to_the_sites_next_one(self) -> None:
         self.add_part()
         for app in (PART, SITE, SITE):
-            self.copies.keep(app, self.copies.occasion("", kind=UPDATE))
+            self.copies.take(app, self.copies.occasion("", kind=UPDATE))
         self.assertEqual([copy.apps for copy in self.listed()], [(SITE,), (SITE, PART)])
 
     def test_full_disk_stops_the_copy_but_not_the_update(self) -> None:
@@ -163,7 +165,7 @@ class CopiesTests(ControllerCase):
 
     def test_required_snapshot_that_lacks_a_dump_stops_only_a_migration(self) -> None:
         self.configure(snapshotRequired=True)
-        self.copies.gaps = (Gap(app=SITE, text="no dump"),)
+        self.copies.gaps = (DataGap(app=SITE, text="no dump"),)
         self.successResultOf(self.deploy())
         self.releases.migrates = True
         error = self.failureResultOf(self.deploy(), SnapshotFailedError).value
@@ -187,7 +189,7 @@ class CopiesTests(ControllerCase):
         self.assertTrue(self.default().doubtful)
 
     def test_retry_names_the_first_copy_with_a_database_that_was_down(self) -> None:
-        self.releases.migrates, self.copies.gaps = True, (Gap(app=SITE, text="no dump"),)
+        self.releases.migrates, self.copies.gaps = True, (DataGap(app=SITE, text="no dump"),)
         self.fail_to_deploy()
         self.copies.gaps = ()
         self.fail_to_deploy()

@@ -10,13 +10,10 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.clock import stamp, wall_time
-from ood.control.verification.first_start import (
-    SETTLING_SECONDS,
-    FirstStart,
-)
-from ood.control.verification.history import HomePages
-from ood.control.verification.page_files import page_files
+from ood.common.clock import to_rfc3339, wall_time
+from ood.control.verification.first_start import SETTLING_SECONDS, FirstStartCheck
+from ood.control.verification.history import HomePageHistory
+from ood.control.verification.page_files import find_page_assets
 from ood.detect.building.facts import BuildFacts
 from ood.detect.facts import Facts
 from ood.errors import WorkerError
@@ -25,14 +22,14 @@ from ood.model.death import DeathList, DeathReport
 from ood.model.document import App
 from ood.model.status import LogLine
 from ood.procmon.verification.home_page import READY_SECONDS, RETRY_SECONDS
-from ood.procmon.verification.visiting import Answer, Visit
+from ood.procmon.verification.visiting import PageResponse, PageVisit
 from tests.support.visitors import visitors
 
 NAME = "shop.example"
 
 
 def _line(text: str) -> LogLine:
-    return LogLine(time=stamp(wall_time()), instance=0, stream="err", text=text)
+    return LogLine(time=to_rfc3339(wall_time()), instance=0, stream="err", text=text)
 
 
 async def _facts() -> Facts:
@@ -45,8 +42,8 @@ class FirstStartTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.events = EventBus()
-        self.page: Deferred[Answer] = Deferred()
-        self.pages: dict[str, Answer] = {}
+        self.page: Deferred[PageResponse] = Deferred()
+        self.pages: dict[str, PageResponse] = {}
         self.words = ["TypeError: no template"]
         logs: Any = SimpleNamespace(tail=lambda *_: succeed([*map(_line, self.words)]))
         death = DeathReport(
@@ -56,8 +53,8 @@ class FirstStartTests(SynchronousTestCase):
         self.app: Any = SimpleNamespace(
             deaths=lambda: DeathList(deaths=(death,)), status=lambda: status, connect=None
         )
-        visitor, home_pages = visitors(self.clock, self.ask), HomePages(Path(self.mktemp()))
-        self.first = FirstStart(
+        visitor, home_pages = visitors(self.clock, self.ask), HomePageHistory(Path(self.mktemp()))
+        self.first = FirstStartCheck(
             self.clock,
             self.events,
             logs,
@@ -68,12 +65,12 @@ class FirstStartTests(SynchronousTestCase):
         )
 
     def ask(self, address, *_):
-        return Answer(None) if address.secure else self.pages.get(address.path, self.page)
+        return PageResponse(None) if address.secure else self.pages.get(address.path, self.page)
 
     def answer(self, status: int) -> None:
         """Answer the pending page request and prepare for the next."""
         page, self.page = self.page, Deferred()
-        page.callback(Answer(status))
+        page.callback(PageResponse(status))
 
     def watch(self, min_uptime: float = 1.0) -> Deferred[None]:
         placed = App(min_uptime=round(min_uptime * 1000))
@@ -82,7 +79,7 @@ class FirstStartTests(SynchronousTestCase):
     def test_start_succeeds_once_the_app_responds_and_stays_up(self) -> None:
         """The start succeeds once the app has responded and stayed up for minUptime."""
         watched = self.watch()
-        self.page.callback(Answer(404))
+        self.page.callback(PageResponse(404))
         self.assertNoResult(watched)
         self.clock.advance(1)
         self.successResultOf(watched)
@@ -91,26 +88,26 @@ class FirstStartTests(SynchronousTestCase):
     def test_angular_that_distrusts_the_proxy_is_reported(self) -> None:
         self.words = ['Received "x-forwarded-for" header but "trustProxyHeaders" was not set up']
         found = Deferred.fromCoroutine(
-            self.first.warnings(NAME, self.app, App(), Visit((Answer(200),)), _facts)
+            self.first.warnings(NAME, self.app, App(), PageVisit((PageResponse(200),)), _facts)
         )
         self.assertIn("lack their rendered text", self.successResultOf(found)[0])
 
     def test_missing_home_page_is_reported_with_the_front_end_of_the_facts(self) -> None:
         found = Deferred.fromCoroutine(
-            self.first.warnings(NAME, self.app, App(), Visit((Answer(404),)), _facts)
+            self.first.warnings(NAME, self.app, App(), PageVisit((PageResponse(404),)), _facts)
         )
         self.assertIn("a front end in client", self.successResultOf(found)[0])
 
     def test_missing_style_sheet_is_reported_behind_a_redirect(self) -> None:
         html = '<link rel="icon" href="/a.ico"><link href="out.css" rel="stylesheet">'
-        page = Answer(200, body=html, is_html=True)
+        page = PageResponse(200, body=html, is_html=True)
         self.pages = {
-            "/": Answer(302, "/posts/all"),
+            "/": PageResponse(302, "/posts/all"),
             "/posts/all": page,
-            "/posts/out.css": Answer(404),
+            "/posts/out.css": PageResponse(404),
         }
         found = Deferred.fromCoroutine(
-            self.first.warnings(NAME, self.app, App(), Visit((page,)), _facts)
+            self.first.warnings(NAME, self.app, App(), PageVisit((page,)), _facts)
         )
         self.assertIn("loads /posts/out.css, which", self.successResultOf(found)[0])
 
@@ -185,4 +182,4 @@ class ScriptTests(SynchronousTestCase):
             ('<script src="//cdn.example/a.js"><script src="https://cdn.example/a.js">', []),
             ('<!-- <script src="old.js"> --><script data-src="lazy.js"><script src="\x1b[">', []),
         ):
-            self.assertEqual(page_files(html, "/"), wanted, html)
+            self.assertEqual(find_page_assets(html, "/"), wanted, html)

@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.settings.provenance import with_release
-from ood.data.inventory import variables
+from ood.data.inventory import read_app_variables
 from ood.model.access.grants import with_grant
 from ood.model.deployment.release import Release
 from ood.model.document import App
@@ -41,5 +41,5 @@ class GrantedAppTests(SynchronousTestCase):
         with TemporaryDirectory() as top:
             Path(top, "other.env").write_text("KEY=secret")
             app = App(cwd=f"{top}/shop", node_args=(f"--env-file={top}/other.env",))
-            self.assertIn("KEY", variables(Path(top), NAME, app))
-            self.assertNotIn("KEY", variables(Path(top), NAME, with_grant(NAME, app, "1")))
+            self.assertIn("KEY", read_app_variables(Path(top), NAME, app))
+            self.assertNotIn("KEY", read_app_variables(Path(top), NAME, with_grant(NAME, app, "1")))

@@ -9,17 +9,17 @@ from types import SimpleNamespace
 from twisted.internet.defer import CancelledError
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.records.interruptions import Interruptions
+from ood.control.records.interruptions import InterruptedDeployments
 from ood.errors import OodError, ReleaseError
-from ood.model.copies import FAILED, UPDATE, KeptCopy
-from ood.model.deployment.release import Order
+from ood.model.copies import FAILED, UPDATE, Snapshot
+from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Document
 
 OLD, OLDER, NEW = "20200102-000000-0000", "20200101-000000-0000", "29990101-000000-0000"
 
 
-def kept(name: str, kind: str) -> KeptCopy:
-    return KeptCopy(name=name, time="2999-01-01T00:00:00.000Z", release=OLD, size=0, kind=kind)
+def kept(name: str, kind: str) -> Snapshot:
+    return Snapshot(name=name, time="2999-01-01T00:00:00.000Z", release=OLD, size=0, kind=kind)
 
 
 class InterruptionTests(SynchronousTestCase):
@@ -29,26 +29,26 @@ class InterruptionTests(SynchronousTestCase):
         self.switch_to(OLD)
         self.source = self.next_run()
 
-    def next_run(self) -> Interruptions:
-        return Interruptions(self.path, self.store, lambda _: self.copies)
+    def next_run(self) -> InterruptedDeployments:
+        return InterruptedDeployments(self.path, self.store, lambda _: self.copies)
 
     def switch_to(self, release: str) -> None:
         self.store.document = Document(apps={"shop": App(release=release, source="/srv/shop")})
 
     def end_with(self, error: Exception, *, migrated: bool = True) -> None:
-        with contextlib.suppress(type(error)), self.source.recording("shop", Order()) as note:
+        with contextlib.suppress(type(error)), self.source.recording("shop", DeployOrder()) as note:
             note(migrated=migrated)
             raise error
 
     def test_columns_that_a_failed_update_has_removed_are_a_problem_after_a_restart(self) -> None:
-        with contextlib.suppress(OodError), self.source.recording("shop", Order()) as note:
+        with contextlib.suppress(OodError), self.source.recording("shop", DeployOrder()) as note:
             note(migrated=True, copied=True, gone="notes.body")
             raise OodError("it failed")
         (trouble,) = self.next_run()()
         self.assertRegex(trouble.cause, "removed notes.body .*ood rollback shop .* first")
 
     def test_cut_at_each_point_says_what_may_have_changed(self) -> None:
-        with self.source.recording("shop", Order(ref="v2")) as note:
+        with self.source.recording("shop", DeployOrder(ref="v2")) as note:
             for values, words in (
                 ({}, "before it changed anything"),
                 ({"started": True}, "while the new release started"),
@@ -72,9 +72,9 @@ class InterruptionTests(SynchronousTestCase):
         self.end_with(ReleaseError("the build failed"))
         self.switch_to(OLDER)
         self.assertEqual(len(self.source()), 1)
-        with self.source.recording("shop", Order(security=True)):
+        with self.source.recording("shop", DeployOrder(security=True)):
             self.switch_to(NEW)
         self.assertEqual(len(self.next_run()()), 1)
-        with self.source.recording("shop", Order()):
+        with self.source.recording("shop", DeployOrder()):
             self.assertEqual(len(self.source()), 1)
         self.assertEqual(self.next_run()(), [])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.apps.statuses import open_tool
+from ood.control.apps.statuses import unprotected_tool_advice
 from ood.model.document import App
 
 
@@ -23,13 +23,13 @@ class OpenToolsTests(SynchronousTestCase):
             {"script": "node_modules/node-red/red.js"},
         ):
             tool = replace(app, **changes)
-            (advice,) = open_tool("flows", tool)
+            (advice,) = unprotected_tool_advice("flows", tool)
             self.assertIn("ood password flows", advice.text)
             for safe in ({"basic_auth": {"ann": "x"}}, {"allow": ("10.0.0.0/8",)}):
-                self.assertEqual(open_tool("flows", replace(tool, **safe)), ())
-            self.assertEqual(open_tool("flows", replace(tool, running=False)), ())
+                self.assertEqual(unprotected_tool_advice("flows", replace(tool, **safe)), ())
+            self.assertEqual(unprotected_tool_advice("flows", replace(tool, running=False)), ())
 
     def test_name_that_merely_resembles_a_tool_gets_no_warning(self) -> None:
         for source in (None, "npm:node-red-contrib-x", "/srv/my-node-red-site", "npm:express"):
             app = App(cwd="/srv", port=3001, running=True, source=source, script="server.js")
-            self.assertEqual(open_tool("a", app), (), source)
+            self.assertEqual(unprotected_tool_advice("a", app), (), source)

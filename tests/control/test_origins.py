@@ -6,9 +6,9 @@ from typing import Any
 from unittest import TestCase
 
 from ood.control.settings.provenance import (
+    with_persistent_paths,
     with_release,
     with_user_changes,
-    with_written,
     without_release,
     without_unset_variables,
 )
@@ -68,7 +68,7 @@ class OriginsTests(TestCase):
         """Paths that the app wrote stay shared, along with those that a release declares."""
         brought = release({"shared": ["count.txt"]})
         first, _ = with_release("a", self.app, brought)
-        second, overruled = with_release("a", with_written(first, ["uploads"]), brought)
+        second, overruled = with_release("a", with_persistent_paths(first, ["uploads"]), brought)
         self.assertEqual((second.shared, overruled), (("count.txt", "uploads"), ()))
         third, _ = with_release("a", second, release({"shared": ["data.db"]}))
         self.assertEqual(third.shared, ("count.txt", "uploads", "data.db"))

@@ -4,15 +4,26 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.deploying.progress import DeploymentProgress, PlanReport
+from ood.control.deploying.progress import DeploymentProgress, PlanReporter
 from ood.deploy.planning.recorded import recorded_plan
 from ood.errors import InvalidError
-from ood.model.deployment.release import Order, Release
-from ood.model.plan import BUILD, DECLARED, START, Entry, Plan, PlanChanges, Suggestion, merged
+from ood.model.deployment.release import DeployOrder, Release
+from ood.model.plan import (
+    BUILD,
+    DECLARED,
+    START,
+    Plan,
+    PlanChanges,
+    PlanEntry,
+    Suggestion,
+    merge_plans,
+)
 from tests.control.test_creation import SOURCE, SourceCase
 
-BUILDS = Entry(kind=BUILD, value="tsc", basis=DECLARED, evidence="a:1", setting="buildCommand")
-STARTS = Entry(kind=START, value="node a", basis=DECLARED, evidence="a:2", setting="startCommand")
+BUILDS = PlanEntry(kind=BUILD, value="tsc", basis=DECLARED, evidence="a:1", setting="buildCommand")
+STARTS = PlanEntry(
+    kind=START, value="node a", basis=DECLARED, evidence="a:2", setting="startCommand"
+)
 
 
 class StageTests(SourceCase):
@@ -30,7 +41,7 @@ class StageTests(SourceCase):
 
     def preview(self, **values):
         before = self.store.document, self.releases.listed(self.NAME, None)
-        plans = self.controller.preview(self.NAME, Order(source=SOURCE), values, self.note)
+        plans = self.controller.preview(self.NAME, DeployOrder(source=SOURCE), values, self.note)
         self.assertEqual([*self.successResultOf(plans)], [self.NAME])
         self.assertEqual((self.store.document, self.releases.listed(self.NAME, None)), before)
 
@@ -47,9 +58,9 @@ class StageTests(SourceCase):
 class ReportTests(SynchronousTestCase):
     def reported(self, known, intended, final):
         steps = []
-        report = PlanReport(DeploymentProgress(steps.append, Clock()), known)
-        report.intended(intended)
-        report.carried_out(final)
+        report = PlanReporter(DeploymentProgress(steps.append, Clock()), known)
+        report.report_planned(intended)
+        report.report_final(final)
         return [step.plan for step in steps]
 
     def test_moved_evidence_and_pending_values_are_no_news(self):
@@ -65,7 +76,9 @@ class ReportTests(SynchronousTestCase):
         )
 
     def test_three_suggestions_are_printed_with_warnings_first(self):
-        plan = merged(Plan(suggestions=[Suggestion(text=x, warning=x == "e") for x in "abcde"]))
+        plan = merge_plans(
+            Plan(suggestions=[Suggestion(text=x, warning=x == "e") for x in "abcde"])
+        )
         (shown,) = self.reported(Plan(), plan, plan)
         self.assertEqual(([one.text for one in shown.suggestions], shown.omitted), ([*"eab"], 2))
 

@@ -12,13 +12,13 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.previews.queue import QUEUED_MAX, SWEEP_SECONDS, PreviewQueue
-from ood.control.settings.checks import check_unused
+from ood.control.settings.checks import check_unreferenced
 from ood.errors import ConflictError
 from ood.model.apps.former_names import Rename
 from ood.model.deployment.forges import FAILURE, SUCCESS, status_body, status_url
 from ood.model.deployment.previews import BranchEvent, branch_events, preview_name, previews_of
 from ood.model.deployment.pushes import GITEA, GITHUB, GITLAB, read_push
-from ood.model.deployment.renames import renamed
+from ood.model.deployment.renames import with_app_renamed
 from ood.model.document import App, Document
 from ood.model.values.names import parse_app_name
 from ood.net.httpsclient import escape_url
@@ -75,14 +75,14 @@ class BranchTests(SynchronousTestCase):
     def test_app_is_in_use_while_previews_of_another_are_cloned_from_it(self) -> None:
         shop = replace(SHOP, preview_from="staging")
         document = Document(apps={"shop": shop})
-        error = self.assertRaises(ConflictError, check_unused, document, "staging")
+        error = self.assertRaises(ConflictError, check_unreferenced, document, "staging")
         self.assertIn("ood preview disable shop", error.hint)
-        check_unused(document.with_app("shop", replace(shop, preview_branches=())), "staging")
-        check_unused(Document(apps={"staging": shop}), "staging")
+        check_unreferenced(document.with_app("shop", replace(shop, preview_branches=())), "staging")
+        check_unreferenced(Document(apps={"staging": shop}), "staging")
 
     def test_previews_stay_with_a_renamed_app(self) -> None:
         document = Document(apps={"shop": SHOP, "cart-1": PREVIEW})
-        document = renamed(document, Rename("shop", "store"), redirect=False)
+        document = with_app_renamed(document, Rename("shop", "store"), redirect=False)
         self.assertEqual(previews_of(document, "store"), {"cart": "cart-1"})
 
 

@@ -18,8 +18,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.actionlog import ActionLog
 from ood.control.pushes import BUSY_SECONDS, PushHooks
 from ood.errors import ConflictError, ReleaseError
-from ood.model.deployment.pushes import derived_secret
-from ood.model.deployment.release import Order, PushOrder, Step
+from ood.model.deployment.pushes import derive_push_secret
+from ood.model.deployment.release import DeployOrder, PushOrder, Step
 from ood.model.document import App
 from ood.store.file import FileStore
 from ood.testing.controller import MemoryController
@@ -27,7 +27,7 @@ from ood.testing.controller import MemoryController
 NAME = "shop.example"
 KEY = b"key"
 PUSH = {"ref": "refs/heads/main", "repository": {"default_branch": "main"}}
-SECRET = derived_secret(KEY, NAME)
+SECRET = derive_push_secret(KEY, NAME)
 
 
 def signed(body: bytes, secret: str = SECRET.secret) -> bytes:
@@ -47,12 +47,12 @@ class PushTests(SynchronousTestCase):
         directory.mkdir()
         self.store = FileStore(directory, maybeDeferred)
         self.deployments: list[Deferred[Any]] = []
-        self.orders: list[Order] = []
+        self.orders: list[DeployOrder] = []
         self.remarks: list[str] = []
         self.failure: Exception | None = None
         remark = lambda _, text: self.remarks.append(text)  # noqa: E731
         self.hooks = PushHooks(
-            self.store, self.clock, self.deploy, partial(derived_secret, KEY), remark
+            self.store, self.clock, self.deploy, partial(derive_push_secret, KEY), remark
         )
         self.keep()
 
@@ -60,7 +60,7 @@ class PushTests(SynchronousTestCase):
         app = App(port=3001, source="https://git.example/shop.git", **{"on_push": True, **values})
         self.successResultOf(self.store.update(lambda now: now.with_app(NAME, app)))
 
-    def deploy(self, _: str, order: Order, __: Callable[[Step], None]) -> Deferred[Any]:
+    def deploy(self, _: str, order: DeployOrder, __: Callable[[Step], None]) -> Deferred[Any]:
         self.orders.append(order)
         if self.failure is not None:
             return fail(self.failure)
@@ -160,7 +160,7 @@ class PushTests(SynchronousTestCase):
     def test_history_has_a_line_for_each_push_that_brought_something(self) -> None:
         actions = ActionLog(Path(self.mktemp()))
         self.addCleanup(actions.stopService)
-        secret = partial(derived_secret, KEY)
+        secret = partial(derive_push_secret, KEY)
         self.hooks = PushHooks(
             self.store, self.clock, self.deploy, secret, lambda *_: None, actions=actions
         )

@@ -7,15 +7,15 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.settings.generated_secrets import generated_variables, new_value
-from ood.data.secrets import SiteSecrets
+from ood.control.settings.generated_secrets import generated_variables, new_secret_value
+from ood.data.secrets import AppSecrets
 from ood.model.deployment.build_variables import ACTIONS_KEY
 from ood.model.document import FOUND, App
 
 
 class SecretTests(SynchronousTestCase):
     def test_key_of_next_js_is_renewed_unless_a_user_has_set_it(self) -> None:
-        first, renewed = {ACTIONS_KEY: b64encode(bytes(32)).decode()}, new_value(ACTIONS_KEY)
+        first, renewed = {ACTIONS_KEY: b64encode(bytes(32)).decode()}, new_secret_value(ACTIONS_KEY)
         self.assertEqual(generated_variables(App(env=first)), [])
         generated = App(env=first, origins={f"env.{ACTIONS_KEY}": FOUND})
         for app in (generated, App(env={ACTIONS_KEY: renewed})):
@@ -24,10 +24,10 @@ class SecretTests(SynchronousTestCase):
 
     def test_webhook_keeps_its_address_and_gets_a_lasting_new_secret(self) -> None:
         directory = Path(self.mktemp())
-        files = SiteSecrets(directory, b"key")
-        before, other = files.push("shop"), files.push("blog")
-        files.begin_renewal("shop")
-        files.renew_push("shop")
-        after = SiteSecrets(directory, b"key").push("shop")
-        self.assertEqual((after.address, files.push("blog")), (before.address, other))
+        files = AppSecrets(directory, b"key")
+        before, other = files.webhook_secret("shop"), files.webhook_secret("blog")
+        files.begin_rotation("shop")
+        files.rotate_webhook_secret("shop")
+        after = AppSecrets(directory, b"key").webhook_secret("shop")
+        self.assertEqual((after.address, files.webhook_secret("blog")), (before.address, other))
         self.assertNotEqual(after.secret, before.secret)

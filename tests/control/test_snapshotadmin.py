@@ -23,7 +23,7 @@ class ManualSnapshotTests(ControllerCase):
         self.machine.make("shop")
         self.machine.make("api", port=3002, part_of="shop")
         self.store = self.machine.store
-        self.controller = self.make_controller(sites=self.machine.sites)
+        self.controller = self.make_controller(snapshots=self.machine.sites)
         self.snapshots = self.controller.snapshots
 
     def names(self) -> list[str]:

@@ -13,7 +13,7 @@ from twisted.trial.unittest import TestCase
 
 from ood.common.background import deferred
 from ood.common.clock import MonotonicClock
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 from ood.control.housekeeping.storage import FRESH_SECONDS, WAIT_SECONDS, StorageReports
 from ood.model.data.backups import BackupStatus
 from ood.model.data.storage import AppStorage
@@ -37,7 +37,7 @@ class StorageTests(TestCase):
         machine.make()
         self.clock, self.locked = Clock(), set()
         self.reports = StorageReports(
-            Home(machine.home),
+            StateDirectory(machine.home),
             make_dependencies(home, machine.store, clock=self.clock),
             Runner(reactor, MonotonicClock(reactor)),
             is_locked=self.locked.__contains__,

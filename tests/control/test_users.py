@@ -5,7 +5,7 @@ import os
 from ood.common.userfiles import directory_owner
 from ood.control.startup import start_with_document
 from ood.errors import InvalidError
-from ood.store.file import WorkingDocument
+from ood.store.file import LastGoodDocument
 from tests.control.test_controller import ControllerCase
 
 
@@ -61,7 +61,7 @@ class UserTests(ControllerCase):
         self.assertEqual(self.start(text), [self.owner, "ood-b"])
         (self.directory / "api-token").touch()
         self.assertEqual(self.start(text), [None, None])
-        working = WorkingDocument(self.directory)
+        working = LastGoodDocument(self.directory)
         working.path.parent.mkdir()
         working.path.write_text(f'{{"apps": {{"b.example": {apps[1]}}}}}')
         self.assertEqual(self.start(text), [self.owner, None])

@@ -10,9 +10,9 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from ood.data.clients import Clients
+from ood.data.clients import ClientRunner
 from ood.data.engines.postgres import PostgresEngine
-from ood.data.engines.postgres_server import Superuser
+from ood.data.engines.postgres_server import SuperuserSession
 from ood.errors import OodError
 from ood.model.logins import Login
 from tests.support.databases import NO_POSTGRES, CopiedPostgres, managed, psql
@@ -24,9 +24,9 @@ class PostgresCase(TestCase):
 
     async def setUp(self) -> None:  # type: ignore[override]
         self.server = managed(self, CopiedPostgres)
-        self.engine = PostgresEngine(Clients(reactor), self.server)
+        self.engine = PostgresEngine(ClientRunner(reactor), self.server)
         self.shop = await self.site("shop")
-        self.superuser = Superuser(Clients(reactor), self.server, self.shop.port)
+        self.superuser = SuperuserSession(ClientRunner(reactor), self.server, self.shop.port)
 
     async def site(self, name: str) -> Login:
         login = await self.engine.login(name)

@@ -15,22 +15,22 @@ from twisted.internet.defer import maybeDeferred, succeed
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
-from ood.control.settings.provenance import on_release
+from ood.control.settings.provenance import configure_for_release
 from ood.data.clients import IEmptyingEngine
-from ood.data.contents.checking import DamagedError
-from ood.data.contents.sitedata import SiteData
-from ood.data.secrets import SiteSecrets
+from ood.data.contents.checking import DamagedSavedAppError
+from ood.data.contents.sitedata import AppArchives
+from ood.data.secrets import AppSecrets
 from ood.deploy.releases.files import ReleaseFiles
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import StartupFacts
 from ood.errors import UnavailableError
-from ood.interfaces import ICertificateCopies
+from ood.interfaces import ICertificateExports
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IRetainingEngine
 from ood.model.deployment.release import Release
 from ood.model.document import App, Document
 from ood.model.logins import Login
 from ood.store.file import FileStore
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.testing.monitor import MemoryMonitor
 from ood.testing.nodes import MemoryNodeVersions
 from ood.testing.releases import MemoryReleases
@@ -139,7 +139,7 @@ class StagingLineEngine(LineEngine):
 
     async def compare(self, login: Login, directory: Path) -> None:
         if (self.directory / login.database).read_text() != (directory / "dump").read_text():
-            raise DamagedError("the lines differ")
+            raise DamagedSavedAppError("the lines differ")
 
 
 @implementer(IDatabases)
@@ -201,18 +201,18 @@ class LineDatabases:
         """Do nothing: the files themselves are the record."""
 
 
-@implementer(ICertificateCopies)
+@implementer(ICertificateExports)
 class Certificates:
     """:ivar kept: this machine's certificates."""
 
     def __init__(self) -> None:
         self.kept: dict[str, bytes] = {}
 
-    def copies(self, names: Iterable[str]) -> Mapping[str, bytes]:
+    def export(self, names: Iterable[str]) -> Mapping[str, bytes]:
         return {name: self.kept[name] for name in names if name in self.kept}
 
-    async def restore(self, copied: Mapping[str, bytes]) -> None:
-        self.kept |= copied
+    async def restore(self, exported: Mapping[str, bytes]) -> None:
+        self.kept |= exported
 
 
 class Machine:
@@ -234,10 +234,10 @@ class Machine:
         self.in_thread = maybeDeferred
         self.store.subscribe(self.monitor.converge)
         self.monitor.converge(self.store.document)
-        self.secrets = SiteSecrets(home / "keys", os.fsencode(home))
+        self.secrets = AppSecrets(home / "keys", os.fsencode(home))
         self.alerts: list[str] = []
         self.facts = Facts(startup=StartupFacts(may_erase=False))
-        self.sites = SiteData(
+        self.sites = AppArchives(
             home / "copies",
             self.apps,
             self.store,
@@ -249,7 +249,7 @@ class Machine:
             certificates=self.certificates,
             secrets=self.secrets,
             alert=lambda _, text: self.alerts.append(text),
-            merged=lambda name, app, release: on_release(name, app, release)[0],
+            merged=lambda name, app, release: configure_for_release(name, app, release)[0],
             workers=lambda _: (),
             nodes=MemoryNodeVersions(),
             adopted=lambda app, _: app,
@@ -265,7 +265,7 @@ class Machine:
         """Add a running site whose files and rows contain its release name."""
         app = App(port=3001, source="/srv/shop", release=release, user=USER, running=True)
         app = msgspec.structs.replace(app, **values)
-        files, account = ReleaseFiles(self.apps), find(USER, None)
+        files, account = ReleaseFiles(self.apps), find_account(USER, None)
         if release is not None:
             directory = files.make(name, release, account)
             files.write(name, Release(name=release, time="", source="/srv/shop"))

@@ -66,16 +66,16 @@ class DataTests(AppDataCase):
         (first / "uploads/a.png").write_text("a")
         (first / "db.json").write_text("written by the app")
         wrote = await self.keeper.written("shop", self.app)
-        self.assertEqual(wrote.shared, ("db.json", "uploads"))
+        self.assertEqual(wrote.persistent, ("db.json", "uploads"))
 
         second = self.release(self.next, "server.js", "db.json", "public/logo.png")
-        wanted = msgspec.structs.replace(self.next, shared=wrote.shared)
+        wanted = msgspec.structs.replace(self.next, shared=wrote.persistent)
         await self.keeper.share("shop", wanted, self.app)
         self.assertEqual((second / "db.json").read_text(), "written by the app")
         (first / "uploads/b.png").write_text("b")
         self.assertEqual(sorted(os.listdir(second / "uploads")), ["a.png", "b.png"])
         self.assertEqual(os.readlink(second / "uploads"), "../../data/uploads")
-        self.assertEqual((await self.keeper.written("shop", wanted)).shared, ("db.json",))
+        self.assertEqual((await self.keeper.written("shop", wanted)).persistent, ("db.json",))
 
     @run
     async def test_beside_its_directory(self) -> None:
@@ -93,7 +93,7 @@ class DataTests(AppDataCase):
             self.assertEqual((first / "var/pads.db").read_text(), str(number))
             self.assertFalse((release / "package.json").is_symlink())
             app = new
-        self.assertEqual((await self.keeper.written("shop", app)).shared, ())
+        self.assertEqual((await self.keeper.written("shop", app)).persistent, ())
 
     @run
     async def test_alone_beside_its_directory(self) -> None:
@@ -111,7 +111,7 @@ class DataTests(AppDataCase):
     async def test_first_is_missing(self) -> None:
         """Sharing works on a machine that never had the previous release."""
         second = self.release(self.next, "server.js")
-        self.assertEqual((await self.keeper.written("shop", self.app)).shared, ())
+        self.assertEqual((await self.keeper.written("shop", self.app)).persistent, ())
         wanted = msgspec.structs.replace(self.next, shared=("uploads",))
         await self.keeper.share("shop", wanted, self.app)
         self.assertEqual(os.listdir(second / "uploads"), [])
@@ -140,9 +140,9 @@ class DataTests(AppDataCase):
         old.execute("pragma journal_mode = wal")
         old.execute("create table t (x)")
         wrote = await self.keeper.written("shop", self.app)
-        self.assertEqual(wrote.shared, ("site.db",))
+        self.assertEqual(wrote.persistent, ("site.db",))
         second = self.release(self.next, "server.js")
-        wanted = msgspec.structs.replace(self.next, shared=wrote.shared)
+        wanted = msgspec.structs.replace(self.next, shared=wrote.persistent)
         await self.keeper.share("shop", wanted, self.app)
         new = sqlite3.connect(second / "site.db", isolation_level=None)
         self.addCleanup(new.close)
@@ -222,7 +222,7 @@ class DataTests(AppDataCase):
         names = ("api/men\udcfc.pdf", "api/two\nlines/a.png", "K\udcf6ln.db")
         self.release(app, *names)
         wrote = await self.keeper.written("shop", app)
-        self.assertEqual(wrote.shared, ())
+        self.assertEqual(wrote.persistent, ())
         new = msgspec.structs.replace(app, release=self.next.release)
         second = self.release(new, "api/server.js")
         await self.keeper.share("shop", new, app)

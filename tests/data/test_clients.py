@@ -8,7 +8,7 @@ from twisted.internet.process import reapProcessHandlers
 from twisted.internet.task import Clock, deferLater
 from twisted.trial.unittest import TestCase
 
-from ood.data.clients import QUERY_SECONDS, STALLED_SECONDS, Clients, DatabaseError
+from ood.data.clients import QUERY_SECONDS, STALLED_SECONDS, ClientRunner, DatabaseError
 from ood.model.logins import ClientProgram
 
 
@@ -17,7 +17,7 @@ class TimeoutTests(TestCase):
 
     def setUp(self):
         self.clock = Clock()
-        self.clients = Clients(reactor, self.clock)
+        self.clients = ClientRunner(reactor, self.clock)
         self.others = {*reapProcessHandlers}
 
     async def tearDown(self):

@@ -12,43 +12,43 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.data.contents.copying import UnreadableError
+from ood.data.contents.copying import UnreadableFilesError
 from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.recovery import RETRY_SECONDS
-from ood.data.core.snapshot_retention import KEPT, before_last_update, retained
-from ood.errors import ConflictError, UnavailableError, UnsafeError
-from ood.model.copies import FAILED, MANUAL, REPLACED, UNSTARTED, UPDATE, Gap, KeptCopy
+from ood.data.core.snapshot_retention import KEPT, default_rollback_snapshot, snapshots_to_keep
+from ood.errors import ConflictError, DataLossRiskError, UnavailableError
+from ood.model.copies import FAILED, MANUAL, REPLACED, UNSTARTED, UPDATE, DataGap, Snapshot
 from ood.model.logins import Login
 from tests.data.support import NEW, OLD, Machine
 from tests.data.test_sitedata import SiteDataCase
 
 
-def history(*kinds: str) -> list[KeptCopy]:
+def history(*kinds: str) -> list[Snapshot]:
     """Make a copy of each kind in turn, pruning after each; return what is left, newest first."""
-    copies: list[KeptCopy] = []
+    copies: list[Snapshot] = []
     for number, kind in enumerate(kinds):
         copies.insert(
-            0, KeptCopy(name=str(number), time="2026-01-02", release="", size=1, kind=kind)
+            0, Snapshot(name=str(number), time="2026-01-02", release="", size=1, kind=kind)
         )
-        copies = [copy for copy in copies if copy.name in retained(copies)]
+        copies = [copy for copy in copies if copy.name in snapshots_to_keep(copies)]
     return copies
 
 
 class RetentionTests(SynchronousTestCase):
     def test_retries_never_push_out_the_copy_from_before_the_first_failure(self) -> None:
         copies = history(UPDATE, FAILED, *[FAILED, UNSTARTED] * 20)
-        self.assertEqual(before_last_update(copies).name, "1")
-        self.assertIn("0", retained(copies))
-        self.assertIn("1", retained(copies, disk_is_full=True))
+        self.assertEqual(default_rollback_snapshot(copies).name, "1")
+        self.assertIn("0", snapshots_to_keep(copies))
+        self.assertIn("1", snapshots_to_keep(copies, disk_is_full=True))
         self.assertLessEqual(len(copies), sum(KEPT.values()))
 
     def test_retries_never_push_out_the_first_copy_that_has_what_earlier_ones_lack(self) -> None:
-        gap = Gap(app="shop", text="no dump")
+        gap = DataGap(app="shop", text="no dump")
         copies = [
-            KeptCopy(name=str(number), time="", release="", size=1, kind=FAILED, gaps=(gap,) * gaps)
+            Snapshot(name=str(number), time="", release="", size=1, kind=FAILED, gaps=(gap,) * gaps)
             for number, gaps in enumerate((2, 2, 1, 0, 0, 0))
         ]
-        self.assertEqual(retained(copies[::-1], disk_is_full=True), {"0", "2", "3", "5"})
+        self.assertEqual(snapshots_to_keep(copies[::-1], disk_is_full=True), {"0", "2", "3", "5"})
 
     def test_undos_never_push_out_the_data_from_before_the_first_restore(self) -> None:
         names = {copy.name for copy in history(UPDATE, *[REPLACED] * 40)}
@@ -56,11 +56,11 @@ class RetentionTests(SynchronousTestCase):
         self.assertEqual(len(names), KEPT[REPLACED] + 2)
 
     def test_updates_never_push_out_replaced_data(self) -> None:
-        self.assertIn("0", retained(history(REPLACED, *[UPDATE] * 20), disk_is_full=True))
+        self.assertIn("0", snapshots_to_keep(history(REPLACED, *[UPDATE] * 20), disk_is_full=True))
 
     def test_command_on_other_data_does_not_end_a_series_of_failures(self) -> None:
-        def copy(name: str, kind: str, *apps: str, partial: bool = False) -> KeptCopy:
-            return KeptCopy(
+        def copy(name: str, kind: str, *apps: str, partial: bool = False) -> Snapshot:
+            return Snapshot(
                 name=name, time="", release="", size=1, kind=kind, apps=apps, partial=partial
             )
 
@@ -70,29 +70,33 @@ class RetentionTests(SynchronousTestCase):
             copy("update", UPDATE, "api"),
         ):
             retry, good = copy("retry", FAILED, "shop", "api"), copy("good", FAILED, "shop", "api")
-            self.assertIs(before_last_update([retry, between, good]), good)
+            self.assertIs(default_rollback_snapshot([retry, between, good]), good)
 
     def test_retries_after_an_undo_never_push_out_the_copy_from_before_the_damage(self) -> None:
         copies = history(FAILED, REPLACED, REPLACED, *[FAILED] * 20)
-        self.assertLessEqual({"0", "3"}, retained(copies, disk_is_full=True))
+        self.assertLessEqual({"0", "3"}, snapshots_to_keep(copies, disk_is_full=True))
 
     def test_manual_snapshot_stays_and_is_never_the_default_of_a_rollback(self) -> None:
-        self.assertIn("0", retained(history(MANUAL, *[UPDATE] * 9), disk_is_full=True))
-        self.assertIsNone(before_last_update(history(MANUAL)))
-        self.assertEqual(before_last_update(history(FAILED, MANUAL, FAILED)).name, "0")
+        self.assertIn("0", snapshots_to_keep(history(MANUAL, *[UPDATE] * 9), disk_is_full=True))
+        self.assertIsNone(default_rollback_snapshot(history(MANUAL)))
+        self.assertEqual(default_rollback_snapshot(history(FAILED, MANUAL, FAILED)).name, "0")
 
     def test_incomplete_snapshot_never_pushes_out_the_last_whole_one(self) -> None:
         newest, *older = history(UPDATE, UPDATE, UPDATE)
-        for flaw in ({"in_progress": True}, {"failures": (Gap(app="shop", text="no dump"),)}):
-            self.assertEqual(retained([replace(newest, **flaw), *older], updates=1), {"1", "2"})
+        for flaw in ({"in_progress": True}, {"failures": (DataGap(app="shop", text="no dump"),)}):
+            self.assertEqual(
+                snapshots_to_keep([replace(newest, **flaw), *older], updates=1), {"1", "2"}
+            )
 
     def test_snapshot_from_before_a_loss_does_not_give_way(self) -> None:
         *newer, oldest = history(UPDATE, UPDATE, UPDATE)
         copies = [*newer, replace(oldest, has_losses=True)]
-        self.assertEqual(retained(copies, updates=1, disk_is_full=True), {"0", "2"})
+        self.assertEqual(snapshots_to_keep(copies, updates=1, disk_is_full=True), {"0", "2"})
 
     def test_rollback_ends_a_series_of_failures(self) -> None:
-        self.assertEqual(before_last_update(history(FAILED, REPLACED, FAILED, FAILED)).name, "2")
+        self.assertEqual(
+            default_rollback_snapshot(history(FAILED, REPLACED, FAILED, FAILED)).name, "2"
+        )
 
 
 class UndoTests(SiteDataCase):
@@ -105,7 +109,7 @@ class UndoTests(SiteDataCase):
         self.new = self.machine.state()
 
     def undo(self, copy: str) -> Any:
-        return self.done(self.sites.take_back("shop", [("shop", copy)]))
+        return self.done(self.sites.roll_back("shop", [("shop", copy)]))
 
     def test_first_undo_still_brings_todays_data_back_after_many_restores(self) -> None:
         first = self.done(self.sites.load("shop", self.saved))
@@ -119,8 +123,8 @@ class UndoTests(SiteDataCase):
     def test_copy_for_an_update_has_all_but_an_unreadable_file(self) -> None:
         stray = self.machine.apps / "shop/data/stray"
         stray.touch(0o600)
-        self.refused(self.keep(), UnreadableError)
-        copy = self.done(self.sites.keep("shop", self.sites.occasion("the update"), whole=False))
+        self.refused(self.keep(), UnreadableFilesError)
+        copy = self.done(self.sites.take("shop", self.sites.occasion("the update"), whole=False))
         stray.unlink()
         self.machine.make()
         (gap,) = self.undo(copy.name).gaps
@@ -133,7 +137,7 @@ class UndoTests(SiteDataCase):
 
         outage = self.patch(self.engine, "dump", down)
         self.refused(self.keep(), UnavailableError)
-        copy = self.done(self.sites.keep("shop", self.sites.occasion("the update"), whole=False))
+        copy = self.done(self.sites.take("shop", self.sites.occasion("the update"), whole=False))
         outage.restore()
         self.machine.make()
         self.assertIn("couldn't be dumped: it doesn't run", self.undo(copy.name).gaps[0].text)
@@ -141,10 +145,10 @@ class UndoTests(SiteDataCase):
 
     def test_only_the_first_copy_after_an_uncopied_migration_is_doubtful(self) -> None:
         self.done(self.keep())
-        self.sites.doubt_next("shop")
+        self.sites.mark_next_doubtful("shop")
         self.done(self.keep())
         self.done(self.keep())
-        doubts = [copy.doubtful for copy in self.sites.copies("shop")]
+        doubts = [copy.doubtful for copy in self.sites.list_snapshots("shop")]
         self.assertEqual(doubts, [False, True, False])
 
     def test_failed_load_neither_pauses_the_site_nor_leaves_a_copy(self) -> None:
@@ -153,13 +157,13 @@ class UndoTests(SiteDataCase):
         self.engine.broken = True
         self.refused(self.sites.load("shop", self.saved), UnavailableError)
         self.assertTrue(all(document.apps["shop"].running for document in documents))
-        self.assertEqual((self.machine.state(), self.sites.copies("shop")), (self.new, []))
+        self.assertEqual((self.machine.state(), self.sites.list_snapshots("shop")), (self.new, []))
 
     def test_site_stays_as_it_was_if_its_part_cannot_be_restored(self) -> None:
         self.machine.make("api", port=3002, part_of="shop")
         occasion = self.sites.occasion("the update")
         for name in ("shop", "api"):
-            self.done(self.sites.keep(name, occasion))
+            self.done(self.sites.take(name, occasion))
             (self.machine.home / "databases" / name).write_text("today\n")
         today = [self.machine.state(name) for name in ("shop", "api")]
         dump = self.machine.home / "copies/api" / occasion.name / "databases/0/dump"
@@ -167,12 +171,12 @@ class UndoTests(SiteDataCase):
             dump.rename(self.top / "dump"),
             [("shop", occasion.name), ("api", occasion.name)],
         )
-        self.refused(self.sites.take_back("shop", both), UnavailableError)
+        self.refused(self.sites.roll_back("shop", both), UnavailableError)
         self.assertEqual([self.machine.state(name) for name in ("shop", "api")], today)
         hidden.rename(dump)
-        undo = self.done(self.sites.take_back("shop", both)).copy
+        undo = self.done(self.sites.roll_back("shop", both)).copy
         self.assertEqual(self.machine.state("api")["database"], [OLD])
-        self.done(self.sites.take_back("shop", [("shop", undo), ("api", undo)]))
+        self.done(self.sites.roll_back("shop", [("shop", undo), ("api", undo)]))
         self.assertEqual([self.machine.state(name) for name in ("shop", "api")], today)
 
     def test_undo_of_a_loaded_dump_leaves_newer_files_alone(self) -> None:
@@ -184,7 +188,7 @@ class UndoTests(SiteDataCase):
 
     def test_removed_database_comes_back_with_its_variables(self) -> None:
         app = self.machine.make(release=NEW, env={"URL": "{lines.url}"})
-        kept = self.done(self.sites.keep_database("shop", "lines"))
+        kept = self.done(self.sites.snapshot_database("shop", "lines"))
         self.done(self.machine.databases.remove("shop"))
         self.machine.store.update(lambda document: document.with_app("shop", replace(app, env={})))
         self.undo(kept.copy)
@@ -200,7 +204,7 @@ class UndoTests(SiteDataCase):
 
         self.patch(self.engine, "dump", inexact)
         for command in (
-            self.sites.keep_database("shop", "lines"),
+            self.sites.snapshot_database("shop", "lines"),
             self.sites.load_dump("shop", "lines", self.saved / "databases/0"),
             self.sites.load("shop", self.saved),
         ):
@@ -208,7 +212,7 @@ class UndoTests(SiteDataCase):
 
     def test_undo_brings_back_what_a_deleted_site_had_left(self) -> None:
         self.machine.write(self.machine.apps / f"shop/releases/{NEW}/upload", "unshared")
-        self.sites.remember("shop", self.machine.store.document.app("shop"))
+        self.sites.record_settings("shop", self.machine.store.document.app("shop"))
         self.machine.store.update(lambda document: document.without_app("shop"))
         self.undo(self.done(self.sites.load("shop", self.saved)).copy)
         self.assertEqual(self.machine.state(), self.new)
@@ -231,7 +235,7 @@ class UndoTests(SiteDataCase):
         self.machine.databases.external = True
         self.break_dumps()
         self.assertIn(
-            "would be lost", self.refused(self.sites.load("shop", self.saved), UnsafeError)
+            "would be lost", self.refused(self.sites.load("shop", self.saved), DataLossRiskError)
         )
         self.assertEqual(self.machine.state(), self.new)
         self.done(self.sites.load("shop", self.saved, overwrite=True))
@@ -305,7 +309,7 @@ class UndoTests(SiteDataCase):
         )
         self.machine.clock.pump([3600] * 20)
         self.assertEqual(len(attempts), 2 + len(RETRY_SECONDS))
-        (copy,), (alert,) = self.sites.copies("shop"), self.machine.alerts
+        (copy,), (alert,) = self.sites.list_snapshots("shop"), self.machine.alerts
         self.assertIn(f"ood rollback shop --snapshot {copy.name}", alert)
         self.assertEqual(self.machine.state()["running"], (False, None))
         self.assertIn("may be incomplete", Machine(self.machine.home).sites.trouble("shop")[0])

@@ -23,14 +23,14 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.common.userfiles import identity_of
 from ood.data.contents import cloning, pausing, sqlite
 from ood.data.contents.copying import (
-    Copied,
-    Reader,
-    TreeCopy,
-    UnreadableError,
-    check_databases,
+    ReadAccess,
+    TreeCopier,
+    TreeSummary,
+    UnreadableFilesError,
+    check_sqlite_copies,
 )
-from ood.data.contents.directories import opened
-from ood.data.contents.reuse import EarlierFiles, Index
+from ood.data.contents.directories import open_app_directory
+from ood.data.contents.reuse import FileIndex, ReusableFiles
 from ood.errors import UnavailableError
 from ood.model.data.persistent_files import ASIDE, SQLITE_HEADER
 from tests.support.ood import wait_until
@@ -41,20 +41,25 @@ SITE, OTHER = 61_001, 61_002
 
 class EarlierCopy(NamedTuple):
     directory: str
-    copied: Copied
+    copied: TreeSummary
 
 
 def copy_tree(
-    reader: Reader, source: Path, target: Path, earlier: EarlierCopy | None, *, ahead: bool = False
+    reader: ReadAccess,
+    source: Path,
+    target: Path,
+    earlier: EarlierCopy | None,
+    *,
+    ahead: bool = False,
 ) -> EarlierCopy:
     """Make a copy, or bring it up to date."""
-    shared = EarlierFiles([earlier.directory] if earlier else [])
-    work = TreeCopy(reader, earlier=shared, before=Index.read(str(target)), ahead=ahead)
+    shared = ReusableFiles([earlier.directory] if earlier else [])
+    work = TreeCopier(reader, earlier=shared, before=FileIndex.read(str(target)), ahead=ahead)
     target.mkdir(exist_ok=True)
-    with opened(str(source)) as directory:
+    with open_app_directory(str(source)) as directory:
         work.copy(directory, str(target), str(source))
     work.index.write(str(target))
-    return EarlierCopy(str(target), work.copied)
+    return EarlierCopy(str(target), work.summary)
 
 
 class CopyingCase(SynchronousTestCase):
@@ -85,7 +90,7 @@ class CopyingCase(SynchronousTestCase):
         ahead: bool = False,
     ) -> EarlierCopy:
         uid = self.site.stat().st_uid
-        reader = Reader(identity_of(uid), frozenset({uid}), (str(self.site),), workers)
+        reader = ReadAccess(identity_of(uid), frozenset({uid}), (str(self.site),), workers)
         return copy_tree(reader, self.site, self.copies / name, earlier, ahead=ahead)
 
 
@@ -116,8 +121,8 @@ class InterruptedTests(CopyingCase):
         (self.site / "empty").touch()
         interrupt = Event()
         interrupt.set()
-        with opened(str(self.site)) as source, self.assertRaises(UnavailableError):
-            TreeCopy(None, interrupt=interrupt).copy(source, str(self.copies), str(self.site))
+        with open_app_directory(str(self.site)) as source, self.assertRaises(UnavailableError):
+            TreeCopier(None, interrupt=interrupt).copy(source, str(self.copies), str(self.site))
 
 
 WRITER = """
@@ -156,14 +161,16 @@ class PausingTests(CopyingCase):
     def test_writer_is_paused_for_a_consistent_copy(self) -> None:
         """The writer is paused for a consistent copy and resumed afterwards."""
         uid = self.site.stat().st_uid
-        work = TreeCopy(Reader(identity_of(uid), frozenset({uid}), workers=(self.writer.pid,)))
+        work = TreeCopier(
+            ReadAccess(identity_of(uid), frozenset({uid}), workers=(self.writer.pid,))
+        )
         copy = self.copies / "1"
         copy.mkdir()
-        with opened(str(self.site)) as source:
+        with open_app_directory(str(self.site)) as source:
             work.copy(source, str(copy), "")
         manifest, log = self.sizes(copy)
         self.assertIn(manifest - log, range(101))
-        self.assertEqual(work.copied.files, len(os.listdir(copy)))
+        self.assertEqual(work.summary.files, len(os.listdir(copy)))
         self.check_goes_on()
 
     def test_hard_link_to_a_recopied_file_is_included(self) -> None:
@@ -174,7 +181,7 @@ class PausingTests(CopyingCase):
     def test_writer_resumes_if_ood_is_killed_while_it_is_paused(self) -> None:
         pid = os.fork()
         if pid == 0:
-            with pausing.paused([self.writer.pid]):
+            with pausing.suspend_processes([self.writer.pid]):
                 os._exit(0)
         os.waitpid(pid, 0)
         self.check_goes_on()
@@ -216,7 +223,7 @@ class TreeTests(CopyingCase):
         (self.site / "shadow").write_text("secret")
         (self.site / "shadow").chmod(0o600)
         (self.site / "public").write_text("root's, for all")
-        error = self.assertRaises(UnreadableError, self.copy)
+        error = self.assertRaises(UnreadableFilesError, self.copy)
         self.assertIn("shadow is not readable", error.message)
         self.assertNotIn("public", error.message)
         self.assertFalse((self.copies / "1/shadow").exists())
@@ -253,8 +260,8 @@ class TreeTests(CopyingCase):
                     (site / "log").rename(site / "log.1")
                 return False
 
-        with opened(str(site)) as source:
-            TreeCopy(None, interrupt=Rotating()).copy(source, str(self.copies), "")
+        with open_app_directory(str(site)) as source:
+            TreeCopier(None, interrupt=Rotating()).copy(source, str(self.copies), "")
         self.assertEqual((self.copies / "log.1").read_text(), "lines")
 
     def test_later_copy_hard_links_only_unchanged_files(self) -> None:
@@ -373,7 +380,7 @@ class DifferenceTests(CopyingCase):
         with closing(sqlite3.connect(file, isolation_level=None)) as database:
             database.execute("INSERT INTO notes VALUES ('later')")
             self.copy()
-        self.assertEqual(sqlite.counts(f"{self.copies}/1/notes.db"), {"notes": 1})
+        self.assertEqual(sqlite.check_and_count_rows(f"{self.copies}/1/notes.db"), {"notes": 1})
 
 
 SITE_PROGRAM = """
@@ -427,14 +434,16 @@ class DatabaseTests(CopyingCase):
         self.assertEqual({*copied.databases}, {"WAL", "DELETE"})
         self.assertEqual(sorted(os.listdir(self.copies / "1")), ["DELETE", "WAL"])
         for mode in ("WAL", "DELETE"):
-            self.assertEqual(sqlite.counts(str(self.copies / "1" / mode)), {"notes": 1})
+            self.assertEqual(
+                sqlite.check_and_count_rows(str(self.copies / "1" / mode)), {"notes": 1}
+            )
 
     def test_locked_database_is_copied_with_its_log_while_the_site_is_paused(self) -> None:
         self.patch(sqlite, "LOCKED_TRIES_MAX", 1)
         locking = ("PRAGMA locking_mode=EXCLUSIVE", "INSERT INTO notes VALUES ('second')")
         copy = self.copy(workers=(self.run_site(("notes.db", "WAL", *locking)),))
         self.assertEqual(copy.copied.files, len(os.listdir(copy.directory)))
-        check_databases(*copy)
+        check_sqlite_copies(*copy)
         with closing(sqlite3.connect(f"{copy.directory}/notes.db")) as restored:
             self.assertEqual(restored.execute("SELECT count(*) FROM notes").fetchone(), (2,))
 
@@ -467,10 +476,10 @@ class DatabaseTests(CopyingCase):
                 return False
 
         uid = self.site.stat().st_uid
-        work = TreeCopy(Reader(identity_of(uid), frozenset({uid})), interrupt=Writing())
+        work = TreeCopier(ReadAccess(identity_of(uid), frozenset({uid})), interrupt=Writing())
         self.patch(fcntl, "ioctl", refuse_reflink)
-        with opened(str(self.site)) as source:
-            error = self.assertRaises(UnreadableError, work.copy, source, str(self.copies), "")
+        with open_app_directory(str(self.site)) as source:
+            error = self.assertRaises(UnreadableFilesError, work.copy, source, str(self.copies), "")
         self.assertIn("secret.db is a database that another program keeps changing", error.message)
 
     def test_schema_in_a_newer_syntax_gets_a_snapshot(self) -> None:
@@ -481,16 +490,16 @@ class DatabaseTests(CopyingCase):
         )
         self.run_site(("WAL", "WAL", *newer), ("DELETE", "DELETE", *newer))
         copy = self.copy()
-        self.assertEqual(sqlite.counts(f"{copy.directory}/WAL"), {"notes": 1})
+        self.assertEqual(sqlite.check_and_count_rows(f"{copy.directory}/WAL"), {"notes": 1})
         self.assertEqual(sorted(os.listdir(copy.directory)), ["DELETE", "WAL"])
-        check_databases(*copy)
+        check_sqlite_copies(*copy)
 
     def test_check_notices_a_changed_value(self) -> None:
         self.run_site(("notes.db", "WAL"))
         copy = self.copy()
         file = Path(copy.directory, "notes.db")
         file.write_bytes(file.read_bytes().replace(b"first", b"fir5t"))
-        error = self.assertRaises(sqlite.DamagedDatabaseError, check_databases, *copy)
+        error = self.assertRaises(sqlite.DamagedDatabaseError, check_sqlite_copies, *copy)
         self.assertIn("notes.db is damaged: it differs", error.message)
 
     def test_check_notices_that_the_original_was_damaged(self) -> None:
@@ -498,7 +507,7 @@ class DatabaseTests(CopyingCase):
         with (self.site / "notes.db").open("r+b") as file:
             file.seek(2 * 4096)
             file.write(b"\xff" * 100)
-        self.assertRaises(sqlite.DamagedDatabaseError, check_databases, *self.copy())
+        self.assertRaises(sqlite.DamagedDatabaseError, check_sqlite_copies, *self.copy())
 
     def test_half_a_database(self) -> None:
         """A file that merely starts with an SQLite header is copied as a plain file."""

@@ -10,7 +10,7 @@ from twisted.trial.unittest import TestCase
 
 from ood.data.clients import client_user
 from ood.data.databases import Databases
-from ood.data.logins import UNENCODED, database_name, parse_url, url_of
+from ood.data.logins import UNENCODED, parse_url, unused_database_name, url_of
 from ood.errors import ConflictError, UnavailableError
 from ood.model.document import App
 from tests.support.databases import NO_POSTGRES, postgres, psql
@@ -158,7 +158,7 @@ class TextTests(TestCase):
 
     def test_names_need_no_quoting_and_avoid_those_already_taken(self):
         """Database names need no quoting and avoid names already taken."""
-        self.assertEqual(database_name("Wiki.example", (), 63), "wiki_example")
-        self.assertEqual(database_name("1-shop", (), 63), "db_1_shop")
-        self.assertEqual(database_name("wiki", ("wiki", "wiki_2"), 63), "wiki_3")
-        self.assertEqual(database_name("abcdef", ("abcde",), 5), "abc_2")
+        self.assertEqual(unused_database_name("Wiki.example", (), 63), "wiki_example")
+        self.assertEqual(unused_database_name("1-shop", (), 63), "db_1_shop")
+        self.assertEqual(unused_database_name("wiki", ("wiki", "wiki_2"), 63), "wiki_3")
+        self.assertEqual(unused_database_name("abcdef", ("abcde",), 5), "abc_2")

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from twisted.trial.unittest import SkipTest
 
 from ood.data.contents.directories import ReplaceableDirectory
-from ood.errors import ConflictError, PartlySavedError, UnavailableError, UnsafeError
+from ood.errors import ConflictError, DataLossRiskError, PartlySavedError, UnavailableError
 from ood.model.apps.types import STATIC
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from tests.data.support import NEW, Machine
 from tests.data.test_sitedata import SiteDataCase
 
@@ -33,7 +33,7 @@ class DirectoryTests(SiteDataCase):
         self.machine.make(name, release=None, source=None, cwd=str(cwd), port=port, **values)
 
     def undo(self, copy: str, *, overwrite: bool = False) -> None:
-        self.done(self.sites.take_back("blog", [("blog", copy)], overwrite=overwrite))
+        self.done(self.sites.roll_back("blog", [("blog", copy)], overwrite=overwrite))
 
     def new_machine(self) -> Machine:
         shutil.rmtree(self.top / "srv")
@@ -93,7 +93,7 @@ class DirectoryTests(SiteDataCase):
             raise SkipTest("needs root")
         uploads, owner = (
             self.cwd / "uploads",
-            find(self.machine.store.document.app("blog").user, None),
+            find_account(self.machine.store.document.app("blog").user, None),
         )
         uploads.mkdir()
         self.add("files", uploads, type=STATIC, user=None)
@@ -128,16 +128,16 @@ class DirectoryTests(SiteDataCase):
     def test_others_files_are_replaced_only_after_a_confirmation_and_a_copy(self) -> None:
         other = Machine(self.top / "other")
         self.assertIn(
-            str(self.cwd), self.refused(other.sites.load("blog", self.saved), UnsafeError)
+            str(self.cwd), self.refused(other.sites.load("blog", self.saved), DataLossRiskError)
         )
         self.refused(other.sites.rehearse("blog", self.saved), ConflictError)
         self.assertEqual((self.file.read_text(), other.sites.has_traces("blog")), ("today", False))
         restored = self.done(other.sites.load("blog", self.saved, overwrite=True))
-        self.done(other.sites.take_back("blog", [("blog", restored.copy)]))
+        self.done(other.sites.roll_back("blog", [("blog", restored.copy)]))
         self.assertEqual(self.file.read_text(), "today")
 
     def test_deleted_site_finds_its_own_directory_again(self) -> None:
-        self.sites.remember("blog", self.machine.store.document.app("blog"))
+        self.sites.record_settings("blog", self.machine.store.document.app("blog"))
         self.machine.store.update(lambda document: document.without_app("blog"))
         restored = self.done(self.sites.load("blog", self.saved))
         self.assertEqual(self.file.read_text(), "saved")
@@ -149,7 +149,7 @@ class DirectoryTests(SiteDataCase):
         for cwd in (self.cwd, self.cwd / "inner", self.cwd.parent, self.top / "link"):
             self.add("neighbour", cwd)
             self.assertIn(
-                "neighbour", self.refused(self.sites.load("blog", self.saved), UnsafeError)
+                "neighbour", self.refused(self.sites.load("blog", self.saved), DataLossRiskError)
             )
             self.assertEqual(self.file.read_text(), "today")
 
@@ -166,7 +166,7 @@ class DirectoryTests(SiteDataCase):
         inner = self.machine.apps / "blog/data/tool"
         self.machine.write(inner / "rows.txt", "today")
         self.add("tool", inner)
-        self.assertIn("tool", self.refused(self.sites.load("blog", self.saved), UnsafeError))
+        self.assertIn("tool", self.refused(self.sites.load("blog", self.saved), DataLossRiskError))
         seen = set()
         self.machine.store.subscribe(lambda document: seen.add(document.app("tool").running))
         restored = self.done(self.sites.load("blog", self.saved, overwrite=True))
@@ -200,7 +200,7 @@ class DirectoryTests(SiteDataCase):
         self.assertEqual((self.file.read_text(), inner.read_text()), ("saved", "today"))
         restored = self.done(self.sites.load("api", self.top / "api", occasion=occasion))
         self.assertEqual(inner.read_text(), "saved later")
-        self.done(self.sites.take_back("api", [("api", restored.copy)], overwrite=True))
+        self.done(self.sites.roll_back("api", [("api", restored.copy)], overwrite=True))
         self.assertEqual(inner.read_text(), "today")
 
     def test_site_without_its_directory_is_saved_partly(self) -> None:

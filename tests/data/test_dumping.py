@@ -13,7 +13,7 @@ from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import TestCase
 
 from ood.data import zstd
-from ood.data.clients import Clients, DatabaseError
+from ood.data.clients import ClientRunner, DatabaseError
 from ood.data.contents import dumping
 from ood.data.contents.interruption import Interruption
 from ood.data.dumpoutput import DumpOutput
@@ -55,7 +55,7 @@ class Upload:
 
 async def dumped(case, login, **options):
     directory = Path(case.mktemp())
-    dumper = dumping.Dumper(SimpleNamespace(engine_of=lambda _: case.engine), reactor)
+    dumper = dumping.DatabaseDumper(SimpleNamespace(engine_of=lambda _: case.engine), reactor)
     saved = await dumper.dump(login, directory, Interruption(), DumpOptions(**options))
     return directory, saved.omitted
 
@@ -83,7 +83,9 @@ class StreamTests(TestCase):
     async def failure(self, script, sink):
         output = DumpOutput(Path(self.mktemp()), DumpOptions(sink=sink))
         program = ClientProgram(arguments=("/bin/sh", "-c", script))
-        work = Deferred.fromCoroutine(output.write(Clients(reactor), program, None, streams=True))
+        work = Deferred.fromCoroutine(
+            output.write(ClientRunner(reactor), program, None, streams=True)
+        )
         return (await self.assertFailure(work, DatabaseError)).message
 
     async def test_sink_never_sees_the_end_of_a_failed_dump(self):
@@ -162,14 +164,14 @@ class PostgresServerTests(PostgresCase):
         )
         while not await self.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"):
             pass
-        watch = postgres_background.WatchedDump._watch
+        watch = postgres_background.BackgroundDump._watch
 
         async def then_read(watched):
             gate = self.upload.gate = Deferred()
             await watch(watched)
             reactor.callLater(0, gate.callback, None)
 
-        self.patch(postgres_background.WatchedDump, "_watch", then_read)
+        self.patch(postgres_background.BackgroundDump, "_watch", then_read)
         self.patch(dumping, "STAGED_SHARE_MAX", 0)
         self.upload = Upload()
         directory, _ = await dumped(self, self.shop, sink=self.upload, fixed=lambda: None)

@@ -9,8 +9,8 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.data.contents.guard import sqlitefiles
-from ood.data.core.losses import A_TENTH, ANY_ROW, Changes, compare
-from ood.system.accounts import find
+from ood.data.core.losses import A_TENTH, ANY_ROW, TableChanges, compare_table_stats
+from ood.system.accounts import find_account
 
 
 def filled(table: str, rows: int, column: str = "body") -> str:
@@ -27,19 +27,19 @@ class GuardTests(SynchronousTestCase):
     def after(self, script: str, *, exact: bool = False):
         with closing(sqlite3.connect(self.file)) as database:
             database.executescript(script)
-        account = find(None, None)
-        (found,) = sqlitefiles.read(
-            sqlitefiles.search([str(self.top)], account), account, exact
+        account = find_account(None, None)
+        (found,) = sqlitefiles.read_table_stats(
+            sqlitefiles.find_databases([str(self.top)], account), account, exact
         ).values()
         return found
 
-    def changes(self, before: str, change: str) -> Changes:
-        return compare([(self.after(before), self.after(change))])
+    def changes(self, before: str, change: str) -> TableChanges:
+        return compare_table_stats([(self.after(before), self.after(change))])
 
     def test_some_deleted_rows_are_a_loss_only_where_a_change_is_expected(self) -> None:
         pair = self.after(filled("notes", 10)), self.after("DELETE FROM notes WHERE id < 3")
-        self.assertEqual(compare([pair]), Changes(has_shrunk=True))
-        self.assertEqual(compare([pair], A_TENTH).rows, ["notes (from 10 to 8)"])
+        self.assertEqual(compare_table_stats([pair]), TableChanges(has_shrunk=True))
+        self.assertEqual(compare_table_stats([pair], A_TENTH).rows, ["notes (from 10 to 8)"])
 
     def test_expired_sessions_are_no_loss(self) -> None:
         tables = {"sessions": "data", "user_sessions": "expires", "yoga_sessions": "teacher"}
@@ -55,14 +55,14 @@ class GuardTests(SynchronousTestCase):
         before = self.after(filled("notes", 12_000), exact=True)
         after = self.after("DELETE FROM notes WHERE id = 1", exact=True)
         self.assertEqual(
-            compare([(before, after)], ANY_ROW).rows, ["notes (from 12,000 to 11,999)"]
+            compare_table_stats([(before, after)], ANY_ROW).rows, ["notes (from 12,000 to 11,999)"]
         )
-        self.assertEqual(compare([(before, self.after(""))], ANY_ROW), Changes())
+        self.assertEqual(compare_table_stats([(before, self.after(""))], ANY_ROW), TableChanges())
 
     def test_empty_table_can_be_gone_but_loses_nothing(self) -> None:
         before = filled("notes", 1) + "CREATE TABLE tags (a)"
         found = self.changes(before, "DROP TABLE tags; ALTER TABLE notes RENAME body TO content")
-        wanted = Changes(gone=["tags", "notes.body"], columns=["notes.body (removed)"])
+        wanted = TableChanges(gone=["tags", "notes.body"], columns=["notes.body (removed)"])
         self.assertEqual(found, wanted)
 
     def test_search_index_is_not_counted(self) -> None:

@@ -19,15 +19,15 @@ from twisted.internet.task import Clock
 from twisted.internet.threads import deferToThread
 
 from ood.common.clock import MonotonicClock
-from ood.data.appdata.move_written_files import gather
-from ood.data.appdata.rebuilt import inherit
-from ood.data.appdata.release import CACHE_SIGNATURE, SiteFiles, keep_manifest
-from ood.data.appdata.store import rescue
+from ood.data.appdata.move_written_files import collect_late_writes
+from ood.data.appdata.rebuilt import restore_written_files
+from ood.data.appdata.release import CACHE_SIGNATURE, AppFiles, ensure_manifest
+from ood.data.appdata.store import rescue_written_files
 from ood.data.core.written import SIBLINGS_MAX
 from ood.errors import ReleaseError
 from ood.model.data.persistent_files import ASIDE, STAGING
 from ood.model.deployment.release import Commit, Release
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from tests.data.test_appdata import AppDataCase
 from tests.deploy.test_releases import run
 from tests.support.app_data import make_app_data
@@ -96,7 +96,7 @@ class HandoverCase(AppDataCase):
         before, done = self.app, self.successResultOf
         notes = list(done(self.keeper.gather("shop", before)))
         wrote = done(self.keeper.written("shop", before))
-        self.app = replace(before, shared=tuple(dict.fromkeys((*before.shared, *wrote.shared))))
+        self.app = replace(before, shared=tuple(dict.fromkeys((*before.shared, *wrote.persistent))))
         candidate = replace(self.app, release=self.path(number).name)
         done(self.keeper.share("shop", candidate, before))
         if workers is not None:
@@ -110,7 +110,7 @@ class HandoverCase(AppDataCase):
         return self.switch(self.build(*files), workers, fails=fails)
 
     def remove(self, number: int) -> None:
-        rescue(self.apps, "shop", self.path(number).name)
+        rescue_written_files(self.apps, "shop", self.path(number).name)
         shutil.rmtree(self.path(number))
         self.notes = "\n".join(self.successResultOf(self.keeper.gather("shop", self.app)))
 
@@ -511,7 +511,7 @@ class RestoreTests(HandoverCase):
         copy.parent.mkdir()
         saved.rename(copy)
         self.app = replace(self.app, release=self.path(self.build(*shipped)).name)
-        inherit(home, find(None, None), copy, kept, self.current.name)
+        restore_written_files(home, find_account(None, None), copy, kept, self.current.name)
         shutil.rmtree(copy.parent)
         self.assert_has(*written)
         self.update(*shipped)
@@ -578,11 +578,11 @@ class LingeringWorkerTests(HandoverCase):
     def test_file_that_a_job_saves_during_a_pass_keeps_arriving(self) -> None:
         state = self.outlast_an_update()
         save(state, "first")
-        with SiteFiles.opened(self.apps / "shop", find(None, None)) as site:
+        with AppFiles.opened(self.apps / "shop", find_account(None, None)) as site:
             source, target = site.release(state.parent.name), site.release(self.current.name)
             self.assertIn("state.json", source.files)
             save(state, "second")
-            gather(source, target, replaced=True, static=False, ended=False)
+            collect_late_writes(source, target, replaced=True, static=False, ended=False)
         save(state, "third")
         self.catch_up()
         self.assert_has("state.json", text="third")
@@ -757,7 +757,7 @@ class OwnDirectoryTests(HandoverCase):
         record = Release(name=self.path(number).name, time="", source=str(source), digest="0")
         record = replace(record, commit=commit)
         Path(f"{self.path(number)}.json").write_bytes(msgspec.json.encode(record))
-        with SiteFiles.opened(self.apps / "shop", find(None, None)) as site:
+        with AppFiles.opened(self.apps / "shop", find_account(None, None)) as site:
             release = site.release(record.name)
             release.write_manifest(release.files)
         self.switch(number)
@@ -799,9 +799,9 @@ class OwnDirectoryTests(HandoverCase):
         os.utime(release / "index.html", (1, 1))
         os.utime(record, (2, 2))
         put(release, "added.pdf")
-        keep_manifest(home, release.name)
+        ensure_manifest(home, release.name)
         os.utime(record, (2**32, 2**32))
-        with SiteFiles.opened(home, find(None, None)) as site:
+        with AppFiles.opened(home, find_account(None, None)) as site:
             self.assertEqual(set(site.release(release.name).changes.files), {"added.pdf"})
 
     def test_files_that_cwd_still_has_are_only_named(self) -> None:

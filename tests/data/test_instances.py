@@ -9,9 +9,9 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from ood.data.clients import Clients
+from ood.data.clients import ClientRunner
 from ood.data.databases import Databases
-from ood.data.engines.mariadb_dumps import Session
+from ood.data.engines.mariadb_dumps import MariadbSession
 from ood.data.logins import url_of
 from ood.interfaces.data import IDescribingEngine
 from ood.model.document import App
@@ -115,7 +115,7 @@ class MariadbTests(InstanceCase):
         administrator = self.databases.engine(self.engine)._admin
         await administrator.run("SET GLOBAL sql_mode = '', time_zone = 'Asia/Tokyo';")
         staging = await self.clone()
-        query = Session(Clients(reactor), staging).query
+        query = MariadbSession(ClientRunner(reactor), staging).query
         self.assertEqual(await query("SELECT @@sql_mode = '', @@time_zone;"), ["1\tAsia/Tokyo"])
         for text in ("CREATE TABLE orders (id int);", "SELECT * FROM orders;"):
             await self.assert_only_the_app_counts(staging, partial(query, text))

@@ -15,9 +15,9 @@ from ood.deploy.releases.deploykeys import key_path
 from ood.detect.core.project import Project
 from ood.detect.databases.analysis import analyse_databases
 from ood.detect.databases.facts import DatabaseFacts
-from ood.detect.directory import Directory
-from ood.detect.request import RUNNING, Request
-from ood.errors import UnsafeError
+from ood.detect.directory import DiskFiles
+from ood.detect.request import RUNNING, AnalysisRequest
+from ood.errors import DataLossRiskError
 from ood.model.document import Settings
 from ood.model.logins import Login
 from ood.model.monitoring.notify import NotifyTarget
@@ -42,21 +42,21 @@ class UrlTests(SynchronousTestCase):
             "FIRST": "redis://localhost:6379/0",
             "SECOND": "redis://localhost/1",
         }
-        self.assertEqual(gaps_module.urls_of(env, LOGIN), ["SAME"])
+        self.assertEqual(gaps_module.url_variables(env, LOGIN), ["SAME"])
         redis = replace(LOGIN, engine="redis", port=6379, database="")
-        self.assertEqual(gaps_module.urls_of(env, redis), ["WITHOUT_NUMBER", "FIRST"])
+        self.assertEqual(gaps_module.url_variables(env, redis), ["WITHOUT_NUMBER", "FIRST"])
 
     def test_options_for_the_content_outlive_the_server(self) -> None:
-        options = gaps_module.content_options(f"{URL}&schema=app&host=/run/x")
-        self.assertEqual((options, gaps_module.content_options(URL)), ("?schema=app", ""))
+        options = gaps_module.portable_url_options(f"{URL}&schema=app&host=/run/x")
+        self.assertEqual((options, gaps_module.portable_url_options(URL)), ("?schema=app", ""))
 
 
 class GapTests(SiteDataCase):
     def gaps(self, *known: Login, **values: object) -> list[str]:
         app = replace(self.machine.store.document.app("shop"), **values)
         root = self.machine.apps / "shop/releases" / app.release if app.release else Path(app.cwd)
-        request = Request(stage=RUNNING, root=str(root), app="shop")
-        facts = analyse_databases(Project(Directory(root), app.directory), request)
+        request = AnalysisRequest(stage=RUNNING, root=str(root), app="shop")
+        facts = analyse_databases(Project(DiskFiles(root), app.directory), request)
         gaps = take_inventory(self.machine.apps, "shop", app, (), known, facts=facts).gaps
         return [f"{gap.text}: {gap.hint}" for gap in gaps]
 
@@ -217,7 +217,7 @@ class GapTests(SiteDataCase):
         self.patch(mounts, "FSTAB", fstab)
         (gap,) = self.gaps()
         self.assertIn(f"isn't mounted: mount '{data}/my photos'", gap)
-        self.assertEqual(mounts.unmounted_in("/proc"), [])
+        self.assertEqual(mounts.missing_mounts("/proc"), [])
 
     def test_relative_path_that_leaves_its_directories_is_named(self) -> None:
         self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())
@@ -289,9 +289,13 @@ class ExtraTests(SiteDataCase):
         key.with_suffix(".pub").write_text("public")
         self.save()
         other = Machine(self.top / "other")
-        self.assertNotEqual(other.secrets.push("shop"), self.machine.secrets.push("shop"))
+        self.assertNotEqual(
+            other.secrets.webhook_secret("shop"), self.machine.secrets.webhook_secret("shop")
+        )
         self.assertEqual(self.done(other.sites.load("shop", self.saved)).notes, ())
-        self.assertEqual(other.secrets.push("shop"), self.machine.secrets.push("shop"))
+        self.assertEqual(
+            other.secrets.webhook_secret("shop"), self.machine.secrets.webhook_secret("shop")
+        )
         self.assertEqual(key_path(other.home / "keys", source).read_text(), "private")
 
     def test_older_backup_says_that_it_lacks_key_and_webhook(self) -> None:
@@ -309,7 +313,7 @@ class ExtraTests(SiteDataCase):
         self.save()
         other = Machine(self.top / "other")
         self.assertIn(
-            "doesn't answer", self.refused(other.sites.load("shop", self.saved), UnsafeError)
+            "doesn't answer", self.refused(other.sites.load("shop", self.saved), DataLossRiskError)
         )
         notes = self.done(other.sites.load("shop", self.saved, overwrite=True)).notes
         self.assertIn("a new database on this server", " ".join(notes))

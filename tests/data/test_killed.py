@@ -120,9 +120,9 @@ class KilledTests(SynchronousTestCase):
             put_back.append(found == old)
             self.assertEqual(list(home.glob("copies/.replacing/[!.]*")), [])
             self.assertEqual(os.listdir(home / "databases"), ["shop"])
-            self.assertEqual(len(again.sites.copies("shop")), found == old)
-            for undo in again.sites.copies("shop"):
-                done(again.sites.take_back("shop", [("shop", undo.name)]))
+            self.assertEqual(len(again.sites.list_snapshots("shop")), found == old)
+            for undo in again.sites.list_snapshots("shop"):
+                done(again.sites.roll_back("shop", [("shop", undo.name)]))
                 self.assertEqual(again.state(), new, f"undone after change {change}")
             shutil.rmtree(home)
         self.assertEqual(put_back, sorted(put_back), "once it is done, it stays so")

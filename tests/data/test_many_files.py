@@ -6,7 +6,7 @@ import os
 from functools import partial
 
 from ood.data.appdata import offloading, sharing
-from ood.system.usertree import Tree
+from ood.system.usertree import UserTree
 from tests.data.test_handover import MANY, HandoverCase, put, save
 
 UPLOADS = [f"uploads/{number % 4}/{number}" for number in range(200)]
@@ -21,13 +21,13 @@ class ManyFilesTests(HandoverCase):
         self.update()
         put(self.update(), "db.json", *UPLOADS)
         before = (self.current / UPLOADS[0]).stat()
-        listed, files = set[str](), Tree.files
+        listed, files = set[str](), UserTree.files
 
         def recording(*arguments, **options):
             listed.update(found := files(*arguments, **options))
             return found
 
-        self.patch(Tree, "files", recording)
+        self.patch(UserTree, "files", recording)
         save(self.update() / "db.json", "saved over its link")
         self.update()
         self.assertEqual(listed & {"db.json", *UPLOADS}, {"db.json"})
@@ -38,8 +38,10 @@ class ManyFilesTests(HandoverCase):
     def test_errors_and_death_of_the_child_are_raised(self) -> None:
         put(self.update(), *UPLOADS)
         missing, dying = partial(os.stat, self.current / "missing"), partial(os._exit, 9)
-        self.assertRaises(FileNotFoundError, offloading.run, missing, [self.current])
-        error = self.assertRaises(OSError, offloading.run, dying, [self.current])
+        self.assertRaises(
+            FileNotFoundError, offloading.run_in_child_if_large, missing, [self.current]
+        )
+        error = self.assertRaises(OSError, offloading.run_in_child_if_large, dying, [self.current])
         self.assertIn("exited unexpectedly", str(error))
 
     def test_directory_that_cannot_move_as_a_whole_is_named(self) -> None:

@@ -12,11 +12,11 @@ from twisted.internet.task import deferLater
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import TestCase
 
-from ood.data.clients import Clients, DatabaseError, TakenError
-from ood.data.core.mariadb_translation import Events
+from ood.data.clients import ClientRunner, DatabaseError, DatabaseExistsError
+from ood.data.core.mariadb_translation import EventPolicy
 from ood.data.engines import mariadb
 from ood.data.engines.mariadb import BEFORE, MariadbEngine
-from ood.data.engines.mariadb_dumps import Session, client, work_on
+from ood.data.engines.mariadb_dumps import MariadbSession, client_command, run_dump_job
 from tests.support.databases import NO_MARIADB, SmallMariadb, clock, managed
 from tests.support.mariadb import MariadbTestCase, system_server
 
@@ -89,7 +89,7 @@ class ManagedServerTests(TestCase):
 
     async def test_sites_are_isolated_and_time_zones_are_known(self):
         """A server that ood runs keeps sites apart, and knows time zones by name."""
-        server, clients = managed(self, SmallMariadb), Clients(reactor)
+        server, clients = managed(self, SmallMariadb), ClientRunner(reactor)
         engine = MariadbEngine(clients, server, server.directory, clock)
         self.addCleanup(lambda: Deferred.fromCoroutine(engine.leave()))
         wiki = await engine.login("a.b")
@@ -99,8 +99,8 @@ class ManagedServerTests(TestCase):
         zones = (
             "SET time_zone = 'UTC'; SELECT CONVERT_TZ('2024-06-01 12:00', 'UTC', 'Europe/Vienna')"
         )
-        self.assertEqual(await Session(clients, wiki).query(zones), ["2024-06-01 14:00:00"])
-        await self.assertFailure(Deferred.fromCoroutine(engine.create(wiki)), TakenError)
+        self.assertEqual(await MariadbSession(clients, wiki).query(zones), ["2024-06-01 14:00:00"])
+        await self.assertFailure(Deferred.fromCoroutine(engine.create(wiki)), DatabaseExistsError)
         for wrong in (replace(wiki, database="axb"), replace(wiki, password="wrong")):
             await self.assertFailure(Deferred.fromCoroutine(engine.check(wrong)), DatabaseError)
         previous, wiki = wiki, replace(wiki, password="renewed")
@@ -246,12 +246,12 @@ class RestoreTests(MariadbTestCase):
             return not await is_sleeping()
 
         clients, directory = (
-            Clients(reactor),
+            ClientRunner(reactor),
             self.directory_with(b"DO SLEEP(3600); " + ORDERS.encode()),
         )
-        job = await Session(clients, self.site).loading([], Events.KEEP)
+        job = await MariadbSession(clients, self.site).load_job([], EventPolicy.KEEP)
         with (directory / self.engine.file).open("rb") as dump:
-            loading = Deferred.fromCoroutine(work_on(clients, dump, job))
+            loading = Deferred.fromCoroutine(run_dump_job(clients, dump, job))
         await until(is_sleeping)
         loading.cancel()
         self.failureResultOf(loading)
@@ -485,7 +485,7 @@ class Ended(BaseException):
     """Stands for the death of ood."""
 
 
-class EndingClients(Clients):
+class EndingClients(ClientRunner):
     """Runs only so many programs."""
 
     def __init__(self, programs):
@@ -511,7 +511,9 @@ class EarlierVersionTests(MariadbTestCase):
             "--hex-blob",
             "--no-tablespaces",
         )
-        dumper = client(self.site, "mariadb-dump", *options, "--default-character-set=utf8mb4")
+        dumper = client_command(
+            self.site, "mariadb-dump", *options, "--default-character-set=utf8mb4"
+        )
         directory = self.directory_with()
         await self.clients.dump_to(dumper, directory / self.engine.file)
         return directory
@@ -574,7 +576,7 @@ class ConnectionTests(MariadbTestCase):
             "--no-drop",
             "--create-schema=shop",
         )
-        program = client(self.site, "mariadb-slap", *options)
+        program = client_command(self.site, "mariadb-slap", *options)
         holding = Deferred.fromCoroutine(
             self.clients.run(replace(program, arguments=program.arguments[:-1]))
         )

@@ -10,10 +10,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.data.core.mariadb import HOSTS
 from ood.data.core.mariadb_lexer import DumpError, Lexer, Statement
-from ood.data.core.mariadb_script import Script
-from ood.data.core.mariadb_survey import survey
-from ood.data.core.mariadb_translation import Events, Target, Translator
-from ood.data.engines.mariadb_dumps import client
+from ood.data.core.mariadb_script import LoadScript
+from ood.data.core.mariadb_survey import validate_dump
+from ood.data.core.mariadb_translation import EventPolicy, StatementTranslator, TargetDatabase
+from ood.data.engines.mariadb_dumps import client_command
 from tests.support.mariadb import MariadbTestCase
 
 DUMPS = Path(__file__).with_name("mariadb_dumps")
@@ -71,7 +71,7 @@ class LexerTests(SynchronousTestCase):
 
 class SurveyTests(SynchronousTestCase):
     def refusal(self, dump):
-        return str(self.assertRaises(DumpError, survey, io.BytesIO(dump).read))
+        return str(self.assertRaises(DumpError, validate_dump, io.BytesIO(dump).read))
 
     def test_dump_without_content_is_refused(self):
         for dump in (b"", b"\n", b"-- nothing\n/* at all */;"):
@@ -86,7 +86,7 @@ class SurveyTests(SynchronousTestCase):
             )
             return b"".join(dump.replace(b"?", table) for table in tables)
 
-        survey(io.BytesIO(joined(b"a", b"b")).read)
+        validate_dump(io.BytesIO(joined(b"a", b"b")).read)
         self.assertIn("several dumps, and line 3 would", self.refusal(joined(b"a", b"b", b"a")))
 
     def test_dump_is_refused_wherever_it_is_cut(self):
@@ -105,7 +105,7 @@ class SurveyTests(SynchronousTestCase):
             (b"/*!40000 ALTER TABLE `notes` DISABLE KEYS */;", b"ALTER TABLE notes ENABLE KEYS;"),
         ):
             self.assertIn("incomplete", self.refusal(NOTES + opening))
-            survey(io.BytesIO(NOTES + opening + closing).read)
+            validate_dump(io.BytesIO(NOTES + opening + closing).read)
 
     def test_transaction_without_commit_is_refused(self):
         self.assertIn("no COMMIT", self.refusal(b"START TRANSACTION;" + NOTES))
@@ -114,7 +114,7 @@ class SurveyTests(SynchronousTestCase):
         self.assertIn("incomplete", self.refusal(NOTES + b"INSERT INTO notes VALUES (1), (2)"))
 
     def test_comment_of_a_person_does_not_ask_for_an_ending(self):
-        survey(
+        validate_dump(
             io.BytesIO(b"-- Made by hand\n-- MySQL Workbench Forward Engineering\n" + NOTES).read
         )
 
@@ -144,8 +144,8 @@ class SurveyTests(SynchronousTestCase):
 
 class TranslationTests(SynchronousTestCase):
     def translated(self, text, version=(10, 6)):
-        target = Target(b"new", version, frozenset({b"utf8mb4_unicode_520_ci"}), 1 << 20)
-        translator = Translator([b"wiki"], target, Events.KEEP)
+        target = TargetDatabase(b"new", version, frozenset({b"utf8mb4_unicode_520_ci"}), 1 << 20)
+        translator = StatementTranslator([b"wiki"], target, EventPolicy.KEEP)
         return [translator.translate(Statement(part, 1)) for part in text.split(b";")][-1]
 
     def test_table_named_like_its_database_keeps_its_name(self):
@@ -160,10 +160,10 @@ class TranslationTests(SynchronousTestCase):
         self.assertRaises(DumpError, self.translated, text % b"as_cs")
 
     def test_mysql_gets_no_values_for_generated_columns(self):
-        target = Target(b"new", (8, 4), frozenset(), 1 << 20, is_mysql=True)
+        target = TargetDatabase(b"new", (8, 4), frozenset(), 1 << 20, is_mysql=True)
         dump = b"CREATE TABLE t (a text, b int AS (1), c int);"
         dump += b"INSERT t VALUES ('\\',(',1,2),(f(1,2),1,3);"
-        script = Script(Translator([], target, Events.KEEP), b"end", target)
+        script = LoadScript(StatementTranslator([], target, EventPolicy.KEEP), b"end", target)
         chunks = list(script.chunks(Lexer(io.BytesIO(dump).read)))
         self.assertIn(b"INSERT t VALUES ('\\',(',DEFAULT,2),(f(1,2),DEFAULT,3)", chunks)
 
@@ -195,7 +195,7 @@ class LoadTests(MariadbTestCase):
             "CREATE TABLE b (id int AUTO_INCREMENT PRIMARY KEY, at timestamp);"
             "INSERT INTO b VALUES (0, '2001-09-09 01:46:40')"
         )
-        dumper = client(self.site, "mariadb-dump", "--compact")
+        dumper = client_command(self.site, "mariadb-dump", "--compact")
         dump = await self.clients.run(dumper)
         await self.admin.run("SET GLOBAL time_zone = '+02:00';")
         try:

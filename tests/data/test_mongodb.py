@@ -20,16 +20,16 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from ood.data.clients import DatabaseError
-from ood.data.core.dumpfiles import DumpError, check_beginning
-from ood.data.core.external_data import uses
-from ood.data.core.mongodb import MongodbError, destinations, exit_cause, installation
+from ood.data.core.dumpfiles import DumpFormatError, check_dump_header
+from ood.data.core.external_data import uses_database
+from ood.data.core.mongodb import MongodbError, exit_cause, install_instructions, map_database_names
 from ood.data.databases import Databases
 from ood.data.dumpoutput import DumpOutput
 from ood.data.engines import mongodb, mongodb_server
 from ood.data.engines.mongodb import MongodbEngine
-from ood.data.engines.mongodb_archive import Collection, Reader, Writer
+from ood.data.engines.mongodb_archive import ArchiveReader, ArchiveWriter, CollectionDefinition
 from ood.data.engines.mongodb_server import PREVIOUS, READY
-from ood.data.logins import includes, new_login, parse_url, url_of
+from ood.data.logins import includes_database, new_login, parse_url, url_of
 from ood.errors import MissingPackagesError, UnavailableError
 from ood.model.data.dumps import DumpOptions
 from ood.model.logins import Login
@@ -185,7 +185,7 @@ class ServerTests(TestCase):
             over.set()
             writer.join()
         with (dump / self.engine.file).open("rb") as file:
-            names = [name for (_, name), _ in Reader(file).documents()]
+            names = [name for (_, name), _ in ArchiveReader(file).documents()]
         self.assertIn(names.count("a") - names.count("z"), {0, 1})
 
     async def test_load_changes_nothing_until_its_switch_which_survives_a_kill(self) -> None:
@@ -194,7 +194,7 @@ class ServerTests(TestCase):
         self.shop().later.insert_one({})
         refused = self.new_directory()
         with (refused / self.engine.file).open("wb") as file:
-            orders, writer = Collection("old", "orders", {}, []), Writer(file)
+            orders, writer = CollectionDefinition("old", "orders", {}, []), ArchiveWriter(file)
             writer.begin("", "8.0.0", [orders])
             writer.add(orders, [b"\x0e\0\0\0\x10_id\0\1\0\0\0\0"] * 2)
         await self.refused(self.engine.load(self.login, refused), "duplicate key")
@@ -288,13 +288,16 @@ class ServerTests(TestCase):
 class ArchiveTests(SynchronousTestCase):
     def test_archive_that_is_cut_off_anywhere_or_has_a_changed_document_is_refused(self) -> None:
         file, document = io.BytesIO(), b"\x0e\0\0\0\x10_id\0\7\0\0\0\0"
-        collections, writer = [Collection("shop", name, {}, []) for name in "ab"], Writer(file)
+        collections, writer = (
+            [CollectionDefinition("shop", name, {}, []) for name in "ab"],
+            ArchiveWriter(file),
+        )
         writer.begin("shop", "8.0.0", collections)
         for collection in collections:
             writer.add(collection, [document])
 
         def read(content: bytes) -> int:
-            return len([*Reader(io.BytesIO(content)).documents()])
+            return len([*ArchiveReader(io.BytesIO(content)).documents()])
 
         whole = file.getvalue()
         self.assertEqual(read(whole), 2)
@@ -303,18 +306,18 @@ class ArchiveTests(SynchronousTestCase):
         self.assertRaises(MongodbError, read, whole.replace(b"_id\0\7", b"_id\0\6", 1))
 
     def test_export_is_refused_with_the_command_for_an_archive(self) -> None:
-        error = self.assertRaises(DumpError, check_beginning, b'{"_id": 1}\n', "mongodb")
+        error = self.assertRaises(DumpFormatError, check_dump_header, b'{"_id": 1}\n', "mongodb")
         self.assertIn("mongodump --db NAME --archive", error.hint)
 
     def test_only_database_of_a_dump_becomes_the_sites_unless_the_site_names_it(self) -> None:
         login = new_login("mongodb", 1, "site", "site")
-        self.assertEqual(destinations(["old"], "", login, []), {"old": "site"})
-        self.assertEqual(destinations(["old"], "", login, ["old"]), {"old": "old"})
-        self.assertEqual(destinations(["old"], "old", login, ["old"]), {"old": "old"})
-        self.assertEqual(destinations(["fixed"], "former", login, []), {"fixed": "fixed"})
-        self.assertEqual(destinations(["a", "b"], "", login, []), {"a": "a", "b": "b"})
+        self.assertEqual(map_database_names(["old"], "", login, []), {"old": "site"})
+        self.assertEqual(map_database_names(["old"], "", login, ["old"]), {"old": "old"})
+        self.assertEqual(map_database_names(["old"], "old", login, ["old"]), {"old": "old"})
+        self.assertEqual(map_database_names(["fixed"], "former", login, []), {"fixed": "fixed"})
+        self.assertEqual(map_database_names(["a", "b"], "", login, []), {"a": "a", "b": "b"})
         external = replace(login, external=True)
-        self.assertRaises(MongodbError, destinations, ["a", "b"], "", external, [])
+        self.assertRaises(MongodbError, map_database_names, ["a", "b"], "", external, [])
 
 
 class AddressTests(SynchronousTestCase):
@@ -327,17 +330,19 @@ class AddressTests(SynchronousTestCase):
         ):
             login = parse_url("mongodb", 27017, url)
             self.assertEqual(url_of("mongodb", login), url)
-            self.assertTrue(uses({"MONGO_URI": url}, login), url)
+            self.assertTrue(uses_database({"MONGO_URI": url}, login), url)
 
     def test_any_database_on_a_sites_server_shares_its_fate(self) -> None:
         own = new_login("mongodb", 27020, "shop", "shop")
         for address, is_shared in (("27020/blog", True), ("27020/", True), ("27021/blog", False)):
             url = f"mongodb://shop:secret@localhost:{address}?authSource=admin"
             other = parse_url("mongodb", 27017, url)
-            self.assertEqual((uses({"URL": url}, own), includes(own, other)), (is_shared,) * 2)
-            self.assertFalse(includes(other, own))
+            self.assertEqual(
+                (uses_database({"URL": url}, own), includes_database(own, other)), (is_shared,) * 2
+            )
+            self.assertFalse(includes_database(other, own))
         elsewhere = replace(own, external=True)
-        self.assertFalse(uses({"URL": "mongodb://localhost:27020/blog"}, elsewhere))
+        self.assertFalse(uses_database({"URL": "mongodb://localhost:27020/blog"}, elsewhere))
 
 
 class InstallationTests(SynchronousTestCase):
@@ -353,12 +358,16 @@ class InstallationTests(SynchronousTestCase):
 
     def test_steps_are_those_for_this_system(self) -> None:
         debian, mint = {"VERSION_CODENAME": "trixie"}, {"UBUNTU_CODENAME": "noble"}
-        self.assertIn("apt/debian bookworm/mongodb-org/8.0 main", installation(debian, "x86_64"))
-        self.assertIn("apt/ubuntu noble/mongodb-org/8.0 multiverse", installation(mint, "aarch64"))
-        self.assertNotIn("apt-get", installation(debian, "aarch64"))
+        self.assertIn(
+            "apt/debian bookworm/mongodb-org/8.0 main", install_instructions(debian, "x86_64")
+        )
+        self.assertIn(
+            "apt/ubuntu noble/mongodb-org/8.0 multiverse", install_instructions(mint, "aarch64")
+        )
+        self.assertNotIn("apt-get", install_instructions(debian, "aarch64"))
 
     def test_missing_server_is_not_looked_for_in_debians_packages(self) -> None:
         self.patch(mongodb_server, "SYSTEM_PATH", "/nonexistent")
-        error = self.assertRaises(MissingPackagesError, mongodb_server.mongod)
+        error = self.assertRaises(MissingPackagesError, mongodb_server.mongod_path)
         self.assertEqual(error.packages, ())
         self.assertIn("mongodb.com", error.hint)

@@ -15,7 +15,7 @@ from twisted.internet.task import Clock
 
 from ood.data.appdata import parking
 from ood.system import usertree
-from ood.system.usertree import Tree
+from ood.system.usertree import UserTree
 from tests.data.test_handover import HandoverCase, put, save
 from tests.support.app_data import make_app_data
 
@@ -166,7 +166,7 @@ class ParkingTests(WikiCase):
 
     def test_directory_stays_parked_while_a_snapshot_reads_it(self) -> None:
         self.keeper = make_app_data(reactor, clock := Clock(), self.apps, maybeDeferred)
-        with parking.locked(self.apps / "shop"):
+        with parking.lock_parked_files(self.apps / "shop"):
             self.assertTrue((self.update() / "uploads").is_symlink())
         clock.advance(60)
         self.assert_plain(self.current)
@@ -188,7 +188,7 @@ class ParkingTests(WikiCase):
             if is_swapped:
                 exchange(*arguments)
             patches.extend(
-                self.patch(Tree, name, lambda *_: None) for name in ("finish_move", "remove")
+                self.patch(UserTree, name, lambda *_: None) for name in ("finish_move", "remove")
             )
             raise RuntimeError
 

@@ -8,9 +8,9 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from ood.data.clients import Clients, DatabaseError, TakenError
+from ood.data.clients import ClientRunner, DatabaseError, DatabaseExistsError
 from ood.data.engines import shared
-from ood.data.engines.postgres import PostgresEngine, program
+from ood.data.engines.postgres import PostgresEngine, program_path
 from ood.data.serverprocess import LOG
 from ood.model.logins import ClientProgram
 from ood.net.listen import port_is_free
@@ -46,7 +46,7 @@ class PostgresTests(TestCase):
     async def test_sites_are_isolated_and_loading_a_dump_is_atomic(self):
         """Sites are isolated from each other, and loading a dump is atomic."""
         self.server = managed(self, SmallPostgres)
-        self.engine = PostgresEngine(Clients(reactor), self.server)
+        self.engine = PostgresEngine(ClientRunner(reactor), self.server)
         await self.check_port_taken_at_the_last_moment()
         self.wiki = await self.engine.login("wiki.example")
         await self.engine.create(self.wiki)
@@ -77,15 +77,15 @@ class PostgresTests(TestCase):
         self.assertEqual(wiki.database, "wiki_example")
         server = self.server
         administrator = (f"--host={server.sockets}", f"--port={wiki.port}", "--dbname=postgres")
-        await Clients(reactor).run(
-            ClientProgram(arguments=(program("psql"), *administrator)),
+        await ClientRunner(reactor).run(
+            ClientProgram(arguments=(program_path("psql"), *administrator)),
             user=server.user,
             text="ALTER SYSTEM SET log_statement = 'all'; SELECT pg_reload_conf();",
         )
         shop = await engine.login("wiki_example")
         self.assertEqual(shop.database, "wiki_example_2")
         await engine.create(shop)
-        await self.refused(engine.create(shop), TakenError)
+        await self.refused(engine.create(shop), DatabaseExistsError)
         await psql(shop, TABLES)
         there = {"database": wiki.database}
         refused = await self.refused(psql(replace(shop, **there), "SELECT 1"))
@@ -129,8 +129,8 @@ class PostgresTests(TestCase):
         await engine.create(maps)
         await psql(maps, "CREATE EXTENSION cube")
         administrator = (f"--host={server.sockets}", f"--port={maps.port}", "--dbname=maps")
-        await Clients(reactor).run(
-            ClientProgram(arguments=(program("psql"), *administrator)),
+        await ClientRunner(reactor).run(
+            ClientProgram(arguments=(program_path("psql"), *administrator)),
             user=server.user,
             text="CREATE EXTENSION earthdistance; "
             "CREATE SCHEMA tools; CREATE EXTENSION pgstattuple SCHEMA tools; "

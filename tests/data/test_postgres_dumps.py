@@ -6,7 +6,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from ood.data.engines.postgres_server import program
+from ood.data.engines.postgres_server import program_path
 from tests.data.postgres_support import PostgresCase
 from tests.support.databases import server_directory
 
@@ -75,7 +75,7 @@ class DumpTests(PostgresCase):
         }
         dumps["through a terminal"] = dumps["12-inserts.sql"].replace(b"\n", b"\r\n")
         for name, dump in dumps.items():
-            if dump.startswith(b"PGDMP\1\x10") and "/15/" in program("pg_restore"):
+            if dump.startswith(b"PGDMP\1\x10") and "/15/" in program_path("pg_restore"):
                 refusal = await self.refusal(self.restore(self.directory(dump)))
                 self.assertIn("install postgresql-client-17", refusal)
             else:

@@ -10,10 +10,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.data.core.postgres_digest import digest
-from ood.data.core.postgres_lexer import READ_BYTES, DumpError, Item, Lexer, Rows, Statement
-from ood.data.core.postgres_outline import Outline
-from ood.data.core.postgres_statements import Kind, kind_of, shown, with_roles
+from ood.data.core.postgres_digest import digest_dump
+from ood.data.core.postgres_lexer import READ_BYTES, CopyData, DumpError, DumpItem, Lexer, Statement
+from ood.data.core.postgres_outline import DumpOutline
+from ood.data.core.postgres_statements import (
+    StatementKind,
+    classify_statement,
+    statement_excerpt,
+    translate_roles,
+)
 
 STATEMENTS = (
     b"SELECT 'a;''b\\', \"c;\"\"d\"",
@@ -32,13 +37,13 @@ STATEMENTS = (
 COPY = b"COPY t (a) FROM stdin"
 
 
-def lexed(text: bytes, size: int = READ_BYTES) -> list[Item]:
+def lexed(text: bytes, size: int = READ_BYTES) -> list[DumpItem]:
     """:param size: the most that one read returns."""
     stream = BytesIO(text)
     return list(Lexer(lambda wanted: stream.read(min(wanted, size))))
 
 
-def texts(items: list[Item]) -> list[bytes]:
+def texts(items: list[DumpItem]) -> list[bytes]:
     return [item.text for item in items if isinstance(item, Statement)]
 
 
@@ -61,7 +66,7 @@ class LexerTests(SynchronousTestCase):
         data = b"".join(row + b"\n" for row in rows)
         text = COPY + b";\n" + data + b"\\.\nSELECT 'a\r\nb';"
         items = lexed(text.replace(b"\n", line_break), size)
-        self.assertEqual(b"".join(item.data for item in items if isinstance(item, Rows)), data)
+        self.assertEqual(b"".join(item.data for item in items if isinstance(item, CopyData)), data)
         self.assertEqual(items[-1], Statement(b"SELECT 'a\r\nb'", len(rows) + 3))
 
     def test_long_statement_is_whole(self) -> None:
@@ -83,7 +88,7 @@ class LexerTests(SynchronousTestCase):
 
     def test_cut_dump_without_comments_is_refused_by_its_restriction(self) -> None:
         def summarise(text: bytes) -> None:
-            outline = Outline()
+            outline = DumpOutline()
             list(outline.follow(lexed(text)))
             outline.summary()
 
@@ -96,7 +101,7 @@ class LexerTests(SynchronousTestCase):
             dump = (
                 b"-- PostgreSQL database dump\nDROP TABLE public.%s; CREATE TABLE public.%s ();\n"
             )
-            list(Outline().follow(lexed(b"".join(dump % (table, table) for table in tables))))
+            list(DumpOutline().follow(lexed(b"".join(dump % (table, table) for table in tables))))
 
         follow(b"a", b"b")
         error = self.assertRaises(DumpError, follow, b"a", b"b", b"a")
@@ -107,14 +112,14 @@ class LexerTests(SynchronousTestCase):
         pieces = chain([COPY + b";\n"], repeat(rows, 40), [b"\\.\n"])
         tracemalloc.start()
         self.addCleanup(tracemalloc.stop)
-        digest(Outline().follow(Lexer(lambda _: next(pieces, b""))), zoned=True)
+        digest_dump(DumpOutline().follow(Lexer(lambda _: next(pieces, b""))), zoned=True)
         self.assertLess(tracemalloc.get_traced_memory()[1], 12 * len(rows))
 
     def test_inherited_columns_may_change_their_order_but_not_their_values(self) -> None:
         def sums(columns: bytes, row: bytes) -> dict[str, str]:
             table = b"CREATE TABLE public.t (\n b integer\n)\nINHERITS (public.p);\n"
             pieces = iter([table + b"COPY public.t (%s) FROM stdin;\n%s\n\\.\n" % (columns, row)])
-            return digest(Outline().follow(Lexer(lambda _: next(pieces, b""))), zoned=True)
+            return digest_dump(DumpOutline().follow(Lexer(lambda _: next(pieces, b""))), zoned=True)
 
         self.assertEqual(sums(b'b, "c, d"', b"1\t2"), sums(b'"c, d", b', b"2\t1"))
         self.assertNotEqual(sums(b'b, "c, d"', b"1\t2"), sums(b'"c, d", b', b"1\t2"))
@@ -123,24 +128,24 @@ class LexerTests(SynchronousTestCase):
 class StatementTests(SynchronousTestCase):
     def test_kind_depends_on_keywords_and_not_on_names(self) -> None:
         for text, kind in {
-            b'ALTER TABLE a OWNER TO "b c"': Kind.OWNER,
-            b"ALTER TABLE a RENAME owner TO b": Kind.OTHER,
-            b"COMMENT ON TABLE a IS 'OWNER TO b'": Kind.COMMENT,
-            b"GRANT a TO b": Kind.IGNORED,
-            b"GRANT SELECT ON database TO b": Kind.PRIVILEGE,
-            b"GRANT CONNECT ON DATABASE a TO b": Kind.IGNORED,
-            b"CREATE USER MAPPING FOR a SERVER b": Kind.ADMINISTRATIVE,
-            b"commit/**/and chain": Kind.COMMIT,
-            b"ROLLBACK TO a": Kind.OTHER,
+            b'ALTER TABLE a OWNER TO "b c"': StatementKind.OWNER,
+            b"ALTER TABLE a RENAME owner TO b": StatementKind.OTHER,
+            b"COMMENT ON TABLE a IS 'OWNER TO b'": StatementKind.COMMENT,
+            b"GRANT a TO b": StatementKind.IGNORED,
+            b"GRANT SELECT ON database TO b": StatementKind.PRIVILEGE,
+            b"GRANT CONNECT ON DATABASE a TO b": StatementKind.IGNORED,
+            b"CREATE USER MAPPING FOR a SERVER b": StatementKind.ADMINISTRATIVE,
+            b"commit/**/and chain": StatementKind.COMMIT,
+            b"ROLLBACK TO a": StatementKind.OTHER,
         }.items():
-            self.assertEqual(kind_of(Statement(text)), kind, text)
+            self.assertEqual(classify_statement(Statement(text)), kind, text)
 
     def test_missing_roles_are_removed_from_lists(self) -> None:
         roles = {"old": "new"}.get
         policy = b'CREATE POLICY p ON t FOR SELECT TO %s USING (a IS DISTINCT FROM "old")'
-        self.assertEqual(with_roles(Statement(policy % b"gone, OLD"), roles), policy % b"new")
-        self.assertIsNone(with_roles(Statement(policy % b"gone"), roles))
+        self.assertEqual(translate_roles(Statement(policy % b"gone, OLD"), roles), policy % b"new")
+        self.assertIsNone(translate_roles(Statement(policy % b"gone"), roles))
 
     def test_messages_show_no_values(self) -> None:
         statement = Statement(b"CREATE SUBSCRIPTION a\n CONNECTION 'password=secret'")
-        self.assertEqual(shown(statement), "CREATE SUBSCRIPTION a CONNECTION")
+        self.assertEqual(statement_excerpt(statement), "CREATE SUBSCRIPTION a CONNECTION")

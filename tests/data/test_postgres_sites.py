@@ -16,8 +16,8 @@ from ood.data.contents import loads
 from ood.data.databases import Databases
 from ood.data.engines import postgres_program
 from ood.data.logins import url_of
-from ood.detect.databases.facts import DatabaseFacts, Need
-from ood.errors import ConflictError, OodError, UnsafeError
+from ood.detect.databases.facts import DatabaseFacts, DatabaseNeed
+from ood.errors import ConflictError, DataLossRiskError, OodError
 from ood.model.logins import Login
 from ood.system.process import RootProcess
 from tests.data.support import NEW, OLD, Machine
@@ -72,7 +72,7 @@ class PostgresSitesTests(TestCase):
         for name in names:
             await machine.sites.load(name, self.top / name, occasion=occasion)
         self.assertEqual(await psql(login, "TABLE notes"), "saved\n")
-        undone = await machine.sites.take_back("shop", [(name, occasion.name) for name in names])
+        undone = await machine.sites.roll_back("shop", [(name, occasion.name) for name in names])
         self.assertEqual((await psql(login, "TABLE notes"), undone.notes), ("today\n", ()))
         self.assertEqual(running, [[False, False]] * 2)
         self.assertTrue(all(app.running for app in machine.store.document.apps.values()))
@@ -150,7 +150,7 @@ class PostgresSitesTests(TestCase):
     async def test_app_with_the_database_in_an_env_file_is_asked_about_and_paused(self) -> None:
         machine, _ = await self.with_borrower()
         asked = Deferred.fromCoroutine(machine.sites.load("shop", self.top / "shop"))
-        self.assertIn("with admin", (await self.assertFailure(asked, UnsafeError)).message)
+        self.assertIn("with admin", (await self.assertFailure(asked, DataLossRiskError)).message)
         running, switch = [], self.engine.switch
 
         def watched(login: Login, *, keep_old: bool) -> Any:
@@ -165,14 +165,14 @@ class PostgresSitesTests(TestCase):
     async def test_copy_before_an_update_names_the_database_of_another_app(self) -> None:
         machine, _ = await self.with_borrower()
         for apps, lacking in ((("admin",), 1), (("shop", "admin"), 0)):
-            copy = await machine.sites.keep("admin", machine.sites.occasion("it", apps=apps))
+            copy = await machine.sites.take("admin", machine.sites.occasion("it", apps=apps))
             self.assertEqual(["only with shop" in gap.text for gap in copy.gaps], [True] * lacking)
 
     async def test_undone_removal_names_the_app_with_the_old_password(self) -> None:
         machine, _ = await self.with_borrower()
-        kept = await machine.sites.keep_database("shop", "postgres")
+        kept = await machine.sites.snapshot_database("shop", "postgres")
         await machine.databases.remove("shop", "postgres")
-        (gap,) = (await machine.sites.take_back("shop", [("shop", kept.copy)])).gaps
+        (gap,) = (await machine.sites.roll_back("shop", [("shop", kept.copy)])).gaps
         self.assertEqual(gap.app, "admin")
         self.assertIn("new password", gap.text)
 
@@ -189,7 +189,7 @@ class PostgresSitesTests(TestCase):
 
     async def test_database_of_a_stranger_does_not_hide_an_unsaved_one(self) -> None:
         machine, _ = await self.with_url("shop")
-        needs = (Need("mariadb", "package.json"),)
+        needs = (DatabaseNeed("mariadb", "package.json"),)
         machine.facts = replace(machine.facts, databases=DatabaseFacts(needs=needs))
         for name, site, expected in (("wiki", None, 1), ("front", "shop", 0)):
             machine.make(name, port=3002 + expected, part_of=site)
@@ -256,8 +256,8 @@ class PostgresSitesTests(TestCase):
         self.assertEqual(fourth.databases.of("shop"), [external])
         self.assertEqual(await engine.counts(login), {"notes": 2})
 
-        (kept,) = first.sites.copies("shop")
-        await first.sites.take_back("shop", [("shop", kept.name)])
+        (kept,) = first.sites.list_snapshots("shop")
+        await first.sites.roll_back("shop", [("shop", kept.name)])
         self.assertEqual(await engine.counts(login), {"more": 0, "notes": 2})
         (top / "saved/databases/0" / engine.file).write_bytes(b"SELECT 1;")
         await self.assertFailure(

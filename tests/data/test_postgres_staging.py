@@ -15,12 +15,12 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.threads import deferToThread
 from zope.interface.verify import verifyObject
 
-from ood.cli.data.database_client import ProgramError, write_dump
-from ood.data.clients import Clients
+from ood.cli.data.database_client import DatabaseClientError, write_dump
+from ood.data.clients import ClientRunner
 from ood.data.databases import SCRATCH
 from ood.data.engines import postgres_server
 from ood.data.engines.postgres import PostgresEngine
-from ood.data.engines.postgres_dumps import COMPANION
+from ood.data.engines.postgres_dumps import METADATA
 from ood.interfaces.data import IRetainingEngine
 from tests.data.postgres_support import PostgresCase
 from tests.support.databases import server_directory
@@ -88,7 +88,7 @@ class SwitchTests(PostgresCase):
         busy = Deferred.fromCoroutine(self.sql("SELECT pg_sleep(600)"))
         while await self.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'") != "1":
             pass
-        next_run = PostgresEngine(Clients(reactor), self.server)
+        next_run = PostgresEngine(ClientRunner(reactor), self.server)
         kept = await next_run.switch(self.shop, keep_old=True)
         await self.assertFailure(busy, Exception)
         self.assertEqual(await next_run.switch(self.shop, keep_old=True), kept)
@@ -165,7 +165,7 @@ class SwitchTests(PostgresCase):
         self.assertEqual(await self.sql(COUNT), "1")
 
 
-class _Interrupting(Clients):
+class _Interrupting(ClientRunner):
     """Is cancelled as it starts a program, after it has run a number of them."""
 
     def __init__(self, programs: int) -> None:
@@ -214,7 +214,7 @@ class ContentTests(PostgresCase):
         self.assertEqual(await self.sql(COUNT), "1")
 
     async def test_dump_into_a_pipe_fails_if_a_table_is_rewritten(self) -> None:
-        with self.assertRaisesRegex(ProgramError, "may lack rows: public.orders"):
+        with self.assertRaisesRegex(DatabaseClientError, "may lack rows: public.orders"):
             await self.during_migration(lambda: self.dump_as_command(os.devnull))
 
     async def test_all_but_rows_comes_back_here_and_in_a_new_database(self) -> None:
@@ -240,7 +240,7 @@ class ContentTests(PostgresCase):
         await self.sql(ORDERS + BY_SITE)
         await self.superuser.run("CREATE EXTENSION dblink SCHEMA public;", "shop")
         saved, other = await self.dumped(), await self.site(SCRATCH)
-        (saved / COMPANION).unlink()
+        (saved / METADATA).unlink()
         await self.restore(saved, other)
         await self.engine.compare(other, saved)
         settings = await self.sql("SHOW timezone; SHOW statement_timeout", other)
@@ -249,8 +249,8 @@ class ContentTests(PostgresCase):
     async def test_setting_that_the_server_lacks_is_named_and_blocks_nothing(self) -> None:
         await self.sql(ORDERS + BY_SITE)
         saved = await self.dumped()
-        text = (saved / COMPANION).read_text()
-        (saved / COMPANION).write_text(text.replace("work_mem", "gone").replace("Tokyo", "Gone"))
+        text = (saved / METADATA).read_text()
+        (saved / METADATA).write_text(text.replace("work_mem", "gone").replace("Tokyo", "Gone"))
         remarks = await self.restore(saved)
         self.assertEqual([remark.split()[5] for remark in remarks], ["TimeZone,", "gone,"])
         self.assertEqual(await self.sql("SHOW statement_timeout"), "9min")
@@ -344,7 +344,7 @@ INSERT INTO pages VALUES ('Home');
         )
         command, saved = await self.engine.dump_command(self.shop), self.directory()
         user = pwd.getpwnam(command.user) if command.user else None
-        await Clients(reactor).dump_to(command, saved / self.engine.file, user=user)
+        await ClientRunner(reactor).dump_to(command, saved / self.engine.file, user=user)
         await self.restore(saved)
         self.assertEqual(await self.superuser.run("TABLE public.orders", "shop"), ["1|a"])
 
@@ -417,7 +417,7 @@ class RoleTests(PostgresCase):
         self.assertIn("too many connections", await self.refusal(self.sql(COUNT)))
         self.assertEqual(await self.sql("SELECT 1", await self.site("other")), "1")
         command = await self.engine.dump_command(self.shop)
-        await Clients(reactor).dump_to(command, Path(self.mktemp()), user=self.server.user)
+        await ClientRunner(reactor).dump_to(command, Path(self.mktemp()), user=self.server.user)
         await self.restore(await self.dumped())
         self.assertEqual(await self.sql(COUNT), "1")
 
@@ -426,7 +426,13 @@ class RoleTests(PostgresCase):
         script = Path(self.mktemp())
         script.write_text("SELECT pg_sleep(600);")
         holder = subprocess.Popen(
-            [postgres_server.program("pgbench"), "-n", f"-c{number}", f"-f{script}", shop.database],
+            [
+                postgres_server.program_path("pgbench"),
+                "-n",
+                f"-c{number}",
+                f"-f{script}",
+                shop.database,
+            ],
             env={
                 "PGHOST": shop.host,
                 "PGPORT": str(shop.port),

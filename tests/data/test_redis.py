@@ -14,7 +14,7 @@ from ood.common.daemons import PID_FILE
 from ood.data import serverprocess
 from ood.data.clients import DatabaseError
 from ood.data.engines import redis as redis_module
-from ood.data.engines.redis import BEFORE, CONFIGURATION, SNAPSHOT, RedisEngine
+from ood.data.engines.redis import BEFORE, CONFIGURATION, DATA_FILE, RedisEngine
 from ood.data.serverprocess import DATA, LOG
 from ood.errors import UnavailableError
 from tests.support import databases
@@ -90,7 +90,7 @@ class RedisTests(TestCase):
         await redis_cli(engine, login, "SET state dumped\nSAVE")
         own = servers / str(login.port)
         pid = (own / PID_FILE).read_text().split()[0]
-        for path in (own / DATA / SNAPSHOT, Path("/proc", pid, "cwd", SNAPSHOT)):
+        for path in (own / DATA / DATA_FILE, Path("/proc", pid, "cwd", DATA_FILE)):
             self.assertTrue(path.exists())
             ids = {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": ()}
             read = subprocess.run(["cat", path], capture_output=True, check=False, **ids)
@@ -227,7 +227,7 @@ class RedisTests(TestCase):
         engine.start([wiki])
         self.assertEqual(await engine.counts(wiki), {"db0": 1})
         await engine.end()  # simulate a kill before the server has read a corrupt dump
-        snapshot = home / DATA / SNAPSHOT
+        snapshot = home / DATA / DATA_FILE
         snapshot.rename(home / BEFORE)
         snapshot.write_bytes(b"broken")
         engine.start([wiki])

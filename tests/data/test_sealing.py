@@ -12,11 +12,11 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
 from ood.common import userfiles
-from ood.data.contents.copying import Reader
+from ood.data.contents.copying import ReadAccess
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ReleaseError
 from ood.system import sealing
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from tests.data.test_copying import EarlierCopy, copy_tree
 from tests.data.test_handover import HandoverCase, put
 
@@ -126,7 +126,7 @@ class OwnershipTests(SealingCase):
         number, links = self.build(), ("leak.js", "node_modules/dep/leak")
         for link in links:
             (self.path(number) / link).symlink_to(secret)
-            os.lchown(self.path(number) / link, find(USER, None).uid, -1)
+            os.lchown(self.path(number) / link, find_account(USER, None).uid, -1)
         self.switch(number)
         self.confine(wanted=True)
         for link in links:
@@ -177,7 +177,7 @@ class ConversionTests(SealingCase):
             if next(room, None) is None:
                 raise OSError(errno.ENOSPC, "full")
 
-        self.patch(sealing, "clone", clone)
+        self.patch(sealing, "copy_content", clone)
         attempt = self.keeper.seal("shop", replace(self.app, confine=True))
         self.failureResultOf(Deferred.fromCoroutine(attempt), ReleaseError)
         self.assertEqual({path.owner() for path in (release, *release.rglob("*"))}, {USER})
@@ -185,7 +185,9 @@ class ConversionTests(SealingCase):
     def test_shared_code_is_the_sites_to_change(self) -> None:
         self.app = replace(self.app, shared=("themes",))
         first = self.path(self.build("themes/a.js")).name
-        ReleaseFiles(self.apps).seal("shop", first, find(USER, None), static=False)
+        ReleaseFiles(self.apps).make_read_only(
+            "shop", first, find_account(USER, None), static=False
+        )
         self.app = replace(self.app, release=first)
         self.successResultOf(self.keeper.share("shop", self.app, None))
         self.app = replace(self.app, shared=("themes", "lib", "node_modules/dep/logs"))
@@ -196,7 +198,9 @@ class ConversionTests(SealingCase):
     def test_another_user_gets_the_release_sealed(self) -> None:
         self.update()
         self.app = replace(self.app, user=OTHER_USER)
-        self.assertEqual(self.done(self.keeper.lend("shop", self.app)), find(USER, None).uid)
+        self.assertEqual(
+            self.done(self.keeper.lend("shop", self.app)), find_account(USER, None).uid
+        )
         self.successResultOf(self.keeper.settle("shop", self.app))
         self.assert_sealed()
         self.app = replace(self.app, user=USER)
@@ -205,8 +209,8 @@ class ConversionTests(SealingCase):
 
 class CopyTests(SealingCase):
     def copy(self, name: str, earlier: EarlierCopy | None = None) -> EarlierCopy:
-        account = find(USER, None)
-        reader = Reader(account.identity, frozenset({account.uid}))
+        account = find_account(USER, None)
+        reader = ReadAccess(account.identity, frozenset({account.uid}))
         return copy_tree(reader, self.current, self.apps / name, earlier)
 
     def test_copy_shares_only_what_the_site_cannot_change(self) -> None:

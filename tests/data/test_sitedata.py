@@ -19,23 +19,23 @@ from zope.interface.verify import verifyObject
 
 from ood.data.appdata import records
 from ood.data.contents import cloning, plan, treejobs
-from ood.data.contents.checking import DamagedError
+from ood.data.contents.checking import DamagedSavedAppError
 from ood.data.contents.copying import NoRoomError
 from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.recovery import RETRY_SECONDS
 from ood.data.contents.replacing import HELD
-from ood.data.contents.saved import SavedDirectory
+from ood.data.contents.saved import SavedAppDirectory
 from ood.data.engines.redis import RedisEngine
 from ood.deploy.releases.steps import Progress
-from ood.errors import UnavailableError, UnsafeError
-from ood.interfaces.data import ISiteData
+from ood.errors import DataLossRiskError, UnavailableError
+from ood.interfaces.data import IAppArchives
 from ood.model.apps.types import PROXY, WORKER
 from ood.model.data.persistent_files import STAGING
-from ood.model.deployment.release import Order
+from ood.model.deployment.release import DeployOrder
 from ood.model.document import App
 from ood.model.http.rules import Route
 from ood.model.http.upstreams import UPSTREAMS
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from tests.data.support import NEW, OLD, LineDatabases, LineEngine, Machine
 
 
@@ -60,7 +60,7 @@ class SiteDataCase(SynchronousTestCase):
 
     async def keep(self) -> None:
         sites = self.machine.sites
-        await sites.keep("shop", sites.occasion("the update"))
+        await sites.take("shop", sites.occasion("the update"))
 
     def ruin(self) -> None:
         """Deploy a new release that changes code, files and databases."""
@@ -71,7 +71,7 @@ class SiteDataCase(SynchronousTestCase):
 
 class LoadTests(SiteDataCase):
     def test_site_data_interface_is_provided(self) -> None:
-        verifyObject(ISiteData, self.machine.sites)
+        verifyObject(IAppArchives, self.machine.sites)
 
     def test_restore_replaces_everything_and_keeps_the_old_state(self) -> None:
         """Code, files and databases are restored; the replaced state is kept and can return."""
@@ -82,8 +82,8 @@ class LoadTests(SiteDataCase):
         self.assertNotEqual(old["rows"], new["rows"])
         self.done(self.machine.sites.load("shop", self.saved))
         self.assertEqual(self.machine.state(), old)
-        (kept,) = self.machine.sites.copies("shop")
-        self.done(self.machine.sites.take_back("shop", [("shop", kept.name)]))
+        (kept,) = self.machine.sites.list_snapshots("shop")
+        self.done(self.machine.sites.roll_back("shop", [("shop", kept.name)]))
         self.assertEqual(self.machine.state(), new)
 
     def test_restoring_on_another_machine_creates_the_site_there(self) -> None:
@@ -108,11 +108,13 @@ class LoadTests(SiteDataCase):
     def test_another_machine_learns_which_shared_files_a_release_was_linked_to(self) -> None:
         """Without that record, its next update takes a renamed file for its successor."""
         record = f"shop/manifests/{OLD}.handover"
-        records.write(self.machine.apps / record, records.Handover(linked={"log.txt": (1, 2)}))
+        records.write(
+            self.machine.apps / record, records.HandoverRecord(linked={"log.txt": (1, 2)})
+        )
         self.save()
         other = Machine(self.top / "other")
         self.done(other.sites.load("shop", self.saved))
-        restored = records.read(other.apps / record, records.Handover)
+        restored = records.read(other.apps / record, records.HandoverRecord)
         self.assertEqual(restored and restored.linked, {"log.txt": (1, 2)})
 
     def test_spent_files_are_moved_and_live_ones_never_shared(self) -> None:
@@ -128,10 +130,14 @@ class LoadTests(SiteDataCase):
 
     def test_backup_that_lacks_the_sites_directory_needs_a_confirmation(self) -> None:
         self.save()
-        saved = SavedDirectory(self.saved)
-        app = msgspec.structs.replace(saved.app("shop"), release=None, cwd=str(self.top / "gone"))
-        saved.write(saved.site(), app)
-        text = self.refused(self.machine.sites.load("shop", self.saved, spent=True), UnsafeError)
+        saved = SavedAppDirectory(self.saved)
+        app = msgspec.structs.replace(
+            saved.read_settings("shop"), release=None, cwd=str(self.top / "gone")
+        )
+        saved.write(saved.read_info(), app)
+        text = self.refused(
+            self.machine.sites.load("shop", self.saved, spent=True), DataLossRiskError
+        )
         self.assertIn(f"lacks its directory {app.cwd}", text)
 
     def test_backup_of_a_moved_sites_proxy_does_not_replace_the_site_unasked(self) -> None:
@@ -139,10 +145,12 @@ class LoadTests(SiteDataCase):
         proxy = App(type=PROXY, port=3001, upstreams=UPSTREAMS.parse("127.0.0.1:9"))
         old.store.update(lambda document: document.with_app("shop", proxy))
         self.done(old.sites.save("shop", self.saved))
-        text = self.refused(self.machine.sites.load("shop", self.saved, spent=True), UnsafeError)
+        text = self.refused(
+            self.machine.sites.load("shop", self.saved, spent=True), DataLossRiskError
+        )
         self.assertIn("would become that proxy", text)
         self.assertEqual(self.machine.state(), before)
-        old.sites.remember("shop", self.machine.store.document.app("shop"))
+        old.sites.record_settings("shop", self.machine.store.document.app("shop"))
         (note,) = self.done(old.sites.load("shop", self.saved, spent=True)).notes
         self.assertIn("and no files or databases", note)
 
@@ -212,7 +220,7 @@ class LoadTests(SiteDataCase):
         orders = []
         build = other.releases.build
 
-        def built(name: str, app: App, order: Order, told: Progress) -> Deferred[str]:
+        def built(name: str, app: App, order: DeployOrder, told: Progress) -> Deferred[str]:
             orders.append(sorted(os.listdir(str(order.source))))
             return build(name, app, order, told)
 
@@ -323,12 +331,12 @@ class LoadTests(SiteDataCase):
         (data / "photos").symlink_to(disk / "photos")
         (data / "notes").symlink_to("../data/notes.txt")
         (data / "zone").symlink_to("/etc/localtime")
-        uid = find(self.machine.store.document.app("shop").user, None).uid
+        uid = find_account(self.machine.store.document.app("shop").user, None).uid
         yarn = self.machine.apps / f"shop/cache-{uid}/managers/yarn@1/yarn.js"
         self.machine.write(yarn, "")
         (data / "yarn").symlink_to(yarn)  # ood downloads it again
         self.save()
-        found = SavedDirectory(self.saved).site().outside
+        found = SavedAppDirectory(self.saved).read_info().outside
         self.assertEqual(found, (str(disk / "photos"),))
 
     def test_link_in_latin1(self) -> None:
@@ -337,7 +345,7 @@ class LoadTests(SiteDataCase):
         self.machine.write(target, "")
         (self.machine.apps / "shop/data/photo").symlink_to(target)
         self.save()
-        found = SavedDirectory(self.saved).site().outside
+        found = SavedAppDirectory(self.saved).read_info().outside
         self.assertEqual(found, (f"{self.top}/disk/caf\\xe9.png",))
 
     def test_no_room_for_sqlite(self) -> None:
@@ -345,7 +353,7 @@ class LoadTests(SiteDataCase):
         data = self.machine.apps / "shop/data"
         self.machine.note(data / "notes.db", "x" * 200_000)
         self.patch(cloning, "SPACE_CHECK_BYTES", 0)
-        self.patch(cloning, "room_bytes", lambda _: 100_000)
+        self.patch(cloning, "unreserved_bytes", lambda _: 100_000)
         self.failureResultOf(Deferred.fromCoroutine(self.keep()), NoRoomError)
 
     def test_no_room_for_dump(self) -> None:
@@ -369,9 +377,9 @@ class LoadTests(SiteDataCase):
         )
         self.save()
         self.done(self.machine.sites.check(self.saved))
-        dump = SavedDirectory(self.saved).dump(0) / "dump"
+        dump = SavedAppDirectory(self.saved).dump(0) / "dump"
         dump.write_text("")
         self.failureResultOf(
-            Deferred.fromCoroutine(self.machine.sites.check(self.saved)), DamagedError
+            Deferred.fromCoroutine(self.machine.sites.check(self.saved)), DamagedSavedAppError
         )
         self.assertEqual(os.listdir(self.top / "home/databases"), ["shop"])

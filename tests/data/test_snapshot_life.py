@@ -17,8 +17,8 @@ from zope.interface import implementer
 
 from ood.data.contents import cloning, snapshot_store, snapshots, treejobs
 from ood.data.contents.copying import NoRoomError
-from ood.data.contents.saved import FORMAT, PLAIN_FORMAT, SavedDirectory
-from ood.data.dumpoutput import DumpOutput, IPipingEngine
+from ood.data.contents.saved import FORMAT, PLAIN_FORMAT, SavedAppDirectory
+from ood.data.dumpoutput import DumpOutput, IDumpStreamingEngine
 from ood.errors import ConflictError, UnavailableError
 from ood.model.copies import MANUAL, UPDATE
 from ood.model.logins import Login
@@ -46,7 +46,7 @@ class SnapshotCase(SiteDataCase):
 
     async def update(self, name: str = "shop", kind: str = UPDATE, *, wait: bool = True) -> Path:
         occasion = self.sites.occasion("the update", kind=kind)
-        copy = await self.sites.keep(name, occasion, whole=False, wait=wait)
+        copy = await self.sites.take(name, occasion, whole=False, wait=wait)
         await self.sites.conclude(name, occasion)
         return self.machine.home / "copies" / name / copy.name
 
@@ -74,7 +74,7 @@ class FileTests(SnapshotCase):
     def test_child_process_gives_the_same_result(self) -> None:
         self.patch(treejobs, "SMALL_ENTRIES_MAX", 0)
         self.check_difference_is_added()
-        self.done(self.sites.forget("shop", self.sites.copies("shop")[0].name))
+        self.done(self.sites.forget("shop", self.sites.list_snapshots("shop")[0].name))
         self.assertEqual(os.listdir(self.machine.home / "copies/shop"), [])
 
     def test_next_start_removes_drafts_and_incomplete_snapshots(self) -> None:
@@ -97,13 +97,13 @@ class FileTests(SnapshotCase):
         copy = self.done(self.update())
         self.assertEqual(os.listdir(copy / "data"), ["notes.txt"])
         self.assertTrue((copy / "release/media").is_symlink())
-        site = SavedDirectory(copy).site()
+        site = SavedAppDirectory(copy).read_info()
         self.assertLessEqual({"shared", "cache.db", "cache.db-wal"}, {*site.excluded["data"]})
         self.assertEqual((site.format, site.gaps), (FORMAT, ()))
 
-        moved = copy.with_name(self.done(self.sites.keep("shop", self.sites.occasion(""))).name)
+        moved = copy.with_name(self.done(self.sites.take("shop", self.sites.occasion(""))).name)
         self.assertTrue((moved / "data/shared/film").exists())
-        self.assertEqual(SavedDirectory(moved).site().format, PLAIN_FORMAT)
+        self.assertEqual(SavedAppDirectory(moved).read_info().format, PLAIN_FORMAT)
 
 
 PARENT = """
@@ -133,7 +133,7 @@ def is_alive(process: psutil.Process) -> bool:
         return False
 
 
-@implementer(IPipingEngine)
+@implementer(IDumpStreamingEngine)
 class SlowEngine(StagingLineEngine):
     """A background dump lasts until the test fires ``end``."""
 
@@ -157,7 +157,7 @@ class BackgroundDumpTests(SnapshotCase):
         self.addCleanup(self.sites.stopService)
 
     def listed(self, machine: Machine | None = None) -> tuple[bool, int]:
-        newest = (machine or self.machine).sites.copies("shop")[0]
+        newest = (machine or self.machine).sites.list_snapshots("shop")[0]
         return newest.in_progress, len(newest.failures)
 
     def test_snapshot_has_a_gap_on_disk_until_its_dump_has_finished(self) -> None:
@@ -178,7 +178,7 @@ class BackgroundDumpTests(SnapshotCase):
     def test_rollback_waits_for_the_dump_and_protects_its_snapshot(self) -> None:
         database = self.machine.home / "databases/shop"
         database.write_text("ruined")
-        rollback = Deferred.fromCoroutine(self.sites.take_back("shop", [("shop", self.copy.name)]))
+        rollback = Deferred.fromCoroutine(self.sites.roll_back("shop", [("shop", self.copy.name)]))
         self.assertNoResult(rollback)
         self.refused(self.sites.forget("shop", self.copy.name), ConflictError)
         self.engine.end.callback(None)
@@ -187,7 +187,7 @@ class BackgroundDumpTests(SnapshotCase):
 
     def test_deleting_the_snapshot_ends_its_dump(self) -> None:
         self.done(self.sites.forget("shop", self.copy.name))
-        self.done(self.sites.dumped("shop"))
+        self.done(self.sites.wait_for_dumps("shop"))
         self.assertEqual((self.copy.exists(), self.machine.alerts), (False, []))
 
     def test_updates_wait_once_a_dump_has_blocked_the_app(self) -> None:

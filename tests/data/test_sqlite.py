@@ -7,7 +7,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.data.contents import sqlitepages, sqliteprogram
-from ood.data.contents.sqlitepages import PageCopy
+from ood.data.contents.sqlitepages import PageCopier
 from ood.system.program_protocol import HelperProgramError
 
 NOTES = """
@@ -58,13 +58,13 @@ class CopyTests(SynchronousTestCase):
 
     def test_app_writes_while_the_bulk_is_copied(self):
         writes = self.around(sqlitepages, "clone", after="INSERT INTO notes SELECT * FROM notes")
-        locks = self.around(PageCopy, "_copy_differences", after="BEGIN EXCLUSIVE; COMMIT")
+        locks = self.around(PageCopier, "_copy_differences", after="BEGIN EXCLUSIVE; COMMIT")
         self.assert_copied()
         self.assertEqual({*writes, *locks}, {True})
 
     def test_app_that_never_pauses_waits_only_for_the_last_pass(self):
         self.around(sqlitepages, "clone", after=CHANGE)
-        writes = self.around(PageCopy, "_copy_differences", after=CHANGE)
+        writes = self.around(PageCopier, "_copy_differences", after=CHANGE)
         self.assert_copied()
         self.assertEqual(writes.index(False), len(writes) - 1)
 
@@ -78,10 +78,12 @@ class CopyTests(SynchronousTestCase):
         self.assertEqual(Path(self.target).stat().st_size, Path(self.path).stat().st_size)
 
     def test_switch_to_a_write_ahead_log_starts_over_with_an_empty_file(self):
-        self.patch(sqlitepages, "clone", lambda *_: Path(self.target).write_bytes(bytes(9000)))
+        self.patch(
+            sqlitepages, "copy_content", lambda *_: Path(self.target).write_bytes(bytes(9000))
+        )
         self.around(sqlitepages, "clone", after=f"PRAGMA journal_mode = WAL; {CHANGE}")
         self.assert_copied()
 
     def test_full_disk_is_not_taken_for_damage(self):
-        self.patch(sqlitepages, "clone", lambda *_: Path("/dev/full").write_bytes(b"page"))
+        self.patch(sqlitepages, "copy_content", lambda *_: Path("/dev/full").write_bytes(b"page"))
         self.assertEqual(self.assertRaises(HelperProgramError, self.copy).code, sqliteprogram.FULL)

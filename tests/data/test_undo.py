@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 
 from ood.data.contents.recovery import PENDING_SECONDS
 from ood.errors import ConflictError, UnavailableError
-from ood.model.copies import Replaced
+from ood.model.copies import ReplacementResult
 from ood.model.data.persistent_files import STAGING
 from ood.model.document import Document
 from ood.model.logins import Login
@@ -30,10 +30,10 @@ class RollbackCase(SiteDataCase):
         store, sites = self.machine.store, self.machine.sites
         app = replace(store.document.app("shop"), backup_exclude=excluded)
         store.update(lambda document: document.with_app("shop", app))
-        return self.done(sites.keep("shop", sites.occasion("the update"), whole=False)).name
+        return self.done(sites.take("shop", sites.occasion("the update"), whole=False)).name
 
-    def roll_back(self, snapshot: str) -> Replaced:
-        return self.done(self.machine.sites.take_back("shop", [("shop", snapshot)]))
+    def roll_back(self, snapshot: str) -> ReplacementResult:
+        return self.done(self.machine.sites.roll_back("shop", [("shop", snapshot)]))
 
 
 class UndoSnapshotTests(RollbackCase):
@@ -44,7 +44,7 @@ class UndoSnapshotTests(RollbackCase):
         self.ruin()
         self.new = self.machine.state()
 
-    def roll_back_on_a_full_disk(self) -> Replaced:
+    def roll_back_on_a_full_disk(self) -> ReplacementResult:
         async def full(*_: object) -> None:
             raise OSError(errno.ENOSPC, "No space left on device")
 
@@ -59,7 +59,7 @@ class UndoSnapshotTests(RollbackCase):
             await dump(login, directory)
 
         self.patch(self.engine, "dump", slow)
-        command = Deferred.fromCoroutine(self.sites.take_back("shop", [("shop", self.earlier)]))
+        command = Deferred.fromCoroutine(self.sites.roll_back("shop", [("shop", self.earlier)]))
         self.assertEqual(self.machine.state(), {**self.old, "left": [STAGING, *self.old["left"]]})
         self.machine.write(self.data / "notes.txt", "after the switch")
         dumped.callback(None)
@@ -86,11 +86,11 @@ class UndoSnapshotTests(RollbackCase):
         replaced = self.roll_back_on_a_full_disk()
         self.assertIn(f"{replaced.copy} is pending", replaced.notes[0])
         self.assertIn("No space left", self.sites.trouble("shop")[0])
-        listed = self.sites.copies("shop")[0]
+        listed = self.sites.list_snapshots("shop")[0]
         self.assertEqual((listed.in_progress, listed.partial), (True, False))
         self.assertEqual(self.sites.releases_in_use("shop"), [NEW])
-        self.refused(self.sites.take_back("shop", [("shop", self.earlier)]), ConflictError)
-        self.refused(self.sites.keep_database("shop", "lines"), ConflictError)
+        self.refused(self.sites.roll_back("shop", [("shop", self.earlier)]), ConflictError)
+        self.refused(self.sites.snapshot_database("shop", "lines"), ConflictError)
         self.done(self.sites.pause("shop"))
         self.done(self.sites.release("shop", None))
         self.machine.clock.pump([PENDING_SECONDS] * 6)

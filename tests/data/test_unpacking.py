@@ -19,7 +19,7 @@ from twisted.trial.unittest import TestCase
 
 from ood.common import atomic, userfiles
 from ood.data import unpackprogram
-from ood.data.clients import Clients
+from ood.data.clients import ClientRunner
 from ood.data.unpacking import DumpUnpacker
 from ood.errors import ConflictError, NotFoundError
 from ood.model.logins import Login
@@ -61,7 +61,7 @@ class UnpackingTests(TestCase):
 
     async def read(self, path, engine="postgres"):
         login = Login(engine=engine, host="", port=0, database="", user="", password="")
-        unpacker = DumpUnpacker(Clients(reactor), self.directory)
+        unpacker = DumpUnpacker(ClientRunner(reactor), self.directory)
         async with unpacker.unpacked(str(path), login, "dump") as directory:
             return (directory / "dump").read_bytes()
 
@@ -172,8 +172,8 @@ class UnpackingTests(TestCase):
         self.assertEqual(await self.unpacked(dump), dump)
 
     def test_space_for_the_sites_is_left_free(self):
-        self.patch(atomic, "SITES_SHARE", 1)
-        self.patch(atomic, "SITES_BYTES_MAX", 1 << 62)
+        self.patch(atomic, "RESERVED_SHARE", 1)
+        self.patch(atomic, "RESERVED_BYTES_MAX", 1 << 62)
         with tempfile.TemporaryFile() as target, self.assertRaises(OSError):
             unpackprogram.unpack(io.BytesIO(gzip.compress(SQL)), target, "postgres")
 

@@ -61,16 +61,16 @@ class UserIdTests(AppDataCase):
             f"os.setgroups([{first}]); os.setresgid(0, 0, {first + 1});"
             f"os.setresuid({first + 2}, {first + 3}, {first + 4})"
         )
-        self.assertIsNone(userids.reserve(range(first, first + 5), self.record))
-        self.assertEqual(userids.reserve(range(first, first + 6), self.record), first + 5)
+        self.assertIsNone(userids.reserve_id(range(first, first + 5), self.record))
+        self.assertEqual(userids.reserve_id(range(first, first + 6), self.record), first + 5)
 
     def test_ids_of_users_and_groups_are_not_chosen(self) -> None:
         for number in (pwd.getpwnam("nobody").pw_uid, grp.getgrnam("tty").gr_gid):
-            self.assertIsNone(userids.reserve(range(number, number + 1), self.record))
+            self.assertIsNone(userids.reserve_id(range(number, number + 1), self.record))
 
     def test_id_is_given_only_once(self) -> None:
         ids = userids.WIDE_IDS[:3]
-        given = [userids.reserve(ids, self.record) for _ in range(4)]
+        given = [userids.reserve_id(ids, self.record) for _ in range(4)]
         self.assertCountEqual(given, [*ids, None])
 
     @run
@@ -95,7 +95,7 @@ class UserIdTests(AppDataCase):
 
     @run
     async def test_group_of_an_interrupted_attempt_is_replaced(self) -> None:
-        number = userids.reserve(userids.usable_ids(busybox=False))
+        number = userids.reserve_id(userids.usable_ids(busybox=False))
         subprocess.run(["/usr/sbin/groupadd", "-g", str(number), f"ood-{self.name}"], check=True)
         user = await self.keeper.make_user(self.name)
         self.addCleanup(lambda: self.keeper.remove_user(self.name, user))

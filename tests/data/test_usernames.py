@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.data.core.usernames import NAME_LENGTH_MAX, choose
+from ood.data.core.usernames import NAME_LENGTH_MAX, choose_username
 
 
 class UserNameTests(SynchronousTestCase):
@@ -16,9 +16,9 @@ class UserNameTests(SynchronousTestCase):
             homes: dict[str, str] = {}
             for number in range(6):
                 home = f"/srv/{number}/apps/{app}/data"
-                name, exists = choose(app, home, homes.get)
+                name, exists = choose_username(app, home, homes.get)
                 self.assertFalse(exists)
                 self.assertNotIn(name, homes)
                 self.assertLessEqual(len(name), NAME_LENGTH_MAX)
                 homes[name] = home
-                self.assertEqual(choose(app, home, homes.get), (name, True))
+                self.assertEqual(choose_username(app, home, homes.get), (name, True))

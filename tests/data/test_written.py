@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from unittest import TestCase
 
-from ood.data.core.written import outermost, written
+from ood.data.core.written import classify_changes, outermost_paths
 
 RELEASE = dict.fromkeys(
     (
@@ -33,8 +33,8 @@ class WrittenTests(TestCase):
             ("db.json", "db.json"),
             ("public/page.html", "public/page.html"),
         ):
-            found = written(RELEASE, {**RELEASE, path: (2, 2)})
-            self.assertEqual((found.shared, found.along), ((shared,), ()), path)
+            found = classify_changes(RELEASE, {**RELEASE, path: (2, 2)})
+            self.assertEqual((found.persistent, found.along), ((shared,), ()), path)
 
     def test_code_build_output_and_temporary_files_are_left_behind(self) -> None:
         """Code, build output and temporary files are not carried over."""
@@ -46,14 +46,16 @@ class WrittenTests(TestCase):
             "app.pid",
             "data.db-wal",
         ):
-            self.assertEqual(written(RELEASE, {**RELEASE, path: (2, 2)}).shared, (), path)
+            self.assertEqual(
+                classify_changes(RELEASE, {**RELEASE, path: (2, 2)}).persistent, (), path
+            )
 
     def test_many_between_others(self) -> None:
         """Hundreds of files among the release's own are carried along, not listed as shared."""
         pictures = {f"public/user/{number}/face.png": (2, 2) for number in range(300)}
-        found = written(RELEASE, {**RELEASE, **pictures, "db.json": (2, 2)})
-        self.assertEqual((found.shared, set(found.along)), (("db.json",), set(pictures)))
+        found = classify_changes(RELEASE, {**RELEASE, **pictures, "db.json": (2, 2)})
+        self.assertEqual((found.persistent, set(found.along)), (("db.json",), set(pictures)))
 
     def test_paths_inside_a_shared_directory_are_dropped(self) -> None:
         paths = ("data/x.db", "data/", "database", "a/b")
-        self.assertEqual(outermost(paths), ("data/", "database", "a/b"))
+        self.assertEqual(outermost_paths(paths), ("data/", "database", "a/b"))

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.deploy.core.commanderrors import LINES_KEPT, CommandErrors, FailureKind, PrintedError
+from ood.deploy.core.commanderrors import LINES_KEPT, CommandErrors, ErrorLineFinder, FailureKind
 
 
 def heard(lines: Iterable[str]) -> CommandErrors:
@@ -64,7 +64,7 @@ class CommandErrorsTests(SynchronousTestCase):
             (["Migration failed.", "done"], "Migration failed."),
             (["{ error: undefined }", "prisma:warn failed to detect libssl", "errors.js"], ""),
         ):
-            printed = PrintedError()
+            printed = ErrorLineFinder()
             for line in lines:
                 printed.take(line)
             self.assertEqual(printed.text, wanted)

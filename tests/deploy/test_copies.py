@@ -12,14 +12,14 @@ from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SkipTest, TestCase
 
 from ood.common.clock import MonotonicClock
-from ood.data.appdata.store import rescue
+from ood.data.appdata.store import rescue_written_files
 from ood.deploy.releases.archive import platform, sha256_of
-from ood.deploy.releases.copies import ReleaseCopies
+from ood.deploy.releases.copies import ReleaseArchives
 from ood.errors import ReleaseError
 from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.system.accounts import find
-from ood.system.sealing import programs
+from ood.system.accounts import find_account
+from ood.system.sealing import recorded_programs
 from ood.system.usertree import change_owner
 from tests.deploy.test_releases import OTHER_USER, run
 
@@ -38,12 +38,16 @@ class CopiesTests(TestCase):
         self.release = self.here.files.directory("shop", NAME)
         self.release.mkdir(parents=True)
 
-    def machine(self) -> ReleaseCopies:
+    def machine(self) -> ReleaseArchives:
         directory = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         directory.chmod(0o755)
         self.addCleanup(shutil.rmtree, directory)
-        one = ReleaseCopies(
-            reactor, MonotonicClock(reactor), directory / "apps", rescue, deferToThread
+        one = ReleaseArchives(
+            reactor,
+            MonotonicClock(reactor),
+            directory / "apps",
+            rescue_written_files,
+            deferToThread,
         )
         one.startService()
         self.addCleanup(one.stopService)
@@ -63,7 +67,7 @@ class CopiesTests(TestCase):
         secret.write_text("x")
         secret.chmod(0o400)
         if os.geteuid() == 0:
-            owner = find(OTHER_USER, None)
+            owner = find_account(OTHER_USER, None)
             for place, names, files in os.walk(self.release):
                 for one in (".", *names, *files):
                     os.lchown(os.path.join(place, one), owner.uid, owner.gid)
@@ -71,7 +75,7 @@ class CopiesTests(TestCase):
     async def copied(self) -> Path:
         """Pack the release, unpack it on the other machine, and return the copy."""
         self.packed = await self.here.pack("shop", NAME)
-        self.there.files.make_passages("shop")
+        self.there.files.make_parents("shop")
         archive = self.there.files.archive("shop", NAME)
         shutil.copyfile(self.here.files.archive("shop", NAME), archive)
         await self.there.unpack("shop", self.app, self.record)
@@ -81,14 +85,17 @@ class CopiesTests(TestCase):
     async def test_sealed_release_is_sealed_on_the_other_machine_with_the_same_times(self) -> None:
         if os.geteuid() != 0:
             raise SkipTest("only root can seal a release")
-        self.app, account = App(user="daemon", port=3001, confine=True), find("daemon", None)
+        self.app, account = (
+            App(user="daemon", port=3001, confine=True),
+            find_account("daemon", None),
+        )
         self.fill()
         change_owner(self.release, account.uid, account.gid)
-        self.here.files.seal("shop", NAME, account, static=False)
+        self.here.files.make_read_only("shop", NAME, account, static=False)
         copy = await self.copied()
         self.assertEqual((copy.owner(), (copy / "server.js").owner()), ("root", "root"))
         self.assertEqual((copy / "server.js").stat().st_mtime_ns, MOMENT_NS)
-        self.assertIn(f"{copy}/node_modules/.bin/tool", programs(copy) or ())
+        self.assertIn(f"{copy}/node_modules/.bin/tool", recorded_programs(copy) or ())
 
     @run
     async def test_names_contents_modes_links_and_times_are_copied(self) -> None:
@@ -144,7 +151,7 @@ class CopiesTests(TestCase):
     async def test_truncated_archive_leaves_no_release_behind(self) -> None:
         self.fill()
         await self.here.pack("shop", NAME)
-        self.there.files.make_passages("shop")
+        self.there.files.make_parents("shop")
         archive = self.there.files.archive("shop", NAME)
         archive.write_bytes(self.here.files.archive("shop", NAME).read_bytes()[:-100])
         with self.assertRaises(ReleaseError):

@@ -37,7 +37,7 @@ class NameTests(SynchronousTestCase):
     def test_name_tells_the_beginning_to_the_millisecond(self):
         """Otherwise a file from the second before counts as written during the deployment."""
         moment = datetime(2026, 1, 2, 3, 4, 5, 750_000, tzinfo=timezone.utc)
-        began = releases.began_ns(releases.release_id(moment, ()))
+        began = releases.build_start_ns(releases.release_id(moment, ()))
         self.assertEqual(began // 10**6, moment.timestamp() * 1000)
 
     def test_path_traversals_and_near_misses_are_not_release_ids(self):
@@ -59,7 +59,7 @@ class NameTests(SynchronousTestCase):
     def test_current_and_newest_releases_are_kept(self, names, data):
         """Five releases are kept: the current one, however old, and the newest others."""
         current = data.draw(st.sampled_from(sorted(names))) if names else None
-        gone = set(releases.superfluous({*names, "x.json"}, current))
+        gone = set(releases.releases_to_prune({*names, "x.json"}, current))
         kept = names - gone
         self.assertEqual(len(kept), min(len(names), releases.RELEASES_KEPT))
         self.assertTrue(current is None or current in kept)

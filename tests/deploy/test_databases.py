@@ -9,7 +9,7 @@ from msgspec import structs
 from twisted.internet import reactor
 
 from ood.common.clock import MonotonicClock
-from ood.data.appdata.store import rescue
+from ood.data.appdata.store import rescue_written_files
 from ood.data.clients import DatabaseError
 from ood.deploy.store import ReleaseStore
 from ood.errors import ReleaseError
@@ -64,7 +64,7 @@ class ProvidingTests(ReleasesCase):
         super().setUp()
         databases: Any = OneServer()
         self.releases = ReleaseStore(
-            reactor, MonotonicClock(reactor), self.apps, rescue, databases=databases
+            reactor, MonotonicClock(reactor), self.apps, rescue_written_files, databases=databases
         )
         self.releases.startService()
         self.addCleanup(self.releases.stopService)

@@ -12,27 +12,29 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.core.migrationcommands import CLIENTS, at_each_start, at_first_start
-from ood.deploy.planning.databases import Provided
-from ood.deploy.planning.migration import Database, decide
+from ood.deploy.planning.databases import ProvidedDatabases
+from ood.deploy.planning.migration import MainDatabase, decide_migration
 from ood.deploy.planning.situation import Situation
 from ood.detect.facts import Facts
-from ood.detect.schema.facts import ADAPTS, MIGRATES, SETS_UP, SchemaFacts, StartupFacts, Step
-from ood.model.deployment.release import Order, Release, Tables
+from ood.detect.schema.facts import ADAPTS, MIGRATES, SETS_UP, SchemaFacts, SchemaStep, StartupFacts
+from ood.model.deployment.release import DeployOrder, Release, SchemaSetup
 from ood.model.document import App
-from ood.model.plan import DECLARED, Entry, Plan
+from ood.model.plan import DECLARED, Plan, PlanEntry
 
-SCRIPT = Step(command="npm run migrate", script="migrate", kind=MIGRATES, inputs={"up.js": "1"})
+SCRIPT = SchemaStep(
+    command="npm run migrate", script="migrate", kind=MIGRATES, inputs={"up.js": "1"}
+)
 CHANGED = replace(SCRIPT, inputs={"up.js": "2"})
-KNEX = Step(command="knex migrate:latest", orm="knex", kind=MIGRATES, basis=DECLARED)
-PUSH = Step(command="drizzle-kit push", orm="drizzle", kind=ADAPTS, basis=DECLARED)
-PLAN = Plan(entries=(Entry(kind="node", basis=DECLARED, evidence="", setting="node"),))
-POSTGRES = Provided(engines=("postgres",))
-EMPTY, FILLED = Database("postgres", rows={}), Database("postgres", rows={"users": 3})
-SQLITE = Database("sqlite")
+KNEX = SchemaStep(command="knex migrate:latest", orm="knex", kind=MIGRATES, basis=DECLARED)
+PUSH = SchemaStep(command="drizzle-kit push", orm="drizzle", kind=ADAPTS, basis=DECLARED)
+PLAN = Plan(entries=(PlanEntry(kind="node", basis=DECLARED, evidence="", setting="node"),))
+POSTGRES = ProvidedDatabases(engines=("postgres",))
+EMPTY, FILLED = MainDatabase("postgres", rows={}), MainDatabase("postgres", rows={"users": 3})
+SQLITE = MainDatabase("sqlite")
 
 
 def release(kind="", origin="", *, plan=PLAN, **found):
-    tables = Tables(engines=("postgres",), step=kind, origin=origin)
+    tables = SchemaSetup(engines=("postgres",), step=kind, origin=origin)
     return Release(name="1", time="", source="", tables=tables, plan=plan, found=found)
 
 
@@ -41,17 +43,19 @@ def decision(steps, database, current=None, *, before=(SCRIPT,), settings=None, 
     situation = Situation(
         name="shop",
         app=App(release=current and current.name, **(settings or {})),
-        order=Order(),
+        order=DeployOrder(),
         facts=Facts(schema=SchemaFacts(steps=steps, **facts)),
         current=current,
         current_facts=current and Facts(schema=SchemaFacts(steps=before), startup=startup),
     )
-    return decide(situation, Provided(sqlite=True) if database is SQLITE else POSTGRES, database)
+    return decide_migration(
+        situation, ProvidedDatabases(sqlite=True) if database is SQLITE else POSTGRES, database
+    )
 
 
 class DeclaredTests(SynchronousTestCase):
     def test_release_command_runs_as_it_is_written_whatever_it_seems_to_do(self):
-        own = Step(command="reset && seed", unseeded="reset", erases=True, basis=DECLARED)
+        own = SchemaStep(command="reset && seed", unseeded="reset", erases=True, basis=DECLARED)
         self.assertEqual(decision([KNEX], FILLED, release(), release=(own,)).steps, (own,))
 
     def test_orm_beats_a_script_that_is_only_named_like_a_migration(self):
@@ -74,7 +78,11 @@ class DeclaredTests(SynchronousTestCase):
 class InferredTests(SynchronousTestCase):
     def test_script_is_only_tried_on_a_database_that_is_seen_to_be_empty(self):
         self.assertTrue(decision([SCRIPT], EMPTY).is_trial)
-        for database in (FILLED, Database("postgres"), Database("postgres", is_bypassed=True)):
+        for database in (
+            FILLED,
+            MainDatabase("postgres"),
+            MainDatabase("postgres", is_bypassed=True),
+        ):
             self.assertEqual(decision([SCRIPT], database).steps, ())
 
     def test_nothing_is_guessed_without_source_analysis(self):

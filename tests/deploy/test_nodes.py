@@ -25,7 +25,7 @@ from ood.errors import InvalidError, UnavailableError
 from ood.model.document import App, Document
 from ood.model.values.node_versions import NodeChoice, supported_lts
 from ood.procmon.crashes import site as crash_site
-from ood.procmon.crashes.site import site_facts
+from ood.procmon.crashes.site import collect_app_facts
 from ood.system.command import NodeRuntime
 from tests.integration.processes.workers import run
 from tests.procmon.support import until
@@ -38,7 +38,7 @@ class RequirementTests(unittest.SynchronousTestCase):
 
     def asked(self, package: dict[str, Any], **files: str) -> list[str]:
         names = {name.replace("_", ".", 1).replace("_", "-"): text for name, text in files.items()}
-        return [*map(str, requirements.requirements(package, names.get))]
+        return [*map(str, requirements.declared_requirements(package, names.get))]
 
     def test_requirements_are_read_most_specific_first(self) -> None:
         """Requirements are read from all known places, most specific first."""
@@ -159,7 +159,7 @@ class AdviceTests(unittest.SynchronousTestCase):
         for asked, wanted in (("^16", min(lines)), (f"^16 || ^{max(lines)}.1", max(lines))):
             choice = NodeChoice(version="system", lacking=f"engines.node: {asked} is not available")
             app = App(port=3001, cwd=self.mktemp(), script="server.js", node_choice=choice)
-            self.assertEqual(site_facts(app, [], Facts()).other_node, str(wanted))
+            self.assertEqual(collect_app_facts(app, [], Facts()).other_node, str(wanted))
 
     def test_not_the_same(self) -> None:
         """The running version is never suggested, and ``newer_node`` is always newer."""
@@ -171,7 +171,7 @@ class AdviceTests(unittest.SynchronousTestCase):
             ((oldest, 11, 0), newer[0], str(newer[0])),
             ((newer[-1], 1, 0), oldest, str(newer[-1] + 1)),
         ):
-            facts = site_facts(app, [], Facts(), node=node)
+            facts = collect_app_facts(app, [], Facts(), node=node)
             self.assertEqual((facts.other_node, facts.newer_node), (str(other), next_one), node)
 
 

@@ -12,9 +12,9 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.deploy.planning.ownapi import ApiAddress
 from ood.deploy.releases.api_url_rewrite import REWRITE
-from ood.errors import SiteWithApi
+from ood.errors import FrontendWithApi
 
-SITE = SiteWithApi("client", "server", ("/api",), strip=True, port=5000)
+SITE = FrontendWithApi("client", "server", ("/api",), strip=True, port=5000)
 CODE = 'fetch("http://localhost:5000/x"); fetch("http://localhost:50001/y")'
 
 

@@ -4,11 +4,11 @@ from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.deploy.planning import pending
-from ood.deploy.planning.migration import Database
+from ood.deploy.planning.migration import MainDatabase
 from ood.deploy.planning.situation import Situation
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import MIGRATES, SchemaFacts
-from ood.model.deployment.release import Order
+from ood.model.deployment.release import DeployOrder
 from ood.model.document import App
 from tests.deploy.test_migration_policy import CHANGED, PUSH, SCRIPT, release
 
@@ -21,13 +21,15 @@ def in_step_and_build(step=SCRIPT, recorded=2, **changes):
     situation = Situation(
         name="shop",
         app=App(release="1"),
-        order=Order(),
+        order=DeployOrder(),
         facts=Facts(schema=replace(APPLIED, **changes)),
         current=release(MIGRATES),
         current_facts=Facts(schema=APPLIED),
     )
-    database = Database("postgres", rows={"migrations": recorded})
-    return pending.in_steps(situation, database, [step]), pending.in_build(situation, database)
+    database = MainDatabase("postgres", rows={"migrations": recorded})
+    return pending.steps_will_migrate(situation, database, [step]), pending.build_will_migrate(
+        situation, database
+    )
 
 
 class PendingTests(SynchronousTestCase):

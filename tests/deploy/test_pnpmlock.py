@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.deploy.core.mirrors import mirrors_in, without_mirrors
 from ood.deploy.core.pinning import locked_versions
 from ood.deploy.core.pnpmlock import PNPM, project_packages
-from ood.text.yamltext import scalars
+from ood.text.yamltext import yaml_scalars
 
 MIRROR = "https://mirror.example"
 TARBALL = f"tarball: {MIRROR}/ms/-/ms-2.1.3.tgz"
@@ -52,5 +52,5 @@ class PnpmLockTests(SynchronousTestCase):
             self.assertEqual(project_packages(text), [])
 
     def test_aliases_are_not_expanded(self) -> None:
-        found = scalars("a: &a [x]\nb: [*a, *a]\nc: *a\nd: y")
+        found = yaml_scalars("a: &a [x]\nb: [*a, *a]\nc: *a\nd: y")
         self.assertEqual([scalar.path for scalar in found], [("a", "-"), ("d",)])

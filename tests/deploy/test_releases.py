@@ -27,15 +27,15 @@ from twisted.trial.unittest import SkipTest, TestCase
 from zope.interface.verify import verifyObject
 
 from ood.common.clock import MonotonicClock
-from ood.data.appdata.store import rescue
+from ood.data.appdata.store import rescue_written_files
 from ood.deploy.releases import failed_build_cache, steps
 from ood.deploy.store import ReleaseStore
 from ood.errors import InvalidError, OodError, ReleaseError, UnavailableError
 from ood.interfaces import IReleases
 from ood.model.data.persistent_files import DOWNLOADS
-from ood.model.deployment.release import Order
+from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Settings
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.command import NodeRuntime, ResolvedCommand
 from ood.system.runner import Runner
 from tests import FOR_REGISTRY
@@ -75,7 +75,11 @@ class ReleasesCase(TestCase):
         self.apps = self.directory / "apps"
         self.settings = Settings()
         self.releases = ReleaseStore(
-            reactor, MonotonicClock(reactor), self.apps, rescue, settings=lambda: self.settings
+            reactor,
+            MonotonicClock(reactor),
+            self.apps,
+            rescue_written_files,
+            settings=lambda: self.settings,
         )
         self.releases.startService()
         self.addCleanup(self.releases.stopService)
@@ -95,7 +99,11 @@ class ReleasesCase(TestCase):
 
     def build(self, **order: Any) -> Deferred[str]:
         return deployed(
-            self.releases, "app", self.app, Order(**order), lambda *step: self.progress.append(step)
+            self.releases,
+            "app",
+            self.app,
+            DeployOrder(**order),
+            lambda *step: self.progress.append(step),
         )
 
     async def made(self, **order: Any) -> Path:
@@ -139,7 +147,7 @@ class MakingTests(ReleasesCase):
         """The Procfile's release command runs, except when a release is rebuilt for its data."""
         self.write("site/Procfile", "release: echo ran > ran")
         self.assertEqual(((await self.made()) / "ran").read_text(), "ran\n")
-        again = await self.releases.build("app", self.app, Order(), lambda *_: None)
+        again = await self.releases.build("app", self.app, DeployOrder(), lambda *_: None)
         self.assertFalse((self.apps / "app/releases" / again / "ran").exists())
 
     @run
@@ -547,7 +555,7 @@ class MakingTests(ReleasesCase):
         self.git("init", "-q", "-b", "main")
         self.git("add", ".")
         self.git("commit", "-qm", "1")
-        left = self.apps / f"app/cache-{find(OTHER_USER, None).uid}/repository"
+        left = self.apps / f"app/cache-{find_account(OTHER_USER, None).uid}/repository"
         shutil.copytree(self.site / ".git", left)
         for path in (left, *left.rglob("*")):
             shutil.chown(path, OTHER_USER)
@@ -734,7 +742,7 @@ class MakingTests(ReleasesCase):
         self.write("site/install/package.json", json.dumps({"main": "server.js"}))
         nodes = Mock(choose=Mock(side_effect=lambda *_, **__: succeed(None)))
         self.releases = ReleaseStore(
-            reactor, MonotonicClock(reactor), self.apps, rescue, nodes=nodes
+            reactor, MonotonicClock(reactor), self.apps, rescue_written_files, nodes=nodes
         )
         self.releases.startService()
         self.addCleanup(self.releases.stopService)
@@ -906,7 +914,7 @@ class PackageTests(ReleasesCase):
         self.app = structs.replace(self.app, env=FOR_REGISTRY)
         runtime = NodeRuntime(str(self.directory / "bin/node"))
         self.releases = ReleaseStore(
-            reactor, MonotonicClock(reactor), self.apps, rescue, runtime=runtime
+            reactor, MonotonicClock(reactor), self.apps, rescue_written_files, runtime=runtime
         )
         self.releases.startService()
         self.addCleanup(self.releases.stopService)
@@ -1018,7 +1026,7 @@ class RunnerTests(TestCase):
         self.said: list[str] = []
 
     def sh(self, script: str, **options: Any) -> Coroutine[Any, Any, Any]:
-        command = ResolvedCommand(("sh", "-c", script), "/", find(None, None))
+        command = ResolvedCommand(("sh", "-c", script), "/", find_account(None, None))
         env = {"PATH": os.environ["PATH"]}
         return self.runner.run(command, env, seconds=20, on_line=self.said.append, **options)
 
@@ -1055,7 +1063,9 @@ class RunnerTests(TestCase):
         hidden = Path(tempfile.mkdtemp())  # only root may enter it
         self.addCleanup(shutil.rmtree, hidden)
         (hidden / "open").mkdir()
-        command = ResolvedCommand(("/bin/pwd",), str(hidden / "open"), find(OTHER_USER, None))
+        command = ResolvedCommand(
+            ("/bin/pwd",), str(hidden / "open"), find_account(OTHER_USER, None)
+        )
         outcome = await self.runner.run(command, {}, seconds=20, on_line=self.said.append)
         self.assertNotEqual(outcome.fault, "")
         self.assertNotIn(command.cwd, self.said)

@@ -10,7 +10,7 @@ from typing import Any
 
 from msgspec import structs
 
-from ood.deploy.core.reuse import inputs_of
+from ood.deploy.core.reuse import install_inputs
 from ood.deploy.store import ONCE_MORE
 from ood.errors import ReleaseError
 from tests.deploy.test_releases import ReleasesCase, run
@@ -193,7 +193,7 @@ class PackagesTests(ReuseCase):
     def test_sources_count_if_a_dependency_is_a_path(self) -> None:
         def key(manifest: dict[str, Any], sources: str) -> str:
             files = {"package.json": json.dumps(manifest).encode(), "yarn.lock": b""}
-            return inputs_of(files, files.__getitem__, "package.json", (), sources).key
+            return install_inputs(files, files.__getitem__, "package.json", (), sources).key
 
         for spec in ("file:lib", "./lib", "../lib.tgz"):
             manifest = {"devDependencies": {"dep": "1", "lib": spec}}

@@ -7,11 +7,11 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.deploy.planning.situation import Situation
-from ood.deploy.planning.variables import Supply, plan_variables
-from ood.deploy.releases.inherited_state import build_settings
+from ood.deploy.planning.variables import SuppliedVariables, plan_variables
+from ood.deploy.releases.inherited_state import build_settings_digest
 from ood.detect.facts import Facts
 from ood.model.data.engines import FILE
-from ood.model.deployment.release import Order, Release
+from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import BY_HAND, App
 from tests.detect.test_variables import analysed
 
@@ -21,11 +21,11 @@ OTHERS = {"DB": "{postgres.url}", "SQLITE": FILE, "HOST": "127.0.0.1", "API": "{
 WITHOUT_PLAN = Release(name="1", time="", source="", found={"env": OWN | OTHERS})
 
 
-def supply(code: str = "", release: str | None = "1", **settings: Any) -> Supply:
+def supply(code: str = "", release: str | None = "1", **settings: Any) -> SuppliedVariables:
     situation = Situation(
         name="shop",
         app=App(source="/shop", release=release, **settings),
-        order=Order(),
+        order=DeployOrder(),
         facts=Facts(variables=analysed(code)),
         current=WITHOUT_PLAN if release else None,
         records=(WITHOUT_PLAN,),
@@ -51,13 +51,15 @@ class KeptVariableTests(SynchronousTestCase):
         self.assertEqual(supply(env={"JWT_SECRET": "own"}).values["JWT_SECRET"], "own")
 
     def test_skipped_secret_returns_with_its_earlier_value(self) -> None:
-        skipping = build_settings(App(source="/shop", skip_detected=("variable:JWT_SECRET",)))
+        skipping = build_settings_digest(
+            App(source="/shop", skip_detected=("variable:JWT_SECRET",))
+        )
         for settings, expected in ((skipping, {"JWT_SECRET": SECRET}), ("", {})):
             later = [Release(name=n, time="", source="", build_settings=settings) for n in "32"]
             situation = Situation(
                 name="shop",
                 app=App(source="/shop", release="3"),
-                order=Order(),
+                order=DeployOrder(),
                 current=later[0],
                 records=(*later, WITHOUT_PLAN),
             )

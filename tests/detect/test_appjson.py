@@ -18,10 +18,10 @@ WHOLE = {
 class AppJsonTests(SynchronousTestCase):
     def test_scripts_and_health_path_are_read(self) -> None:
         project = Project(Tree({"app.json": WHOLE}), "")
-        self.assertEqual("npm run db", appjson.before_release(project))
+        self.assertEqual("npm run db", appjson.predeploy_command(project))
         self.assertEqual("/ready", appjson.health_path(project))
-        self.assertEqual("say", appjson.after_release(project))
-        self.assertEqual(["@daily"], [job.schedule for job in appjson.jobs(project)])
+        self.assertEqual("say", appjson.postdeploy_command(project))
+        self.assertEqual(["@daily"], [job.schedule for job in appjson.cron_jobs(project)])
 
     def test_unrelated_files_are_ignored(self) -> None:
         """Unrelated app.json files, such as React Native's, are ignored."""
@@ -32,5 +32,5 @@ class AppJsonTests(SynchronousTestCase):
             "[",
         ):
             project = Project(Tree({"app.json": content}), "")
-            self.assertEqual("", appjson.before_release(project) + appjson.health_path(project))
-            self.assertEqual([], [*appjson.jobs(project)])
+            self.assertEqual("", appjson.predeploy_command(project) + appjson.health_path(project))
+            self.assertEqual([], [*appjson.cron_jobs(project)])

@@ -7,14 +7,14 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.plan import Question, Result
-from ood.detect.detection import plan, result
+from ood.detect.detection import detect_serving, plan_build
 from tests.detect.support import Tree, package, program
 
 
 def found(files: dict[str, Any]) -> Result:
     """Return the detection result for a release with these files."""
     tree = Tree(files)
-    served = result(tree, plan(tree).directory)
+    served = detect_serving(tree, plan_build(tree).directory)
     assert isinstance(served, Result)
     return served
 
@@ -45,7 +45,7 @@ class ApplicationTests(SynchronousTestCase):
         files["package.json"] = {**made, "dependencies": {"flows": "file:src"}}
         self.assertEqual(found(files).serving.command(), "node node_modules/flows/bin/flows")
         tree = Tree({"package.json": made, "node_modules/flows/package.json": {}})
-        self.assertIsInstance(result(tree, ""), Question)
+        self.assertIsInstance(detect_serving(tree, ""), Question)
 
     def test_unpacked_tarball_is_started_by_its_bin(self) -> None:
         """An unpacked npm tarball is started by its bin, even in a subdirectory."""
@@ -61,9 +61,9 @@ class ApplicationTests(SynchronousTestCase):
             tree = Tree(
                 {"package.json": package("directus", **about), **program("directus", "cli.js")}
             )
-            made = plan(tree)
+            made = plan_build(tree)
             tree.add(dict(made.files))
-            served = result(Tree(tree.files), made.directory)
+            served = detect_serving(Tree(tree.files), made.directory)
             assert isinstance(served, Result)
             self.assertEqual(served.settings()["script"], "start.mjs")
 

@@ -5,8 +5,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.detect.core.project import Project
 from ood.detect.databases.advice import as_note, login_suggestions
 from ood.detect.databases.analysis import analyse_databases
-from ood.detect.databases.diagnosis import bypasses, fixed_login, other_mongodb, refused_login
-from ood.detect.request import SOURCES, Request
+from ood.detect.databases.diagnosis import (
+    bypasses_database,
+    diagnose_fixed_login,
+    diagnose_mongodb_name,
+    diagnose_refused_login,
+)
+from ood.detect.request import SOURCES, AnalysisRequest
 from ood.model.logins import Login
 from tests.detect.support import Tree, package
 
@@ -19,7 +24,7 @@ MYSQL = "const mysql = require('mysql2/promise')\n"
 def site(files, *dependencies):
     files = {"app.ts": files} if isinstance(files, str) else files
     project = Project(Tree({"package.json": package(*dependencies), **files}))
-    return analyse_databases(project, Request(stage=SOURCES, root="", app="shop"))
+    return analyse_databases(project, AnalysisRequest(stage=SOURCES, root="", app="shop"))
 
 
 def traced(files, engine="mariadb"):
@@ -55,10 +60,14 @@ class DatabaseVariableTests(SynchronousTestCase):
     def test_refused_user_is_found_in_a_tools_settings(self):
         settings = "exports.a = { dialect: 'mysql', username: 'root', database: 'mine' }"
         both = site({"app.js": f"{MYSQL}mysql.createPool({FROM_ENV})", "config.js": settings})
-        cause, remedy = refused_login(both, "mariadb", "Access denied for user 'root'@'localhost'")
+        cause, remedy = diagnose_refused_login(
+            both, "mariadb", "Access denied for user 'root'@'localhost'"
+        )
         self.assertIn("user 'root' (config.js:1)", cause)
         self.assertIn("process.env.DB_USER", remedy)
-        self.assertIsNone(refused_login(both, "mariadb", "Access denied for user 'shop'@'a'"))
+        self.assertIsNone(
+            diagnose_refused_login(both, "mariadb", "Access denied for user 'shop'@'a'")
+        )
 
     def test_options_are_traced_through_other_files(self):
         mail = "{ host: process.env.CORREO, user: process.env.YO, password: process.env.OTRA }"
@@ -106,7 +115,7 @@ class DatabaseVariableTests(SynchronousTestCase):
             "config/default.json": {"db": {"user": "dev", "password": "dev"}},
             "app.js": MYSQL + "mysql.createPool(require('config').get('db'))",
         }
-        cause, _ = fixed_login(site(files), "mariadb")
+        cause, _ = diagnose_fixed_login(site(files), "mariadb")
         self.assertIn("hard-codes the database user 'dev' (config/default.json:1), so", cause)
 
     def test_each_library_is_understood(self):
@@ -218,7 +227,7 @@ class LoginWarningTests(SynchronousTestCase):
         self.assertIn("user 'root' (app.ts:2) and password (app.ts:3)", warning)
         self.assertNotIn("hunter2", warning)
         url = "require('postgres')(`postgres://${env.UNO}:${env.DOS}@db.example/shop`)"
-        self.assertIn("host 'db.example'", fixed_login(site(url), "postgres")[0])
+        self.assertIn("host 'db.example'", diagnose_fixed_login(site(url), "postgres")[0])
 
     def test_remedy_suits_the_way_in_which_the_login_is_written(self):
         connect = "require('mongoose').connect"
@@ -239,8 +248,10 @@ class LoginWarningTests(SynchronousTestCase):
                 'add the line "use_env_variable": "DATABASE_URL",',
             ),
         ):
-            self.assertIn(remedy, fixed_login(site(files), engine)[1])
-        self.assertIsNone(fixed_login(site(MYSQL + "mysql.createPool({ port: 3306 })"), "mariadb"))
+            self.assertIn(remedy, diagnose_fixed_login(site(files), engine)[1])
+        self.assertIsNone(
+            diagnose_fixed_login(site(MYSQL + "mysql.createPool({ port: 3306 })"), "mariadb")
+        )
 
     def test_code_that_misses_a_server_on_another_port_is_named(self):
         sequelize = "new (require('sequelize'))"
@@ -256,11 +267,11 @@ class LoginWarningTests(SynchronousTestCase):
             ("postgres", "pg", f"new (require('pg').Pool)({FROM_ENV})", ""),  # it reads PGPORT
         ):
             found = site(code, driver)
-            _, advised = fixed_login(found, engine, "4000") or ("", "")
+            _, advised = diagnose_fixed_login(found, engine, "4000") or ("", "")
             self.assertIn(remedy, advised, code)
             self.assertEqual(bool(advised), bool(remedy), code)
         found = site(f"{MYSQL}mysql.createPool({FROM_ENV})")
-        self.assertIsNone(fixed_login(found, "mariadb", "3306"))
+        self.assertIsNone(diagnose_fixed_login(found, "mariadb", "3306"))
 
     def test_url_that_cannot_lead_to_the_sites_mongodb_is_named(self):
         connect = "require('mongoose').connect"
@@ -292,7 +303,7 @@ class LoginWarningTests(SynchronousTestCase):
             ("`mongodb+srv://u:p@db.example/${process.env.A}`", True),
         ):
             found = site(f"require('mongoose').connect({url})")
-            self.assertEqual(bypasses(found, login), is_bypassed, url)
+            self.assertEqual(bypasses_database(found, login), is_bypassed, url)
 
     def test_start_file_without_an_extension_is_read(self):
         files = {"bin/www": "require('mongoose').connect(process.env.ENLACE)"}
@@ -314,7 +325,7 @@ class LoginWarningTests(SynchronousTestCase):
 
     def test_argument_of_an_unknown_method_is_no_fixed_name(self):
         code = "mysql.createPool({ database: new URL(process.env.A).pathname.slice(1) })"
-        self.assertIsNone(fixed_login(site(MYSQL + code), "mariadb"))
+        self.assertIsNone(diagnose_fixed_login(site(MYSQL + code), "mariadb"))
 
     def test_demand_for_a_certificate_gets_a_remedy(self):
         for engine, option, remedy in (
@@ -328,12 +339,14 @@ class LoginWarningTests(SynchronousTestCase):
             facts = site(code, "pg")
             warning = "".join(login_warnings(facts, engine))
             self.assertIn(remedy, warning)
-            cause = refused_login(facts, engine, "Error: self-signed certificate")
+            cause = diagnose_refused_login(facts, engine, "Error: self-signed certificate")
             self.assertEqual({bool(warning), bool(cause)}, {bool(remedy)}, option)
 
     def test_settings_without_a_password_are_named_when_the_server_refuses_them(self):
         facts = site(MYSQL + "mysql.createPool({ user: process.env.YO, password: null })")
-        self.assertIn("app.ts:2", refused_login(facts, "mariadb", "(using password: NO)").cause)
+        self.assertIn(
+            "app.ts:2", diagnose_refused_login(facts, "mariadb", "(using password: NO)").cause
+        )
 
     def test_mongodb_that_the_code_selects_is_compared_with_the_saved_one(self):
         login = Login(
@@ -347,13 +360,13 @@ class LoginWarningTests(SynchronousTestCase):
             ("isTest ? 'test' : 'shop'", False),
             ("process.env.NAME", False),
         ):
-            found = other_mongodb(site(f"{client}.db({name})"), login)
+            found = diagnose_mongodb_name(site(f"{client}.db({name})"), login)
             self.assertEqual(found is not None, differs, name)
 
     def test_login_of_the_server_counts_instead_of_that_of_a_script(self):
         connect = "require('mongoose').connect"
         files = {"seed.js": f"{connect}(process.env.URI)", "app.js": f"{connect}('mongodb://a/b')"}
-        self.assertIn("URL (app.js:1)", fixed_login(site(files), "mongodb").cause)
+        self.assertIn("URL (app.js:1)", diagnose_fixed_login(site(files), "mongodb").cause)
 
     def test_database_in_memory_is_found_unless_production_has_another(self):
         for code, place in (

@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.databases.advice import local_logins, unmet
+from ood.detect.databases.advice import local_logins, unmet_needs
 from ood.detect.facts import Facts
 from ood.detect.variables.facts import VariableFacts
 from ood.text.dotenv import parse_dotenv
@@ -63,7 +63,7 @@ class NeedTests(SynchronousTestCase):
             ("", ("REDIS_URL", "DB_PASS"), False),
             ("", ("DATABASE_URL",), True),
         ):
-            self.assertEqual(not any(unmet(with_env_file(lines), given, ())), is_met, lines)
+            self.assertEqual(not any(unmet_needs(with_env_file(lines), given, ())), is_met, lines)
 
     def test_login_for_localhost_in_the_env_file_is_found(self):
         for lines, wanted in (

@@ -9,11 +9,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.building.analysis import analyse_build
 from ood.detect.core.plan import Result
-from ood.detect.detection import plan, result
-from ood.detect.request import SOURCES, Request
+from ood.detect.detection import detect_serving, plan_build
+from ood.detect.request import SOURCES, AnalysisRequest
 from tests.detect.support import Tree, package, program
 
-REQUEST = Request(stage=SOURCES, root="", app="shop")
+REQUEST = AnalysisRequest(stage=SOURCES, root="", app="shop")
 
 
 @dataclass(frozen=True)
@@ -146,10 +146,10 @@ class FrameworkTests(SynchronousTestCase):
         """Each framework gets the right build command and is served from its output."""
         for row in ROWS:
             tree = Tree(row.sources)
-            made = plan(tree)
+            made = plan_build(tree)
             self.assertEqual([" ".join(one.arguments) for one in made.build], [row.build], row)
             tree.add(row.built)
-            found = result(Tree(tree.files), made.directory)
+            found = detect_serving(Tree(tree.files), made.directory)
             assert isinstance(found, Result), row
             self.assertEqual((found.title, found.serving.command()), (row.title, row.command))
             self.assertEqual({**found.settings(), **row.settings}, found.settings())

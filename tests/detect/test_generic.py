@@ -6,16 +6,14 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.building.backends import api_variables
-from ood.detect.building.examples import missing_settings, package_elsewhere, required_settings
+from ood.detect.building.backends import api_url_defaults
+from ood.detect.building.examples import misplaced_manifest, missing_settings, required_settings
 from ood.detect.building.frontends import missing_static_directory, unserved_pages
 from ood.detect.core.plan import BuildPlan, Question, Result, Server
 from ood.detect.core.project import Project
-from ood.detect.detection import detectors, plan, result
-from ood.detect.variables.envfiles import (
-    absent_files,
-)
-from ood.errors import SiteWithApi
+from ood.detect.detection import detect_serving, detectors, plan_build
+from ood.detect.variables.envfiles import missing_env_files
+from ood.errors import FrontendWithApi
 from tests.detect.support import Tree, package, program
 
 LOCK = {"package-lock.json": {}}
@@ -24,10 +22,10 @@ LOCK = {"package-lock.json": {}}
 def served(files: dict[str, Any], built: dict[str, Any] | None = None) -> tuple[BuildPlan, Result]:
     """Return plan and result of a project that needs no answers."""
     tree = Tree({**LOCK, **files} if "package.json" in files else files)
-    made = plan(tree)
+    made = plan_build(tree)
     assert made.question is None, made
     tree.add(built or {})
-    found = result(Tree(tree.files), made.directory)
+    found = detect_serving(Tree(tree.files), made.directory)
     assert isinstance(found, Result), found
     return made, found
 
@@ -263,11 +261,11 @@ class PruneTests(SynchronousTestCase):
         """A prebuilt package without a lock file, as from ``npm pack``, is not built."""
         values = package("express", scripts={"build": "tsc", "start": "node dist/a.js"})
         for lock, builds in (({}, 0), (LOCK, 1)):
-            made = plan(Tree({"package.json": values, "dist/a.js": "", **lock}))
+            made = plan_build(Tree({"package.json": values, "dist/a.js": "", **lock}))
             self.assertEqual(len(made.build), builds)
             pages = package("express", scripts={"build": "vite build", "start": "node a.js"})
             built = {"package.json": pages, "a.js": "", "dist/index.html": "", **lock}
-            self.assertEqual(len(plan(Tree(built)).build), builds)
+            self.assertEqual(len(plan_build(Tree(built)).build), builds)
 
 
 class WorkspaceTests(SynchronousTestCase):
@@ -310,23 +308,23 @@ class WorkspaceTests(SynchronousTestCase):
                 "apps/old/package.json": self.WEB,
             }
         )
-        question = plan(tree).question
+        question = plan_build(tree).question
         assert question is not None
         self.assertEqual(question.option, "directory")
         choices = [(one.value, one.text) for one in question.choices]
         self.assertEqual(choices, [("apps/admin", "Express: Orders"), ("apps/web", "Next.js")])
-        question = plan(tree, {"directory": "apps/old2"}).question
+        question = plan_build(tree, {"directory": "apps/old2"}).question
         assert question is not None
         self.assertIn("no directory apps/old2", question.text)
         self.assertEqual(len(question.choices), 2)
-        made = plan(tree, {"directory": "apps/admin/"})
+        made = plan_build(tree, {"directory": "apps/admin/"})
         self.assertEqual((made.title, made.directory, made.base), ("Express", "apps/admin", ""))
 
     def test_deeply_nested_packages_are_found(self) -> None:
         """Packages nested in directories without a package.json are found too."""
         server = package(scripts={"start": "node index.js"})
         files = {f"{one}/server/package.json": server for one in ("final", "start")}
-        question = plan(Tree(files)).question
+        question = plan_build(Tree(files)).question
         assert question is not None
         found = [one.value for one in question.choices]
         self.assertEqual(found, ["final/server", "start/server"])
@@ -340,14 +338,14 @@ class WorkspaceTests(SynchronousTestCase):
             "server/package.json": package(scripts={"start": "node index.js"}),
             **client,
         }
-        made = plan(Tree(files))
+        made = plan_build(Tree(files))
         self.assertEqual((made.directory, made.frontend), ("server", "client"))
         files["server/index.js"] = "express.static('../client/dist')"
-        made = plan(Tree(files))
+        made = plan_build(Tree(files))
         self.assertEqual((made.directory, made.frontend), ("server", ""))
         files["client/package.json"] = package("next", scripts={"start": "next start"})
         del files["server/index.js"]
-        question = plan(Tree(files)).question
+        question = plan_build(Tree(files)).question
         assert question is not None
         self.assertEqual([one.value for one in question.choices], ["server", "client"])
 
@@ -372,7 +370,7 @@ class WorkspaceTests(SynchronousTestCase):
             ({"api/package.json": package("@nestjs/core"), "web/package.json": vite}, "web"),
             ({"server/package.json": server, "client/package.json": package("expo")}, ""),
         ):  # fmt: skip
-            self.assertEqual(plan(Tree(files)).frontend, wanted, files)
+            self.assertEqual(plan_build(Tree(files)).frontend, wanted, files)
 
     def test_built_into_the_server(self) -> None:
         """A package whose bundler writes into the server's directory is built first."""
@@ -383,7 +381,7 @@ class WorkspaceTests(SynchronousTestCase):
         }
         for place, built in (("'../public/app'", ["app", "app"]), ("'dist'", [])):
             settings = f"a = {{ output: {{ path: path.resolve(__dirname, {place}) }} }}"
-            made = plan(Tree({**files, "app/webpack.config.js": settings}))
+            made = plan_build(Tree({**files, "app/webpack.config.js": settings}))
             self.assertEqual([one.directory for one in made.build], built)
 
     def test_missing_static_directory_gets_the_front_end(self) -> None:
@@ -417,7 +415,7 @@ class WorkspaceTests(SynchronousTestCase):
             "client/package.json": package("react", scripts={"build": "webpack"}),
             "client/public/index.html": "",
         }
-        made = plan(Tree(files))
+        made = plan_build(Tree(files))
         self.assertEqual((made.directory, made.frontend), ("server", "client"))
 
     def test_started_from_the_root(self) -> None:
@@ -468,7 +466,7 @@ class WorkspaceTests(SynchronousTestCase):
         ):
             config = {"client/vite.config.js": code} if "outDir" in code else {}
             files = {"server/package.json": server, "server/server.js": code, **client, **config}
-            made = plan(Tree(files))
+            made = plan_build(Tree(files))
             builds = [(*one.arguments, one.directory) for one in made.build]
             self.assertEqual((made.directory, made.frontend), ("server", "" if sends else "client"))
             expected = [("install", "client"), ("run", "build", "client")] if sends else []
@@ -480,10 +478,10 @@ class WorkspaceTests(SynchronousTestCase):
             "server.js": "app.use(express.static('client/build'))",
             "client/package.json": package(scripts={"build": "react-scripts build"}),
         }
-        made = plan(Tree({"package.json": package("express"), **files}))
+        made = plan_build(Tree({"package.json": package("express"), **files}))
         self.assertEqual([one.directory for one in made.build], ["client", "client"])
         own = package("express", scripts={"build": "npm i --prefix client && cd client && x"})
-        made = plan(Tree({"package.json": own, **files}))
+        made = plan_build(Tree({"package.json": own, **files}))
         self.assertEqual([one.directory for one in made.build], [""])
 
     def test_server_without_a_start(self) -> None:
@@ -504,7 +502,7 @@ class WorkspaceTests(SynchronousTestCase):
             if "ts" in str(scripts):
                 del files["api/main.js"]
             for more in ({}, {"package.json": root}):
-                made = plan(Tree({**files, **more}))
+                made = plan_build(Tree({**files, **more}))
                 self.assertEqual((made.directory, made.frontend), ("api", "client"), scripts)
                 assert made.expected is not None
                 self.assertEqual(made.expected.command(), command)
@@ -518,7 +516,7 @@ class WorkspaceTests(SynchronousTestCase):
             "packages/ui/package.json": package("vite", name="ui", scripts={"build": "vite build"}),
             "packages/cli/package.json": whole,
         }
-        self.assertEqual(plan(Tree(files)).directory, "packages/cli")
+        self.assertEqual(plan_build(Tree(files)).directory, "packages/cli")
 
     def test_framework_script_is_the_build_but_a_docs_build_is_not(self) -> None:
         """A script that calls the framework is the build; a documentation build is not."""
@@ -527,7 +525,7 @@ class WorkspaceTests(SynchronousTestCase):
             ({"docs:build": "redoc build"}, ["exec", "--no", "--", "vite", "build"]),
         ):
             values = package("express", "vite", scripts={"start": "node a.js", **scripts})
-            made = plan(Tree({"package.json": values, "package-lock.json": "", "a.js": ""}))
+            made = plan_build(Tree({"package.json": values, "package-lock.json": "", "a.js": ""}))
             self.assertEqual([[*one.arguments] for one in made.build], [wanted])
 
     def test_subpackage_that_the_root_starts_is_installed_too(self) -> None:
@@ -537,7 +535,7 @@ class WorkspaceTests(SynchronousTestCase):
             "server/package.json": package("express"),
             "server/main.js": "",
         }
-        made = plan(Tree(files))
+        made = plan_build(Tree(files))
         self.assertEqual(
             next((*one.arguments, one.directory) for one in made.build), ("install", "server")
         )
@@ -569,7 +567,7 @@ class WorkspaceTests(SynchronousTestCase):
             "apps/api/package.json": package("express", scripts={"start": "node x"}),
             "apps/web/package.json": package("next", scripts={"start": "next start"}),
         }
-        question = plan(Tree(files)).question
+        question = plan_build(Tree(files)).question
         assert question is not None
         self.assertEqual([one.value for one in question.choices], ["apps/api", "apps/web"])
 
@@ -589,13 +587,13 @@ class WorkspaceTests(SynchronousTestCase):
                 "server/package.json": package("express", "socket.io", main="index.js"),
                 "server/index.js": f"{code}\n{port}",
             }
-            question = plan(Tree(files)).question
+            question = plan_build(Tree(files)).question
             assert question is not None
-            site = SiteWithApi("client", "server", paths, strip, 5000)
+            site = FrontendWithApi("client", "server", paths, strip, 5000)
             self.assertEqual(question.site, site)
-            self.assertEqual(plan(Tree(files), {"directory": "client"}).directory, "client")
+            self.assertEqual(plan_build(Tree(files), {"directory": "client"}).directory, "client")
         files["admin/package.json"] = package("next", scripts={"start": "next start"})
-        question = plan(Tree(files)).question
+        question = plan_build(Tree(files)).question
         assert question is not None
         self.assertIsNone(question.site)
 
@@ -604,14 +602,14 @@ class WorkspaceTests(SynchronousTestCase):
             "# the API\nVITE_API='http://localhost:5000/api' # ours\nVITE_KEY=x\nB=http://a.example"
         )
         project = Project(Tree({"client/.env.example": example}), "client")
-        self.assertEqual(api_variables(project), {"VITE_API": "http://localhost:5000/api"})
+        self.assertEqual(api_url_defaults(project), {"VITE_API": "http://localhost:5000/api"})
 
     def test_api_address_without_an_example_is_the_site_itself(self) -> None:
         code = "get(`${import.meta.env.VITE_API_URL}/api/me`, import.meta.env.VITE_MAPS_URL)"
         files = {"src/App.jsx": code}
-        self.assertEqual(api_variables(Project(Tree(files))), {"VITE_API_URL": ""})
+        self.assertEqual(api_url_defaults(Project(Tree(files))), {"VITE_API_URL": ""})
         files[".env.production"] = "VITE_API_URL=https://api.example"
-        self.assertEqual(api_variables(Project(Tree(files))), {})
+        self.assertEqual(api_url_defaults(Project(Tree(files))), {})
 
 
 class VariableTests(SynchronousTestCase):
@@ -626,7 +624,7 @@ class VariableTests(SynchronousTestCase):
             "start": "node --env-file=here.env --env-file=/etc/x --env-file-if-exists=b a.js",
         }
         files = {"api/package.json": package(scripts=scripts), "api/here.env": ""}
-        found = absent_files(Project(Tree(files), "api"))
+        found = missing_env_files(Project(Tree(files), "api"))
         self.assertEqual(found, ("api/.env", ".env.local", "api/test.env"))
 
 
@@ -638,12 +636,12 @@ class QuestionTests(SynchronousTestCase):
         scripts = {"hello": "made-up", "test": "jest"}
         files = {"package.json": package("x", scripts=scripts), "tool.js": "", **LOCK}
         tree = Tree(files)
-        made = plan(tree)
-        question = result(Tree(tree.files), made.directory)
+        made = plan_build(tree)
+        question = detect_serving(Tree(tree.files), made.directory)
         assert isinstance(question, Question)
         self.assertEqual([one.value for one in question.choices], ["hello", "tool.js"])
         for answer, command in (("tool.js", "node tool.js"), ("hello", "npm run hello")):
-            found = result(Tree(tree.files), made.directory, {"script": answer})
+            found = detect_serving(Tree(tree.files), made.directory, {"script": answer})
             assert isinstance(found, Result)
             self.assertEqual(found.serving.command(), command)
 
@@ -651,9 +649,9 @@ class QuestionTests(SynchronousTestCase):
         """A start file that the build put elsewhere is offered; development tools are not."""
         scripts = {"dev": "node dist/index.js", "check-types": "x", "install": "x"}
         tree = Tree({"package.json": package(scripts=scripts), ".eslintrc.cjs": "", **LOCK})
-        made = plan(tree)
+        made = plan_build(tree)
         tree.add({"dist/src/index.js": ""})
-        question = result(Tree(tree.files), made.directory)
+        question = detect_serving(Tree(tree.files), made.directory)
         assert isinstance(question, Question)
         self.assertIn("The script dev runs dist/index.js, which doesn't exist", question.text)
         self.assertEqual([one.value for one in question.choices], ["dist/src/index.js"])
@@ -670,8 +668,8 @@ class OtherRuntimeTests(SynchronousTestCase):
             ({"deno.json": {"tasks": {"start": "deno run -A main.ts"}}, "main.ts": ""}, "Deno"),
             ({"package.json": package(), "deno.json": "{}"}, ""),
         ):
-            self.assertEqual(plan(Tree(files)).lacking, name, files)
-            self.assertEqual(plan(Tree(files), programs=["bun", "deno"]).lacking, "")
+            self.assertEqual(plan_build(Tree(files)).lacking, name, files)
+            self.assertEqual(plan_build(Tree(files), programs=["bun", "deno"]).lacking, "")
 
     def test_deno_site_is_started_with_its_own_start_task(self) -> None:
         _, found = served({"deno.json": {"tasks": {"start": "x"}}, "main.ts": ""})
@@ -713,5 +711,5 @@ class ExampleTests(SynchronousTestCase):
         """A subdirectory's package.json counts for the root only if its main is there."""
         for main, path in (("app.js", "install/package.json"), ("other.js", "")):
             files = {"app.js": "", "install/package.json": package(main=main)}
-            self.assertEqual(package_elsewhere(Tree(files)), path)
-        self.assertEqual(package_elsewhere(Tree({**files, "package.json": package("x")})), "")
+            self.assertEqual(misplaced_manifest(Tree(files)), path)
+        self.assertEqual(misplaced_manifest(Tree({**files, "package.json": package("x")})), "")

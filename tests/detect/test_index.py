@@ -8,17 +8,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ood.detect.core.project import Project
-from ood.detect.source.environment import env_reads, is_test, reads_in
+from ood.detect.source.environment import env_reads, is_only_tested, reads_in
 from ood.detect.source.file import CHARACTERS_MAX, SourceFile
-from ood.detect.source.index import Index, index_of, reading
-from ood.detect.source.roles import Role
-from ood.detect.source.tracing import Flow
+from ood.detect.source.index import SourceIndex, index_mode, index_of
+from ood.detect.source.roles import FileRole
+from ood.detect.source.tracing import DataFlow
 from tests.detect.support import Tree, package
 
 CODE = "connect(process.env.A)\n"
 
 
-def indexed(files: dict, directory: str = "") -> Index:
+def indexed(files: dict, directory: str = "") -> SourceIndex:
     return index_of(Project(Tree(files), directory))
 
 
@@ -37,7 +37,7 @@ class RoleTests(TestCase):
         files = dict.fromkeys((*own, *others.split()), CODE)
         files["lib/packed.js"] = "connect();" * 2_000
         files["package.json"] = package(scripts={"start": "node ./bin/www"})
-        self.assertEqual(paths(indexed(files).calls("connect", roles=Role.OWN)), own)
+        self.assertEqual(paths(indexed(files).calls("connect", roles=FileRole.OWN)), own)
 
     def test_script_belongs_to_the_app_only_if_that_loads_it(self) -> None:
         scripts = {"start": "node server.js", "import": "node import.js"}
@@ -46,10 +46,12 @@ class RoleTests(TestCase):
         files["import.js"] = "require('./scripts/helper')"
         index = indexed({**files, "package.json": package(scripts=scripts)})
         self.assertEqual(paths(index.files()), {"server.js", "scripts/loaded.js"})
-        self.assertEqual(paths(index.files(roles=Role.SCRIPT)), {"import.js", "scripts/helper.js"})
+        self.assertEqual(
+            paths(index.files(roles=FileRole.SCRIPT)), {"import.js", "scripts/helper.js"}
+        )
 
     def test_without_source_analysis_only_configuration_is_read(self) -> None:
-        with reading(code=False):
+        with index_mode(code=False):
             index = indexed(dict.fromkeys(("knexfile.js", "server.js", "src/db.config.js"), CODE))
         self.assertEqual(paths(index.calls("connect")), {"knexfile.js"})
         self.assertEqual(index.file("server.js").text, "")
@@ -134,7 +136,7 @@ class EnvironmentTests(TestCase):
             ("const a = process.env.A; if (a) f(a)", False),
         ):
             (read,) = reads_in(SourceFile("a.js", code))
-            self.assertEqual(all(map(is_test, read.uses)), expected, code)
+            self.assertEqual(all(map(is_only_tested, read.uses)), expected, code)
 
 
 class RobustnessTests(TestCase):
@@ -146,8 +148,8 @@ class RobustnessTests(TestCase):
 
     def examine(self, code: str) -> None:
         index = indexed({"a.ts": code})
-        flow, file = Flow(index), index.file("a.ts")
-        _ = [is_test(read.node) for read in reads_in(file)], [*flow.package_calls("pg")]
+        flow, file = DataFlow(index), index.file("a.ts")
+        _ = [is_only_tested(read.node) for read in reads_in(file)], [*flow.package_calls("pg")]
         for call in file.calls("f"):
             _ = flow.member(flow.values(call), "b"), [*call.conditions()], call.keys
 
@@ -162,4 +164,4 @@ class RobustnessTests(TestCase):
         self.examine(f"f(a{'.b()' * count}, 'a'{' + a' * count})")
         self.examine("".join(f"const a{n} = a{n + 1}\n" for n in range(count)) + "f(a0)")
         scripts = {f"scripts/{n}.js": f"require('./{n - 1}')" for n in range(400)}
-        self.assertEqual(indexed(scripts).role("scripts/0.js"), Role.SCRIPT)
+        self.assertEqual(indexed(scripts).role("scripts/0.js"), FileRole.SCRIPT)

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.project import Project
-from ood.detect.inplace import Found, detect
-from ood.detect.request import RUNNING, Request, Start
+from ood.detect.inplace import DetectedStart, detect_start
+from ood.detect.request import RUNNING, AnalysisRequest, StartScript
 from ood.detect.runtime.analysis import analyse_runtime
 from ood.errors import NotFoundError
 from tests.detect.support import Tree
@@ -41,9 +41,9 @@ class FakeFiles:
         raise AssertionError(f"{directory} need not be listed")
 
 
-def start(command: str, *names: str, **scripts: str) -> Found:
+def start(command: str, *names: str, **scripts: str) -> DetectedStart:
     package = {"scripts": {"start": command, **scripts}}
-    return detect(FakeFiles(*names, package=package))
+    return detect_start(FakeFiles(*names, package=package))
 
 
 class StartTests(SynchronousTestCase):
@@ -94,7 +94,7 @@ class StartTests(SynchronousTestCase):
     def test_node_with_a_directory_is_left_to_npm(self) -> None:
         """``node DIRECTORY`` is left to npm, so that Node resolves it."""
         files = FakeFiles(package={"scripts": {"start": "node dist"}}, directories=("dist",))
-        self.assertEqual(detect(files).server.interpreter, "npm")
+        self.assertEqual(detect_start(files).server.interpreter, "npm")
 
     def test_missing_start_file_is_reported_with_a_build_hint(self) -> None:
         error = self.assertRaises(NotFoundError, start, "node dist/a.js", build="tsc")
@@ -111,34 +111,34 @@ class FallbackTests(SynchronousTestCase):
 
     def test_main_is_resolved_as_node_resolves_it(self) -> None:
         for main, file in (("a.js", "a.js"), ("./a", "a.js"), ("lib/", "lib/index.js")):
-            found = detect(FakeFiles(file, "server.js", package={"main": main}))
+            found = detect_start(FakeFiles(file, "server.js", package={"main": main}))
             self.assertEqual((found.server.script, found.why), (file, "main in package.json"))
 
     def test_main_that_is_missing(self) -> None:
         """A missing main is skipped: ``npm init`` writes index.js even if there is none."""
-        found = detect(FakeFiles("server.js", package={"main": "index.js"}))
+        found = detect_start(FakeFiles("server.js", package={"main": "index.js"}))
         self.assertEqual(found.server.script, "server.js")
 
     def test_most_specific_name_wins(self) -> None:
         """The most specific name wins, with any of Node's extensions."""
         names = ["server.js", "server.mjs", "server.cjs", "app.js", "app.mjs", "index.js"]
         for position, name in enumerate(names):
-            self.assertEqual(detect(FakeFiles(*names[position:])).server.script, name)
+            self.assertEqual(detect_start(FakeFiles(*names[position:])).server.script, name)
 
     def test_error_lists_the_names_that_were_tried(self) -> None:
         """If nothing is found, the error lists the names that were tried."""
-        error = self.assertRaises(NotFoundError, detect, FakeFiles("README.md"))
+        error = self.assertRaises(NotFoundError, detect_start, FakeFiles("README.md"))
         self.assertIn("server.js, app.js, index.js", error.message)
 
     def test_invalid_package_json_is_reported_as_such(self) -> None:
-        error = self.assertRaises(NotFoundError, detect, FakeFiles("server.js", package="{"))
+        error = self.assertRaises(NotFoundError, detect_start, FakeFiles("server.js", package="{"))
         self.assertIn("not valid JSON", error.message)
 
     def test_uninstalled_dependencies_are_noticed(self) -> None:
         package = {"dependencies": {"koa": "1"}}
-        self.assertTrue(detect(FakeFiles("app.js", package=package)).uninstalled)
+        self.assertTrue(detect_start(FakeFiles("app.js", package=package)).uninstalled)
         there = FakeFiles("app.js", package=package, directories=("node_modules",))
-        self.assertFalse(detect(there).uninstalled)
+        self.assertFalse(detect_start(there).uninstalled)
 
     _value = st.recursive(
         st.none() | st.booleans() | st.integers() | st.text(max_size=20),
@@ -157,7 +157,7 @@ class FallbackTests(SynchronousTestCase):
     def test_any_package_json_yields_a_result_or_a_hint(self, package: dict[str, Any]) -> None:
         """Any package.json yields either a result or an error with a hint."""
         try:
-            found = detect(FakeFiles("server.js", package=package))
+            found = detect_start(FakeFiles("server.js", package=package))
         except NotFoundError as error:
             self.assertTrue(error.hint)
         else:
@@ -170,7 +170,9 @@ class WorkerTests(SynchronousTestCase):
     def check(self, wanted: bool, text: str, other: str = "", **values: Any) -> None:
         files = FakeFiles("worker.js", "lib/queue.js")
         files.files.update({"worker.js": text, "lib/queue.js": other})
-        request = Request(stage=RUNNING, root="", app="a", start=Start("worker.js", **values))
+        request = AnalysisRequest(
+            stage=RUNNING, root="", app="a", start=StartScript("worker.js", **values)
+        )
         self.assertIs(
             bool(analyse_runtime(Project(Tree(files.files)), request).worker), wanted, text
         )

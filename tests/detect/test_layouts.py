@@ -4,13 +4,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect import detection
 from ood.detect.building.analysis import analyse_build
-from ood.detect.building.backends import api_variables
+from ood.detect.building.backends import api_url_defaults
 from ood.detect.building.examples import uncopied_modules
 from ood.detect.building.facts import STAYS
 from ood.detect.building.lettercase import corrected_imports
-from ood.detect.core.plan import Build
+from ood.detect.core.plan import BuildCommand
 from ood.detect.core.project import Project
-from ood.detect.request import SOURCES, Request
+from ood.detect.request import SOURCES, AnalysisRequest
 from tests.detect.support import Tree, package
 
 
@@ -23,14 +23,14 @@ class LayoutTests(SynchronousTestCase):
     SERVER = {"server/package.json": package("express", "pg"), "server/src/index.ts": "a.listen(1)"}
 
     def test_server_without_a_start_script_is_not_left_out(self) -> None:
-        plan = detection.plan(Tree({"client/package.json": self.PAGES, **self.SERVER}))
+        plan = detection.plan_build(Tree({"client/package.json": self.PAGES, **self.SERVER}))
         self.assertEqual((plan.directory, plan.frontend), ("server", "client"))
 
     def test_server_below_its_front_end_is_run_unless_the_site_has_done_without(self) -> None:
         files = Tree({"package.json": self.PAGES, "index.html": "", **self.SERVER})
-        plan = detection.plan(files)
+        plan = detection.plan_build(files)
         self.assertEqual((plan.directory, plan.frontend), ("server", "."))
-        self.assertEqual(detection.plan(files, {STAYS: "yes"}).directory, "")
+        self.assertEqual(detection.plan_build(files, {STAYS: "yes"}).directory, "")
 
     def test_imports_get_the_case_of_their_files(self) -> None:
         files = dict.fromkeys(("Models/User.ts", "src/a.js", "src/A.js", "src/App.css"), "")
@@ -47,7 +47,7 @@ class LayoutTests(SynchronousTestCase):
 
     def test_variable_for_the_api_is_empty_if_another_file_adds_the_path(self) -> None:
         files = {"a.js": "import.meta.env.VITE_API_URL", "b.js": "fetch(API + '/api/users')"}
-        self.assertEqual(api_variables(project(files)), {"VITE_API_URL": ""})
+        self.assertEqual(api_url_defaults(project(files)), {"VITE_API_URL": ""})
 
 
 class BuildTests(SynchronousTestCase):
@@ -59,7 +59,7 @@ class BuildTests(SynchronousTestCase):
             ("package-lock.json", ("exec", "--call", " ".join(build))),
         ):
             files = {"package.json": package("@adonisjs/core", scripts={"build": "x"}), lock: ""}
-            self.assertEqual(detection.plan(Tree(files)).build[-1].unchecked, arguments)
+            self.assertEqual(detection.plan_build(Tree(files)).build[-1].unchecked, arguments)
 
     def test_old_automatic_adapter_of_sveltekit_is_replaced(self) -> None:
         for version, added in (("^2.0.0", "1"), ("^3.0.0", "5"), ("^6.0.0", "")):
@@ -69,7 +69,9 @@ class BuildTests(SynchronousTestCase):
                 "svelte.config.js": "import adapter from '@sveltejs/adapter-auto'",
                 "pnpm-lock.yaml": "",
             }
-            _, facts = analyse_build(Tree(files), Request(stage=SOURCES, root="", app="shop"))
+            _, facts = analyse_build(
+                Tree(files), AnalysisRequest(stage=SOURCES, root="", app="shop")
+            )
             first = facts.recipe.builds[0].arguments
             self.assertEqual(first[-1].partition("@sveltejs/adapter-node@")[2], added)
             self.assertEqual("--prod=false" in first, bool(added))
@@ -84,4 +86,4 @@ class BuildTests(SynchronousTestCase):
             "package.json": package("express", scripts={"start": "cd server && node app.js"}),
             "server/package.json": package("mongoose"),
         }
-        self.assertIn(Build(("install",), "server"), detection.plan(Tree(files)).build)
+        self.assertIn(BuildCommand(("install",), "server"), detection.plan_build(Tree(files)).build)

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.building.managers import install_arguments, manager_of
 from ood.detect.core.project import Project
-from ood.detect.detection import plan
+from ood.detect.detection import plan_build
 from tests.detect.support import Tree, package
 
 OWN_PNPM = """---
@@ -164,7 +164,7 @@ class ManagerTests(SynchronousTestCase):
                 "workspaces focus --all --production",
             ),
         ):
-            made = plan(Tree({"package.json": package(**BUILD), **files}))
+            made = plan_build(Tree({"package.json": package(**BUILD), **files}))
             self.assertEqual(" ".join(install_arguments(made.manager, whole=True)), everything)
             self.assertEqual(" ".join(install_arguments(made.manager, whole=False)), production)
             self.assertEqual([one.arguments for one in made.build], [("run", "build")])

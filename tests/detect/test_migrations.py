@@ -10,15 +10,15 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.project import Project
 from ood.detect.orms.migrationfiles import count_migrations
-from ood.detect.schema.facts import ADAPTS, SETS_UP, Step
-from ood.detect.schema.tooling import needs_tools
+from ood.detect.schema.facts import ADAPTS, SETS_UP, SchemaStep
+from ood.detect.schema.tooling import needs_dev_dependencies
 from ood.model.data.tables import has_own_tables
 from tests.detect.schemas import schema_of
 from tests.detect.support import Tree, package
 from tests.integration.databases import orms
 
 
-def step_of(files: Mapping[str, Any], **scripts: str) -> Step | None:
+def step_of(files: Mapping[str, Any], **scripts: str) -> SchemaStep | None:
     own = files["package.json"]
     changed = {**own, "scripts": {**own.get("scripts", {}), **scripts}}
     return schema_of({**files, "package.json": changed}).step_for("postgres")
@@ -349,9 +349,9 @@ class ChoiceTests(SynchronousTestCase):
         files = {"package.json": own, "a.js": "require('dotenv')", "b.js": "require('knex')"}
         project = Project(Tree(files))
         for command in ("npm run up", "mikro-orm migration:up", "node a.js", "knex -f k.ts"):
-            self.assertTrue(needs_tools(project, command), command)
+            self.assertTrue(needs_dev_dependencies(project, command), command)
         for command in ("node b.js", "knex migrate:latest", "echo done"):
-            self.assertFalse(needs_tools(project, command), command)
+            self.assertFalse(needs_dev_dependencies(project, command), command)
 
 
 class OtherFactsTests(SynchronousTestCase):

@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.detection import plan
+from ood.detect.detection import plan_build
 from tests.detect.support import Tree, package
 from tests.detect.test_generic import served
 
@@ -15,7 +15,9 @@ VITE = package("react", dev=["vite"], scripts={"build": "vite build"})
 
 
 def builds(files: dict[str, Any]) -> list[str]:
-    return [" ".join((f"{one.directory}:", *one.arguments)) for one in plan(Tree(files)).build]
+    return [
+        " ".join((f"{one.directory}:", *one.arguments)) for one in plan_build(Tree(files)).build
+    ]
 
 
 class BuildTests(SynchronousTestCase):
@@ -50,7 +52,9 @@ class BuildTests(SynchronousTestCase):
     def test_create_react_app_does_not_fail_on_warnings(self) -> None:
         """Create React App gets CI=false, even when nested, or it would fail on warnings."""
         for client, env in ((package("react-scripts"), {"CI": "false"}), (VITE, {})):
-            made = plan(Tree({"package.json": SERVER, "index.js": "", "web/package.json": client}))
+            made = plan_build(
+                Tree({"package.json": SERVER, "index.js": "", "web/package.json": client})
+            )
             self.assertEqual(made.env, env)
 
     def test_built_server_is_preferred_to_the_dev_script(self) -> None:
@@ -69,17 +73,17 @@ class PackageTests(SynchronousTestCase):
         """A docs package beside a site causes no question; beside a library it does."""
         docs = {"docs/package.json": package("@docusaurus/core", scripts={"start": "x"})}
         site = {"server/package.json": SERVER, "client/package.json": VITE}
-        made = plan(Tree({**docs, **site}))
+        made = plan_build(Tree({**docs, **site}))
         self.assertEqual((made.directory, made.frontend), ("server", "client"))
         library = {"lib/package.json": package(scripts={"start": "tsdx watch"})}
-        self.assertIsNotNone(plan(Tree({**docs, **library})).question)
+        self.assertIsNotNone(plan_build(Tree({**docs, **library})).question)
 
     def test_own_web_site(self) -> None:
         files = {"package.json": SERVER, "client/package.json": VITE, "web/package.json": VITE}
-        self.assertEqual(plan(Tree(files)).frontend, "client")
+        self.assertEqual(plan_build(Tree(files)).frontend, "client")
 
     def test_plain_pages_of_the_server(self) -> None:
         """Pages that the server serves itself stay behind its login."""
         for code, frontend in (("use(login, express.static('web'))", ""), ("'web'", "web")):
             files = {"package.json": SERVER, "index.js": code, "web/index.html": ""}
-            self.assertEqual(plan(Tree(files)).frontend, frontend)
+            self.assertEqual(plan_build(Tree(files)).frontend, frontend)

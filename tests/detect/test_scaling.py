@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from unittest import TestCase
 
-from ood.detect.runtime.scaling import sharing
+from ood.detect.runtime.scaling import scaling_limits
 
 
 class SharingTests(TestCase):
@@ -26,6 +26,6 @@ class SharingTests(TestCase):
             (("node-sqlite3-wasm",), (False, False, True)),
             (("node:sqlite",), (False, False, True)),
         ):
-            found = sharing(packages)
+            found = scaling_limits(packages)
             shown = (bool(found.single_worker), bool(found.sticky), bool(found.remark))
             self.assertEqual(shown, known, packages)

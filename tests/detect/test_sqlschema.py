@@ -6,8 +6,8 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.schema.facts import Step
-from ood.detect.schema.sqltext import statements
+from ood.detect.schema.facts import SchemaStep
+from ood.detect.schema.sqltext import split_statements
 from tests.detect.schemas import schema_of
 
 USERS = "CREATE TABLE users (name text)"
@@ -15,13 +15,13 @@ POSTS = "CREATE TABLE posts (body text)"
 ADA = "INSERT INTO users VALUES ('ada')"
 
 
-def schema(files: dict[str, Any], engine: str = "postgres") -> Step | None:
+def schema(files: dict[str, Any], engine: str = "postgres") -> SchemaStep | None:
     return schema_of(files).step_for(engine)
 
 
 def applied(files: dict[str, Any]) -> list[str]:
     found = schema(files)
-    return [] if found is None else [*statements(found.sql, "postgres")]
+    return [] if found is None else [*split_statements(found.sql, "postgres")]
 
 
 class StatementTests(SynchronousTestCase):
@@ -33,11 +33,11 @@ class StatementTests(SynchronousTestCase):
             ("mariadb", "SELECT 'a\\';', `b;`, '#--'"),
         ):
             text = f"\ufeff-- it's;\n/* ; */ {statement};\nSELECT 1"
-            self.assertEqual([*statements(text, engine)], [statement, "SELECT 1"])
+            self.assertEqual([*split_statements(text, engine)], [statement, "SELECT 1"])
 
     def test_delimiter_can_be_changed(self) -> None:
         text = "DELIMITER //\nBEGIN a; b; END //\ndelimiter ;\nSELECT 1;"
-        self.assertEqual([*statements(text, "mariadb")], ["BEGIN a; b; END", "SELECT 1"])
+        self.assertEqual([*split_statements(text, "mariadb")], ["BEGIN a; b; END", "SELECT 1"])
 
 
 class ChoiceTests(SynchronousTestCase):

@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.building.commands import start_of_script
 from ood.detect.core.project import Project
-from ood.detect.detection import plan
+from ood.detect.detection import plan_build
 from tests.detect.support import Tree, package
 
 MEMBERS = {
@@ -19,7 +19,8 @@ PAGES = [("pages", "run build")]
 
 def builds(files, **answers):
     return [
-        (build.directory, " ".join(build.arguments)) for build in plan(Tree(files), answers).build
+        (build.directory, " ".join(build.arguments))
+        for build in plan_build(Tree(files), answers).build
     ]
 
 
@@ -76,7 +77,7 @@ class StartBuildTests(SynchronousTestCase):
             files = {"package.json": package("express", scripts={"start": start, "client": ui})}
             files |= {"server.js": "", "Procfile": procfile, "ui/package.json": package()}
             self.assertEqual(builds(files), expected, start)
-            self.assertEqual(plan(Tree(files), {}).expected.script, "server.js", start)
+            self.assertEqual(plan_build(Tree(files), {}).expected.script, "server.js", start)
 
     def test_build_tool_that_keeps_watching_is_no_build(self):
         scripts = {"start": "vite build --watch && node server.js"}

@@ -6,22 +6,22 @@ from unittest import TestCase
 
 from ood.detect.core.project import Project
 from ood.detect.source.index import index_of
-from ood.detect.source.tracing import Flow
-from ood.detect.source.values import Joined, Text, Values, Variable
+from ood.detect.source.tracing import DataFlow
+from ood.detect.source.values import Concatenation, EnvValue, TextValue, Values
 from tests.detect.support import Tree
 
 
-def flow_of(code: str, other: str = "") -> Flow:
-    return Flow(index_of(Project(Tree({"main.ts": code, "config.ts": other}))))
+def flow_of(code: str, other: str = "") -> DataFlow:
+    return DataFlow(index_of(Project(Tree({"main.ts": code, "config.ts": other}))))
 
 
 def shown(values: Values) -> str:
     def show(value) -> str:
-        if isinstance(value, Joined):
+        if isinstance(value, Concatenation):
             return "".join(map(shown, value.parts))
-        if isinstance(value, Variable):
+        if isinstance(value, EnvValue):
             return f"${value.name}"
-        return value.text if isinstance(value, Text) else "?"
+        return value.text if isinstance(value, TextValue) else "?"
 
     return "|".join(map(show, values))
 

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.project import Project
 from ood.detect.databases.analysis import analyse_databases
-from ood.detect.request import SOURCES, Request
+from ood.detect.request import SOURCES, AnalysisRequest
 from ood.detect.variables.analysis import analyse_variables
 from ood.detect.variables.facts import VariableFacts
 from tests.detect.support import Tree, package
@@ -21,7 +21,7 @@ RANDOM = "(random)"
 def analysed(code: str, files: dict[str, Any] | None = None) -> VariableFacts:
     sources = {f"{number}.ts": part for number, part in enumerate(code.split(NEXT_FILE))}
     project = Project(Tree({**sources, **(files or {})}))
-    request = Request(stage=SOURCES, root="", app="shop")
+    request = AnalysisRequest(stage=SOURCES, root="", app="shop")
     return analyse_variables(project, request, analyse_databases(project, request))
 
 

@@ -7,11 +7,11 @@ from typing import Any
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edgesupervisor.caches import EdgeCaches
+from ood.edgesupervisor.caches import ProxyCaches
 from ood.proxy.ipc import messages as m
 
 
-class Edge:
+class FakeProxyProcess:
     """A fake edge that remembers the path of the last request to clear its cache."""
 
     path: str | None = None
@@ -24,8 +24,8 @@ class Edge:
 class ClearTests(SynchronousTestCase):
     def test_edges_get_a_path_as_browsers_send_it(self) -> None:
         """Edges get a path as browsers send it, and without a slash at its end."""
-        edge: Any = Edge()
-        caches = EdgeCaches(lambda: [edge])
+        edge: Any = FakeProxyProcess()
+        caches = ProxyCaches(lambda: [edge])
         for typed, sent in {
             "/news/": "/news",
             "/": "",

@@ -12,10 +12,10 @@ from hypothesis import strategies as st
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edgesupervisor.counts import EdgeCounts
+from ood.edgesupervisor.counts import TrafficAggregator
 from ood.model.document import App, Document
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.counts import REPORT_SECONDS, Reporter, totals_of
+from ood.proxy.ipc.counts import REPORT_SECONDS, TrafficReporter, totals_of
 from ood.proxy.reporting.counters import ProxyCounters, TlsCounters
 from ood.traffic.access import AccessLogs
 from ood.traffic.traffic import Traffic
@@ -34,17 +34,17 @@ EVENTS = st.lists(
 class Counting:
     """An edge's counters, connected to the service's side."""
 
-    def __init__(self, number: int, clock: Clock, counts: EdgeCounts) -> None:
+    def __init__(self, number: int, clock: Clock, counts: TrafficAggregator) -> None:
         self.counters = ProxyCounters()
         totals = partial(totals_of, self.counters, TlsCounters())
-        self.reporter = Reporter(clock, self.tell, totals, lambda: None)
+        self.reporter = TrafficReporter(clock, self.tell, totals, lambda: None)
         self.traffic = self.reporter.traffic
         self._number = number
         self._counts = counts
         self.reporter.start()
 
-    def tell(self, message: m.FromEdge) -> None:
-        sent = m.FROM_EDGE.decode(msgspec.msgpack.encode(message))
+    def tell(self, message: m.FromProxy) -> None:
+        sent = m.FROM_PROXY.decode(msgspec.msgpack.encode(message))
         if isinstance(sent, m.Counted):
             self._counts.add_counts(self._number, sent)
 
@@ -56,7 +56,7 @@ class CountsTests(SynchronousTestCase):
         clock = Clock()
         access = AccessLogs(Path(tempfile.gettempdir()), clock, lambda *_: None)  # type: ignore[arg-type]
         traffic, expected = Traffic(clock), Traffic(clock)
-        counts = EdgeCounts(traffic, access)
+        counts = TrafficAggregator(traffic, access)
         edges = [Counting(number, clock, counts) for number in (1, 2)]
         for turn, (app, way, status, pause) in enumerate(events):
             edge = edges[turn % 2]
@@ -68,12 +68,12 @@ class CountsTests(SynchronousTestCase):
             if pause:
                 clock.advance(REPORT_SECONDS)
         clock.advance(REPORT_SECONDS)
-        self.assertEqual(sum(one.in_flight for one in traffic.every()), len(events))
+        self.assertEqual(sum(one.in_flight for one in traffic.all_apps()), len(events))
         for number, edge in enumerate(edges, 1):
             edge.reporter.stop()
             counts.gone(number)
         self.assertEqual(counts.totals().proxied, len(events))
-        for one in expected.every():
+        for one in expected.all_apps():
             found = traffic.of(one.app)
             self.assertEqual(found.in_flight, 0)
             self.assertEqual(found.tallies.keys(), one.tallies.keys())
@@ -88,7 +88,7 @@ class CountsTests(SynchronousTestCase):
         clock = Clock()
         access = AccessLogs(Path(tempfile.gettempdir()), clock, lambda *_: None)  # type: ignore[arg-type]
         traffic = Traffic(clock)
-        edge = Counting(1, clock, EdgeCounts(traffic, access))
+        edge = Counting(1, clock, TrafficAggregator(traffic, access))
         for requests in (5, 3):
             for side in (edge.traffic, traffic):
                 side.converge(Document())
@@ -104,9 +104,11 @@ class CountsTests(SynchronousTestCase):
         clock = Clock()
         access = AccessLogs(Path(tempfile.gettempdir()), clock, lambda *_: None)  # type: ignore[arg-type]
         traffic = Traffic(clock)
-        counts = EdgeCounts(traffic, access)
+        counts = TrafficAggregator(traffic, access)
         for in_flight in (5, 1):
             traffic.converge(Document())
             traffic.converge(Document(apps={"shop": App(port=3000)}))
-            counts.add_counts(1, m.Counted(m.Totals(), (m.AppCounts("shop", in_flight, {}, {}),)))
+            counts.add_counts(
+                1, m.Counted(m.ProxyTotals(), (m.AppCounts("shop", in_flight, {}, {}),))
+            )
             self.assertEqual(traffic.of("shop").in_flight, in_flight)

@@ -7,10 +7,10 @@ from typing import Any
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edgesupervisor.openable import GRACE_SECONDS, AllowedFiles, openable
+from ood.edgesupervisor.openable import GRACE_SECONDS, AllowedFiles, build_allowlist
 from ood.model.document import App, Document
 from ood.model.http.upstreams import UPSTREAMS
-from ood.proxy.ipc.opener import Openable
+from ood.proxy.ipc.opener import Allowlist
 
 
 def site(root: str, **more: Any) -> App:
@@ -29,7 +29,7 @@ class OpenableTests(SynchronousTestCase):
             "shop": App(cwd="/srv", port=5, running=True, frontend="/srv/client/dist"),
             "old": App(type="static", cwd="/srv/old", port=4),
         }
-        found = openable(Document(apps=apps))
+        found = build_allowlist(Document(apps=apps))
         wanted = {
             "site": {"/home/ann/www", "/srv/client/dist"},
             "socket": {"/run/api.sock"},
@@ -40,7 +40,7 @@ class OpenableTests(SynchronousTestCase):
     def test_old_paths_stay_allowed_for_a_grace_period(self) -> None:
         """New paths are allowed at once; old ones stay allowed for a grace period."""
         clock = Clock()
-        told: list[Openable] = []
+        told: list[Allowlist] = []
         news = AllowedFiles(clock, told.append)
         for root in ("/a", "/b", "/b", "/c"):
             news.converge(Document(apps={"docs": site(root)}))

@@ -20,11 +20,18 @@ from ood.common import userfiles
 from ood.edgesupervisor.opener import server
 from ood.edgesupervisor.opener.server import OpenerServer
 from ood.net.fdchannel import close_all
-from ood.proxy.external.resolver import Address, begin
-from ood.proxy.ipc.opener import Answer, Kind, Opener, Request, decode_answer, encode
-from ood.proxy.static.files import Root, UnreadableError
-from ood.proxy.tls.upstream import NamedFiles
-from tests.support.edges import as_edge, forked
+from ood.proxy.external.resolver import SocketAddress, start_connecting
+from ood.proxy.ipc.opener import (
+    OpenerClient,
+    OpenKind,
+    OpenReplyMessage,
+    OpenRequestMessage,
+    decode_answer,
+    encode,
+)
+from ood.proxy.static.files import DocumentRoot, UnreadableError
+from ood.proxy.tls.upstream import TlsFileReader
+from tests.support.edges import as_proxy_process, forked
 
 
 class ClosedTestCase(SynchronousTestCase):
@@ -45,7 +52,7 @@ class ClosedTestCase(SynchronousTestCase):
 class EdgeTests(ClosedTestCase):
     """Edge code running with an edge's privileges, against a separate opener process."""
 
-    def opener(self, **openable: str) -> Opener:
+    def opener(self, **openable: str) -> OpenerClient:
         """Start an opener server that allows only ``openable``; return its client."""
         opener_server = OpenerServer()
         opener_server.openable = {kind: {place} for kind, place in openable.items()}  # type: ignore[misc]
@@ -63,7 +70,7 @@ class EdgeTests(ClosedTestCase):
         opener_server.close()
         self.addCleanup(os.waitpid, pid, 0)
         self.addCleanup(asking.close)
-        return Opener(Clock(), asking)
+        return OpenerClient(Clock(), asking)
 
     def site(self, root: Path) -> None:
         (root / "sub").mkdir(parents=True)
@@ -82,27 +89,29 @@ class EdgeTests(ClosedTestCase):
 
         def look(path: bytes) -> Any:
             """Return a file's content and encoding, or None for a directory."""
-            with Root(str(root), partial(opener.site_file, str(root))) as found:
+            with DocumentRoot(str(root), partial(opener.open_static_file, str(root))) as found:
                 file = found.open(path)
                 if file is None:
                     return None
-                coding = found.variants(path, file, [("br", b".br"), ("gzip", b".gz")])
+                coding = found.use_precompressed(path, file, [("br", b".br"), ("gzip", b".gz")])
                 return file.read(0, 100), coding
 
-        self.assertIsInstance(as_edge(Root, str(root)), PermissionError)
-        self.assertEqual((b"packed", "gzip"), as_edge(look, b"a.txt"))
-        self.assertEqual((b"hello", ""), as_edge(look, b"sub/b.txt"))
+        self.assertIsInstance(as_proxy_process(DocumentRoot, str(root)), PermissionError)
+        self.assertEqual((b"packed", "gzip"), as_proxy_process(look, b"a.txt"))
+        self.assertEqual((b"hello", ""), as_proxy_process(look, b"sub/b.txt"))
         (root / "link").symlink_to("sub")
-        self.assertEqual(b"sub/b.txt", as_edge(opener.site_file, str(root), b"link/b.txt")[1])
-        self.assertIsNone(as_edge(look, b""))
-        self.assertIsNone(as_edge(look, b"sub"))
-        self.assertIsInstance(as_edge(look, b"mine.txt"), UnreadableError)
+        self.assertEqual(
+            b"sub/b.txt", as_proxy_process(opener.open_static_file, str(root), b"link/b.txt")[1]
+        )
+        self.assertIsNone(as_proxy_process(look, b""))
+        self.assertIsNone(as_proxy_process(look, b"sub"))
+        self.assertIsInstance(as_proxy_process(look, b"mine.txt"), UnreadableError)
         for path in (b"gone", b"out.txt", b"../diary.txt", b".env", b"a\0", b"x" * 9000):
-            self.assertIsInstance(as_edge(look, path), FileNotFoundError, path)
-        found = as_edge(opener.site_file, str(self.home), b"diary.txt")
+            self.assertIsInstance(as_proxy_process(look, path), FileNotFoundError, path)
+        found = as_proxy_process(opener.open_static_file, str(self.home), b"diary.txt")
         self.assertIsInstance(found, PermissionError)
         rmtree(root)
-        found = as_edge(opener.site_file, str(root), b"a.txt")
+        found = as_proxy_process(opener.open_static_file, str(root), b"a.txt")
         self.assertIsInstance(found, NotADirectoryError)
 
     def test_a_site_below_a_closed_directory(self) -> None:
@@ -122,7 +131,7 @@ class EdgeTests(ClosedTestCase):
         self.site(self.home / "www")
         (self.open / "www").symlink_to(self.home / "www")
         opener = self.opener(site=str(self.open / "www"))
-        found = as_edge(opener.site_file, str(self.open / "www"), b"a.txt")
+        found = as_proxy_process(opener.open_static_file, str(self.open / "www"), b"a.txt")
         self.assertIsInstance(found, NotADirectoryError)
 
     def test_a_closed_socket(self) -> None:
@@ -131,7 +140,7 @@ class EdgeTests(ClosedTestCase):
         opener = self.opener(socket=str(path))
 
         def talk(place: Path) -> bool:
-            sock = begin(Address(socket.AF_UNIX, str(place)), opener)
+            sock = start_connecting(SocketAddress(socket.AF_UNIX, str(place)), opener)
             sock.send(b"hello")
             return sock.getblocking()
 
@@ -141,14 +150,16 @@ class EdgeTests(ClosedTestCase):
             sock.bind(str(place))
             place.chmod(0o660)
             sock.listen()
-            found = as_edge(begin, Address(socket.AF_UNIX, str(place)))
+            found = as_proxy_process(start_connecting, SocketAddress(socket.AF_UNIX, str(place)))
             self.assertIsInstance(found, PermissionError)
-        self.assertIs(False, as_edge(talk, path))
+        self.assertIs(False, as_proxy_process(talk, path))
         with listening[0].accept()[0] as accepted:
             self.assertEqual(b"hello", accepted.recv(100))
-        self.assertIsInstance(as_edge(talk, other), PermissionError)
+        self.assertIsInstance(as_proxy_process(talk, other), PermissionError)
         path.unlink()
-        self.assertIsInstance(as_edge(opener.unix_socket, str(path)), FileNotFoundError)
+        self.assertIsInstance(
+            as_proxy_process(opener.connect_unix_socket, str(path)), FileNotFoundError
+        )
 
     def test_symlink_of_a_site_cannot_reach_a_socket_of_root(self) -> None:
         """A symlink in a site's directory can't be used to connect to root's socket."""
@@ -165,10 +176,12 @@ class EdgeTests(ClosedTestCase):
         for path in (site, site / "own.sock"):
             chown(path, "nobody")
         opener = self.opener(socket=str(link))
-        self.assertIsInstance(as_edge(opener.unix_socket, str(link)), PermissionError)
+        self.assertIsInstance(
+            as_proxy_process(opener.connect_unix_socket, str(link)), PermissionError
+        )
         link.unlink()
         link.symlink_to(site / "own.sock")
-        self.assertIsInstance(as_edge(opener.unix_socket, str(link)), int)
+        self.assertIsInstance(as_proxy_process(opener.connect_unix_socket, str(link)), int)
 
     def test_a_closed_key(self) -> None:
         """An allowed TLS file can be read wherever it is; other files can't."""
@@ -177,12 +190,12 @@ class EdgeTests(ClosedTestCase):
             for one in (key, other):
                 one.write_text("key")
                 one.chmod(0o600)
-            files = NamedFiles(self.opener(tls=str(key)))
-            self.assertEqual(b"key", as_edge(files.read, str(key)))
-            found = as_edge(files.status, str(key))
+            files = TlsFileReader(self.opener(tls=str(key)))
+            self.assertEqual(b"key", as_proxy_process(files.read, str(key)))
+            found = as_proxy_process(files.status, str(key))
             self.assertEqual(key.stat().st_mtime_ns, found.st_mtime_ns)
-            self.assertIsInstance(as_edge(files.read, str(other)), PermissionError)
-            self.assertIsInstance(as_edge(NamedFiles().read, str(key)), PermissionError)
+            self.assertIsInstance(as_proxy_process(files.read, str(other)), PermissionError)
+            self.assertIsInstance(as_proxy_process(TlsFileReader().read, str(key)), PermissionError)
 
 
 class ServerTests(ClosedTestCase):
@@ -210,9 +223,9 @@ class ServerTests(ClosedTestCase):
         for asked in self.server.wait():
             self.server.answer(*asked)
 
-    def ask(self, place: Path, kind: Kind = "tls") -> int:
+    def ask(self, place: Path, kind: OpenKind = "tls") -> int:
         """Send a request and return the answer's errno."""
-        self.edge.send(encode(Request(7, kind, str(place))))
+        self.edge.send(encode(OpenRequestMessage(7, kind, str(place))))
         self.turn()
         data, descriptors, _, _ = socket.recv_fds(self.edge, 100, 1)
         answer = decode_answer(data)
@@ -281,7 +294,7 @@ class ServerTests(ClosedTestCase):
         greedy.setblocking(False)
         with self.assertRaises(ConnectionError):
             while True:
-                greedy.send(encode(Request(1, "tls", "/other")))
+                greedy.send(encode(OpenRequestMessage(1, "tls", "/other")))
                 self.turn()
         self.assertEqual(0, self.ask(self.key))
 
@@ -293,21 +306,21 @@ class AnswerTests(SynchronousTestCase):
         self.ours, self.theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self.addCleanup(self.ours.close)
         self.addCleanup(self.theirs.close)
-        self.opener = Opener(Clock(), self.ours)
+        self.opener = OpenerClient(Clock(), self.ours)
 
     def test_a_late_answer(self) -> None:
         """A late answer to an abandoned request isn't mistaken for the next answer."""
         with open("/dev/null") as late, open("/dev/zero") as due:
-            socket.send_fds(self.theirs, [encode(Answer(0))], [late.fileno()])
-            socket.send_fds(self.theirs, [encode(Answer(1))], [due.fileno()])
-            with open(self.opener.tls_file("/key")) as found:
+            socket.send_fds(self.theirs, [encode(OpenReplyMessage(0))], [late.fileno()])
+            socket.send_fds(self.theirs, [encode(OpenReplyMessage(1))], [due.fileno()])
+            with open(self.opener.open_tls_file("/key")) as found:
                 self.assertEqual(os.fstat(due.fileno()).st_rdev, os.fstat(found.fileno()).st_rdev)
 
     def test_request_fails_on_timeout_or_without_a_server(self) -> None:
         """A request fails if it times out or the server is gone."""
         with mock.patch("ood.proxy.ipc.opener.ANSWER_SECONDS", 0.01):
-            opener = Opener(Clock(), self.ours)
-        error = self.assertRaises(TimeoutError, opener.tls_file, "/key")
+            opener = OpenerClient(Clock(), self.ours)
+        error = self.assertRaises(TimeoutError, opener.open_tls_file, "/key")
         self.assertTrue(error.strerror)
         self.theirs.close()
-        self.assertRaises(OSError, opener.tls_file, "/key")
+        self.assertRaises(OSError, opener.open_tls_file, "/key")

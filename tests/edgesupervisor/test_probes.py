@@ -9,12 +9,12 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.background import Background
-from ood.edgesupervisor.probes import ANSWER_SECONDS, PROBE_INTERVAL_SECONDS, EdgeProbes
+from ood.edgesupervisor.probes import ANSWER_SECONDS, PROBE_INTERVAL_SECONDS, ProxyProbes
 from ood.errors import WorkerError
 from ood.proxy.ipc import messages as m
 
 
-class Edge:
+class FakeProxyProcess:
     """A fake edge that can serve, fail its probes, or hang.
 
     :ivar heard: the types of the messages received.
@@ -45,10 +45,10 @@ class Edge:
 class EdgeProbesTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        self.edges = [Edge(1), Edge(2)]
+        self.edges = [FakeProxyProcess(1), FakeProxyProcess(2)]
         self.replaced: list[Any] = []
         edges: Any = lambda: self.edges  # noqa: E731
-        self.probes = EdgeProbes(self.clock, Background(), edges, self.replaced.append)
+        self.probes = ProxyProbes(self.clock, Background(), edges, self.replaced.append)
         self.probes.start()
         self.addCleanup(self.probes.stop)
 

@@ -15,10 +15,10 @@ from ood.edgesupervisor.processes import (
     CHECK_SECONDS,
     MISSED_CHECKS_MAX,
     RESTART_DELAY_SECONDS,
-    EdgeProcesses,
+    ProxyProcesses,
 )
 from ood.errors import StartupError
-from ood.net.link import Link
+from ood.net.link import MessageLink
 from ood.proxy.ipc import messages as m
 
 
@@ -40,7 +40,7 @@ class ProcessesTests(SynchronousTestCase):
         self.launched = launched
         self.reactor, self.clock = MemoryReactor(), Clock()
         begin = m.Begin(0, b"", (0, 0), 100)
-        self.edges = EdgeProcesses(self.reactor, self.clock, launch, begin, Mock())  # type: ignore[arg-type]
+        self.edges = ProxyProcesses(self.reactor, self.clock, launch, begin, Mock())  # type: ignore[arg-type]
         self.addCleanup(self.end_all)
 
     def end_all(self) -> None:
@@ -78,15 +78,15 @@ class ProcessesTests(SynchronousTestCase):
         self.assertIn("keep exiting", edges.obstacle())
         self.assertIn("keep exiting", edges.trouble()[0])
         self.clock.advance(RESTART_DELAY_SECONDS)
-        edge: Link[m.FromEdge, m.ToEdge] = Link(
+        edge: MessageLink[m.FromProxy, m.ToProxy] = MessageLink(
             MemoryReactor(),  # type: ignore[arg-type]
             self.clock,
             self.launched[-1].dup(),
-            decoder=m.TO_EDGE,
+            decoder=m.TO_PROXY,
             received=Mock(),
             lost=Mock(),
         )
-        edge.send(m.Counted(m.Totals()))
+        edge.send(m.Counted(m.ProxyTotals()))
         edge.close()
         (link,) = self.reactor.getReaders()
         link.doRead()

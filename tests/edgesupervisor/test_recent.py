@@ -10,7 +10,7 @@ from shutil import rmtree
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.proxy.ipc.opener import RECENT_MAX, RECENT_SECONDS, Opened, RecentFiles
+from ood.proxy.ipc.opener import RECENT_MAX, RECENT_SECONDS, OpenedFile, RecentFiles
 from tests.support.descriptors import open_descriptors
 
 
@@ -28,7 +28,7 @@ class RecentTests(SynchronousTestCase):
         self.assertEqual(self.before, open_descriptors())
         self.assertEqual([], self.clock.getDelayedCalls())
 
-    def ask(self, root: str, path: bytes) -> Opened:
+    def ask(self, root: str, path: bytes) -> OpenedFile:
         self.asked.append(path)
         return os.open(os.path.join(os.fsencode(root), path), os.O_RDONLY), path
 

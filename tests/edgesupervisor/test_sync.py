@@ -6,22 +6,22 @@ import socket
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edgesupervisor.edges import RedactedSites
-from ood.edgesupervisor.sync import EdgeSync
+from ood.edgesupervisor.edges import DocumentRedactor
+from ood.edgesupervisor.sync import ProxyStateSync
 from ood.model.document import App, Document, Settings
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.state import EdgeState, Port, Update
+from ood.proxy.ipc.state import ListeningPort, ProxyState, Update
 
 
-class Edge:
+class FakeProxyProcess:
     """A fake edge that applies the updates it receives."""
 
     def __init__(self, number: int) -> None:
         self.number = number
-        self.state = EdgeState()
+        self.state = ProxyState()
         self.updates = 0
 
-    def send(self, message: m.ToEdge, descriptor: int = -1) -> None:
+    def send(self, message: m.ToProxy, descriptor: int = -1) -> None:
         assert isinstance(message, Update)
         assert bool(message.changed.ports) == (descriptor >= 0)
         self.updates += 1
@@ -31,9 +31,9 @@ class Edge:
 class SyncTests(SynchronousTestCase):
     def test_each_edge_gets_each_change_once(self) -> None:
         """Each edge gets each change once, and a new edge gets the full state."""
-        early, late = Edge(1), Edge(2)
+        early, late = FakeProxyProcess(1), FakeProxyProcess(2)
         edges = [early]
-        sync = EdgeSync(lambda: edges)
+        sync = ProxyStateSync(lambda: edges)
         sites = {"shop": App(port=3000), "docs": App(port=3001)}
         self.assertTrue(sync.replace(sites=sites))
         self.assertFalse(sync.replace(sites=dict(sites)))
@@ -45,10 +45,10 @@ class SyncTests(SynchronousTestCase):
             sync.greet(late)
             self.assertEqual(late.state.ports, {})
             sync.open_ports(late)
-            self.assertEqual(late.state.ports, {kept.fileno(): Port(0, "shop")})
+            self.assertEqual(late.state.ports, {kept.fileno(): ListeningPort(0, "shop")})
         self.assertEqual((early.state, late.state), (sync.state, sync.state))
         edges.append(late)
-        sync.send(Update(EdgeState(loads={1: 2})), but=late)
+        sync.send(Update(ProxyState(loads={1: 2})), but=late)
         self.assertEqual((early.state.loads, late.state.loads), ({1: 2}, {}))
 
 
@@ -64,7 +64,7 @@ class ShownTests(SynchronousTestCase):
             headers={"X-Shop": "yes"},
         )
         settings = Settings(acme_dns_hook=(secret,), trusted_proxies=("10.0.0.1",))
-        redacted = RedactedSites().redacted(Document(settings=settings, apps={"shop": app}))
+        redacted = DocumentRedactor().redact(Document(settings=settings, apps={"shop": app}))
         self.assertNotIn(secret, repr(redacted))
         self.assertEqual(redacted.apps["shop"].headers, {"X-Shop": "yes"})
         self.assertEqual(redacted.settings.trusted_proxies, ("10.0.0.1",))
@@ -73,10 +73,10 @@ class ShownTests(SynchronousTestCase):
 class AbsentTests(SynchronousTestCase):
     def test_app_with_absent_files_looks_like_one_without_workers(self) -> None:
         """To edges, an app whose files are absent looks like a Node app without workers."""
-        sites = RedactedSites()
+        sites = DocumentRedactor()
         document = Document(apps={"docs": App(cwd="/srv/docs", type="static", domains=("a.b",))})
-        self.assertEqual(sites.redacted(document), document)
+        self.assertEqual(sites.redact(document), document)
         sites.absent = frozenset({"docs", "gone"})
-        (redacted,) = sites.redacted(document).apps.values()
+        (redacted,) = sites.redact(document).apps.values()
         self.assertEqual(redacted.type, "node")
         self.assertEqual(redacted.hosts("docs"), document.apps["docs"].hosts("docs"))

@@ -8,14 +8,14 @@ from unittest.mock import Mock
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edgesupervisor.sync import EdgeSync
+from ood.edgesupervisor.sync import ProxyStateSync
 from ood.edgesupervisor.workers import LOADS_SECONDS, WorkerSync
 from ood.interfaces import Backend
 from ood.net.fdchannel import FdChannel
-from ood.procmon.core.join import Stats
+from ood.procmon.core.join import ProcessStats
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.pool import EndpointPool
-from ood.traffic.traffic import AppTraffic
+from ood.traffic.traffic import AppRequestStats
 from tests.procmon.machine import Machine
 
 
@@ -24,7 +24,7 @@ class LoadsTests(SynchronousTestCase):
         self.clock = Clock()
         self.pool = EndpointPool()
         self.edge = Mock(number=1)
-        sync = EdgeSync(lambda: [self.edge])
+        sync = ProxyStateSync(lambda: [self.edge])
         self.workers = WorkerSync(Machine(), self.clock, lambda _: self.pool, sync)
         self.workers.start()
 
@@ -38,7 +38,7 @@ class LoadsTests(SynchronousTestCase):
             channel=FdChannel(Machine(), self.clock, here, Mock(), Mock()),
             pid=1,
             clock=self.clock,
-            traffic=AppTraffic("site"),
+            traffic=AppRequestStats("site"),
         )
         self.addCleanup(endpoint.close)
         self.pool.add(endpoint)
@@ -56,5 +56,5 @@ class LoadsTests(SynchronousTestCase):
         busy, _ = self.join(1), self.join(2)
         self.assertEqual(self.next_loads(), [{1: 0, 2: 0}])
         self.assertEqual(self.next_loads(), [])
-        busy.stats = Stats(connections=3)
+        busy.stats = ProcessStats(connections=3)
         self.assertEqual(self.next_loads(), [{1: 3, 2: 0}])

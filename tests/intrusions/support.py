@@ -13,12 +13,12 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.composition.intrusions import describe
-from ood.data.appdata.release import SiteFiles
+from ood.composition.intrusions import describe_watched_app
+from ood.data.appdata.release import AppFiles
 from ood.events import Event, EventBus
-from ood.intrusions.service import LOOK_SECONDS, Intrusions
+from ood.intrusions.service import LOOK_SECONDS, IntrusionMonitor
 from ood.model.document import App, Document
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from tests.support.ood import wait_until
 
 SCRIPT = b"#!/bin/sh\n"
@@ -48,15 +48,15 @@ class SiteCase(SynchronousTestCase):
         self.clock, self.bus = Clock(), EventBus()
         self.events: list[Event] = []
         self.bus.subscribe(self.events.append)
-        self.describe = partial(describe, self.home / "apps", self.home / "run")
+        self.describe = partial(describe_watched_app, self.home / "apps", self.home / "run")
 
     def ship(self, name: str) -> None:
-        with SiteFiles.opened(self.files, find(None, None)) as site:
+        with AppFiles.opened(self.files, find_account(None, None)) as site:
             release = site.release(name)
             release.write_manifest(release.files)
 
     def start(self, **settings: Any) -> None:
-        self.intrusions = Intrusions(
+        self.intrusions = IntrusionMonitor(
             self.home / "signs",
             self.clock,
             maybeDeferred,

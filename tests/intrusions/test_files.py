@@ -139,7 +139,7 @@ class DismissalTests(SiteCase):
 class BuildTests(SiteCase):
     def build(self, *downloads: Path) -> str:
         async def build() -> None:
-            async with self.intrusions.building("shop", notes.append):
+            async with self.intrusions.during_build("shop", notes.append):
                 self.let_file_time_pass()
                 for download in downloads:
                     write(download, SCRIPT)

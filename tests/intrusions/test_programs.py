@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 import ood.procmon.guard
-from ood.intrusions.busy import BUSY_SECONDS, BusyProcesses, SiteProcesses
+from ood.intrusions.busy import BUSY_SECONDS, BusyProcesses, ProcessClassifier
 from ood.model.apps.types import JOB
 from ood.system import processes
 from ood.system.command import NodeRuntime
@@ -53,10 +53,10 @@ class ProcessTests(SiteCase):
         with worker:
             try:
                 assert worker.stdout is not None
-                pid, table = int(worker.stdout.readline()), processes.table()
+                pid, table = int(worker.stdout.readline()), processes.read_table()
                 site = self.describe("shop", self.app)
                 assert site is not None
-                judge = SiteProcesses(site, table, (worker.pid,), ())
+                judge = ProcessClassifier(site, table, (worker.pid,), ())
                 told = [
                     process.pid for process, _ in judge.unusual((table[pid], table[worker.pid]))
                 ]
@@ -103,9 +103,9 @@ class ProcessTests(SiteCase):
         self.assertFalse(self.is_told("/bin/cat"))
 
     def test_other_processes_of_a_shared_user_are_not_the_site_s(self) -> None:
-        site, table = self.describe("shop", self.app), processes.table()
+        site, table = self.describe("shop", self.app), processes.read_table()
         assert site is not None
-        judge = SiteProcesses(site, table, (), ())
+        judge = ProcessClassifier(site, table, (), ())
         self.assertEqual(list(judge.unusual([table[os.getpid()]])), [])
 
     def test_process_is_busy_only_if_it_stays_so(self) -> None:

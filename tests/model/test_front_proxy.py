@@ -2,14 +2,14 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.conflicts import conflicts
+from ood.model.conflicts import find_conflicts
 from ood.model.document import Document
 from ood.model.schema import check_settings
 
 
 def refused(**settings: object) -> list[str]:
     document = Document(settings=check_settings({"listen": "loopback", **settings}))
-    return [fault.key for fault in conflicts(document)]
+    return [fault.key for fault in find_conflicts(document)]
 
 
 class LoopbackTests(SynchronousTestCase):

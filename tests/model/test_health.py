@@ -2,13 +2,13 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.monitoring.health import Health
+from ood.model.monitoring.health import HealthState
 
 
 class HealthTests(SynchronousTestCase):
     def test_failed_checks_mark_a_server_down_and_good_ones_up(self) -> None:
         """Several failed checks mark a server down, and two good checks bring it back."""
-        one = Health().after_check(None, 3)
+        one = HealthState().after_check(None, 3)
         one = one.after_check("no", 3).after_check("no", 3)
         self.assertTrue(one.usable(0))
         one = one.after_check("no", 3)
@@ -22,7 +22,7 @@ class HealthTests(SynchronousTestCase):
 
     def test_last_result_is_known_before_it_changes_the_state(self) -> None:
         """The last check's own result is known while it doesn't yet change the server's state."""
-        one, seen = Health(checked=True), []
+        one, seen = HealthState(checked=True), []
         for failure in (None, "no", "no", None, None, None):
             one = one.after_check(failure, 2, rise=3)
             seen.append((one.up, one.passed_last_check))
@@ -31,18 +31,18 @@ class HealthTests(SynchronousTestCase):
 
     def test_the_first_check(self) -> None:
         """An unchecked server is usable, and its first check decides at once."""
-        self.assertTrue(Health().usable(0))
-        self.assertFalse(Health().after_check("no", 3).usable(0))
+        self.assertTrue(HealthState().usable(0))
+        self.assertFalse(HealthState().after_check("no", 3).usable(0))
 
     def test_only_consecutive_failures_count(self) -> None:
-        one = Health().after_check(None, 2)
+        one = HealthState().after_check(None, 2)
         for _ in range(5):
             one = one.after_check("no", 2).after_check(None, 2)
         self.assertTrue(one.usable(0))
 
     def test_consecutive_failed_requests_disable_a_server_for_a_while(self) -> None:
         """Consecutive failed requests disable a server for a while; one more disables it again."""
-        one = Health(checked=True)
+        one = HealthState(checked=True)
         for _ in range(2):
             one = one.after_failure("lost", 100, 3, 10)
         self.assertTrue(one.usable(100))
@@ -55,6 +55,6 @@ class HealthTests(SynchronousTestCase):
 
     def test_a_good_check_is_no_answer(self) -> None:
         """A passed check doesn't shorten the time a server is disabled for failed requests."""
-        one = Health(checked=True).after_failure("lost", 100, 1, 10).after_check(None, 3)
+        one = HealthState(checked=True).after_failure("lost", 100, 1, 10).after_check(None, 3)
         self.assertFalse(one.usable(105))
         self.assertEqual("lost", one.reason)

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
-from ood.model.cluster.merge import merged, on_machine, shared_part
+from ood.model.cluster.merge import merge_documents, with_machine_settings, without_machine_settings
 from ood.model.document import App, Document, Settings
 from ood.model.schema import SETTINGS_KEYS, changed_app
 
@@ -24,9 +24,9 @@ class MergeTests(SynchronousTestCase):
         """Per-machine settings are removed from the shared part and restored on each machine."""
         own = Settings(http_port=81, api_port=2030, edges=3, acme_email="a@a.example")
         document = Document(settings=own, apps={"x": App()})
-        shared = shared_part(document)
+        shared = without_machine_settings(document)
         self.assertEqual(shared.settings, Settings(acme_email="a@a.example"))
-        self.assertEqual(on_machine(shared, own), document)
+        self.assertEqual(with_machine_settings(shared, own), document)
         self.assertLessEqual({"edges", "apiTls"}, {*SETTINGS_KEYS})
 
     @given(documents, documents, documents)
@@ -34,9 +34,9 @@ class MergeTests(SynchronousTestCase):
         self, before: Document, edited: Document, now: Document
     ) -> None:
         """A three-way merge applies the edit and keeps concurrent changes to other apps."""
-        self.assertEqual(merged(before, edited, before), edited)
-        self.assertEqual(merged(before, before, now), now)
-        after = merged(before, edited, now)
+        self.assertEqual(merge_documents(before, edited, before), edited)
+        self.assertEqual(merge_documents(before, before, now), now)
+        after = merge_documents(before, edited, now)
         for name in "abc":
             if edited.apps.get(name) == before.apps.get(name):
                 self.assertEqual(after.apps.get(name), now.apps.get(name))
@@ -48,7 +48,9 @@ class MergeTests(SynchronousTestCase):
         before = Document(apps={"x": App(port=3000)})
         edited = Document(apps={"x": App(port=3001)})
         now = Document(apps={"x": App(port=3000, instances=4), "y": App()})
-        self.assertEqual(merged(before, edited, now).apps["x"], App(port=3001, instances=4))
+        self.assertEqual(
+            merge_documents(before, edited, now).apps["x"], App(port=3001, instances=4)
+        )
 
     def test_machine_names_must_be_unique_dns_labels(self) -> None:
         """Machine names must be unique, valid DNS labels."""

@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.values.node_versions import (
     NODE_VERSION,
-    best,
+    best_version,
     format_version,
     is_lts,
     parse_range,
@@ -20,7 +20,7 @@ VERSIONS = [parse_version(text) for text in TEXTS.split(" ")]
 
 def chosen(text, today=TODAY):
     """Return the best of VERSIONS for a range, as text."""
-    found = best(parse_range(text, today), VERSIONS, today)
+    found = best_version(parse_range(text, today), VERSIONS, today)
     return None if found is None else format_version(found)
 
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from hypothesis import given, strategies
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.access.changes import openings, site_openings
+from ood.model.access.changes import opened_access_warnings, opened_path_warnings
 from ood.model.document import App, Document
 from ood.model.http.passwords import make_hash
 from ood.model.http.rules import PathRule
 from ood.model.http.urlpath import read_target
 from ood.model.schema import changed_app
 from ood.proxy.core.forward import Peer
-from ood.proxy.rules.app_rules import SiteRules
+from ood.proxy.rules.app_rules import AppRules
 
 HASH = make_hash(b"secret", bytes(16))
 USERS = {"basicAuth.ann": HASH, "basicAuth.bob": HASH}
@@ -21,7 +21,7 @@ OFFICE = "192.0.2.0/24"
 
 def said(before, change):
     old = changed_app("shop", App(cwd="/srv", port=3001), before)
-    return list(site_openings("shop", old, changed_app("shop", old, change)))
+    return list(opened_path_warnings("shop", old, changed_app("shop", old, change)))
 
 
 class OpeningTests(SynchronousTestCase):
@@ -62,7 +62,7 @@ class OpeningTests(SynchronousTestCase):
 
     def test_part_that_leaves_a_guarded_site_is_named(self):
         before = Document(apps={"shop": App(allow=(OFFICE,)), "api": App(part_of="shop")})
-        sentences = openings(before, before.with_app("api", App()))
+        sentences = opened_access_warnings(before, before.with_app("api", App()))
         self.assertEqual(["The access rules of shop no longer cover api."], sentences)
 
 
@@ -89,10 +89,10 @@ apps = strategies.builds(
 
 def refusals(app):
     """Return what an edge refuses: a path with an address, or with None for no password."""
-    site, found = SiteRules("shop", app), set()
+    site, found = AppRules("shop", app), set()
     for text in PATHS:
         path = read_target(text.encode())
-        for part in site.at(path):
+        for part in site.rules_at(path):
             if part.needs_password([path]):
                 found.add((text, None))
             for client in CLIENTS:
@@ -104,7 +104,9 @@ def refusals(app):
 class AgreementTests(SynchronousTestCase):
     @given(apps, apps)
     def test_whatever_an_edge_stops_refusing_is_said_to_be_open(self, before, after):
-        sentences = [text for text in site_openings("", before, after) if "is now open" in text]
+        sentences = [
+            text for text in opened_path_warnings("", before, after) if "is now open" in text
+        ]
         named = [text.partition(" is now")[0] for text in sentences]
         for path, client in refusals(before) - refusals(after):
             self.assertTrue(any(path.startswith(prefix) for prefix in named), (path, client))

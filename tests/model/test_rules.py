@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
-from ood.model.apps.types import SITES
+from ood.model.apps.types import HTTP_TYPES
 from ood.model.conflicts import check_conflicts
 from ood.model.document import App, Document, to_plain
 from ood.model.http.passwords import make_hash
@@ -18,7 +18,7 @@ from ood.model.http.rules import Maintenance, PathRule, Redirect, Route
 from ood.model.schema import APP_KEYS, changed_app, changed_settings, check_app
 from ood.model.settings.key import keys_where
 
-RULE_KEYS = keys_where(App, lambda key: key.for_edges and key.types == SITES)
+RULE_KEYS = keys_where(App, lambda key: key.for_proxy and key.types == HTTP_TYPES)
 BASE = App(cwd="/srv", port=3001)
 HASH = make_hash(b"secret", b"0123456789abcdef")
 

@@ -16,7 +16,7 @@ from ood.model.schema import (
     check_app,
     check_document,
 )
-from ood.model.schema.changes import scaled
+from ood.model.schema.changes import scaled_instances
 from ood.model.values import kinds
 from ood.model.values.units import format_duration_ms, parse_duration_ms, parse_size_bytes
 
@@ -214,7 +214,7 @@ class CommandLine(SynchronousTestCase):
         self.assertRaises(InvalidError, changed_app, "x", app, both)
 
     def test_scale_by_no_number(self):
-        self.assertRaises(InvalidError, scaled, App(cwd="/srv", port=3001), "+²")
+        self.assertRaises(InvalidError, scaled_instances, App(cwd="/srv", port=3001), "+²")
 
     def test_international_names_are_converted_to_punycode(self):
         """Internationalized domain names are converted to Punycode, as browsers do."""

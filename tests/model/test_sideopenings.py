@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.access.route_changes import side_openings
+from ood.model.access.route_changes import route_access_warnings
 from ood.model.document import App, Document
 from ood.model.schema import changed_app
 
@@ -16,7 +16,9 @@ PART = App(part_of="shop", domains=("panel.example",))
 def said(before, change, panel):
     old = changed_app("shop", App(cwd="/srv", port=3001), before)
     document = Document(apps={"shop": old, "panel": panel})
-    return side_openings(document, document.with_app("shop", changed_app("shop", old, change)))
+    return route_access_warnings(
+        document, document.with_app("shop", changed_app("shop", old, change))
+    )
 
 
 class SideOpeningTests(SynchronousTestCase):
@@ -55,5 +57,5 @@ class SideOpeningTests(SynchronousTestCase):
     def test_internal_app_that_becomes_the_only_site_is_named(self):
         for panel, count in ((App(), 1), (App(domains=("panel.example",)), 0)):
             before = Document(apps={"shop": App(), "panel": panel})
-            sentences = side_openings(before, before.with_app("shop", App(type="worker")))
+            sentences = route_access_warnings(before, before.with_app("shop", App(type="worker")))
             self.assertEqual(count, len(sentences))

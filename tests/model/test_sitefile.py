@@ -7,27 +7,29 @@ from typing import Any
 from unittest import TestCase
 
 from ood.errors import InvalidError
-from ood.model.sitefile import SiteFile, exported, read_site_file
+from ood.model.sitefile import ProjectConfig, export_project_config, read_project_config
 
 APP = "shop.example"
 
 
-def read(**files: Any) -> SiteFile:
+def read(**files: Any) -> ProjectConfig:
     texts = {
         name.replace("_", "."): one if isinstance(one, str) else json.dumps(one, indent=1)
         for name, one in files.items()
     }
-    return read_site_file(APP, texts.get)
+    return read_project_config(APP, texts.get)
 
 
 class SiteFileTests(TestCase):
     def test_ood_json_takes_precedence_over_package_json(self) -> None:
         """ood.json takes precedence over the ``ood`` key of package.json, and both are optional."""
         package = {"name": "shop", "ood": {"instances": 2}}
-        self.assertEqual(read(), SiteFile())
-        self.assertEqual(read(package_json={"name": "ood"}), SiteFile())
-        self.assertEqual(read(package_json="{"), SiteFile())
-        self.assertEqual(read(package_json=package), SiteFile("package.json", {"instances": 2}))
+        self.assertEqual(read(), ProjectConfig())
+        self.assertEqual(read(package_json={"name": "ood"}), ProjectConfig())
+        self.assertEqual(read(package_json="{"), ProjectConfig())
+        self.assertEqual(
+            read(package_json=package), ProjectConfig("package.json", {"instances": 2})
+        )
         both = read(package_json=package, ood_json={"killTimeout": "10s"})
         self.assertEqual((both.name, both.config), ("ood.json", {"killTimeout": 10_000}))
 
@@ -80,14 +82,14 @@ class SiteFileTests(TestCase):
     def test_app_without_a_public_name_gets_none_from_its_project(self) -> None:
         for app in ("inner", "inner.localhost"):
             for values in ({"domains": [f"x.{app}"]}, {"redirects": {f"x.{app}": "a.example"}}):
-                found = read_site_file(app, {"ood.json": json.dumps(values)}.get)
+                found = read_project_config(app, {"ood.json": json.dumps(values)}.get)
                 self.assertEqual({}, found.config, values)
 
     def test_export_can_be_read_back_and_omits_secrets(self) -> None:
         """An export can be read back, and omits secrets and machine-specific settings."""
         env = {"NODE_ENV": "production", "API_TOKEN": "x", "DB": "postgres://me:pw@db/shop"}
         values = {"port": 3001, "user": "ood-shop", "source": "/x", "script": "a.js", "env": env}
-        plain, left = exported(APP, {**values, "killTimeout": 5_000})
+        plain, left = export_project_config(APP, {**values, "killTimeout": 5_000})
         own = {"script": "a.js", "killTimeout": 5_000, "env": {"NODE_ENV": "production"}}
         self.assertEqual((plain, left), (own, ["env.API_TOKEN", "env.DB"]))
         self.assertEqual(read(ood_json=plain).config, plain)

@@ -11,7 +11,7 @@ from ood.model.document import App
 from ood.model.http.rules import Redirect
 from ood.model.schema import changed_app, check_document
 from ood.model.values.names import parse_app_name
-from ood.proxy.core.rules.networks import AccessRules
+from ood.proxy.core.rules.networks import AddressRules
 
 APP = App(cwd="/srv", port=3001)
 REMOTE = App(type="proxy", port=3001)
@@ -147,8 +147,8 @@ class SpellingTests(SynchronousTestCase):
         """A denied client is blocked, however the network or its address is spelled."""
         for text in ("127.0.0.0 255.0.0.0", "::ffff:127.0.0.1", "127.0.0.1-127.0.0.9"):
             deny = changed_app("site", APP, {"deny": text}).deny
-            self.assertFalse(AccessRules((), deny).allows("127.0.0.1"), text)
-            self.assertFalse(AccessRules((), deny).allows("::ffff:127.0.0.1"), text)
+            self.assertFalse(AddressRules((), deny).allows("127.0.0.1"), text)
+            self.assertFalse(AddressRules((), deny).allows("::ffff:127.0.0.1"), text)
 
     def test_bracketed_ipv6_address_is_not_taken_for_a_json_list(self) -> None:
         """A bracketed IPv6 address is distinguished from a JSON list."""

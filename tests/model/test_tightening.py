@@ -9,11 +9,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.settings.provenance import with_coming_guards, with_release, with_tight_guards
+from ood.control.settings.provenance import (
+    tighten_access_rules,
+    with_coming_access_rules,
+    with_release,
+)
 from ood.model.document import App, Document, to_plain
 from ood.model.http.passwords import make_hash
 from ood.model.schema import changed_app
-from ood.proxy.core.rules.networks import AccessRules
+from ood.proxy.core.rules.networks import AddressRules
 from tests.control.test_origins import NAME, release
 
 HASH = make_hash(b"secret", b"0123456789abcdef")
@@ -28,7 +32,7 @@ def deployed(admin: dict[str, Any], project: dict[str, Any]) -> App:
 
 
 def admitted(allow: Any, deny: Any) -> set[str]:
-    return set(filter(AccessRules(allow or (), deny or ()).allows, CLIENTS))
+    return set(filter(AddressRules(allow or (), deny or ()).allows, CLIENTS))
 
 
 def lists(allow: list[str], deny: list[str]) -> dict[str, list[str]]:
@@ -94,9 +98,9 @@ class TighteningTests(SynchronousTestCase):
         project = {"basicAuth": {"dev": HASH}, "rules": {"/": "basicAuth=off allow=all"}}
         admin = {"basicAuth.ann": HASH, "allow": "192.0.2.0/24"}
         edited = Document(apps={"a": changed_app("a", deployed({}, project), admin)})
-        tight = with_tight_guards(edited)
+        tight = tighten_access_rules(edited)
         self.assertEqual(deployed(admin, project), tight.apps["a"])
-        self.assertIs(tight, with_tight_guards(tight))
+        self.assertIs(tight, tighten_access_rules(tight))
 
     def test_project_keeps_its_own_guards_and_exceptions(self) -> None:
         project = {"basicAuth": {"dev": HASH}, "rules": {"/hook": "basicAuth=off"}}
@@ -107,7 +111,7 @@ class TighteningTests(SynchronousTestCase):
 class ComingGuardTests(SynchronousTestCase):
     def during(self, admin: dict[str, Any], old: dict[str, Any], new: dict[str, Any]) -> App:
         """Return the app during a switch, which must leave no trace whichever way it ends."""
-        app = with_coming_guards("a", deployed(admin, old), deployed(admin, new))
+        app = with_coming_access_rules("a", deployed(admin, old), deployed(admin, new))
         for project in (old, new):
             after = with_release("a", app, release({}, project))[0]
             self.assertEqual(deployed(admin, project), after)
@@ -143,4 +147,4 @@ class ComingGuardTests(SynchronousTestCase):
         old = {"basicAuth": {"dev": HASH}, "rules": {"/a": "allow=10.0.0.0/8"}}
         new = {**old, "instances": 3, "rules": {"/a": "allow=10.0.0.0/8", "/b": "bodyLimit=1K"}}
         app = deployed({}, old)
-        self.assertIs(app, with_coming_guards("a", app, deployed({}, new)))
+        self.assertIs(app, with_coming_access_rules("a", app, deployed({}, new)))

@@ -8,7 +8,7 @@ from ood.errors import InvalidError
 from ood.model.conflicts import check_change
 from ood.model.document import Document
 from ood.model.schema import changed_app, check_document
-from ood.problems.known import time_zones
+from ood.problems.known import time_zone_troubles
 
 GONE = "Atlantic/Atlantis"
 JOB = {"schedule": "0 4 * * *", "command": "report --key secret", "timezone": GONE}
@@ -40,7 +40,7 @@ class UnknownZoneTests(SynchronousTestCase):
 
     def test_each_setting_is_a_problem_with_the_command_that_corrects_it(self) -> None:
         self.assertEqual(
-            [trouble.command for trouble in time_zones(self.stored.apps, lambda _: True)],
+            [trouble.command for trouble in time_zone_troubles(self.stored.apps, lambda _: True)],
             [
                 "ood config -a shop -s timezone ZONE",
                 "ood cron add shop '0 4 * * *' --name report --timezone ZONE -- COMMAND",

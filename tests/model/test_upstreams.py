@@ -4,7 +4,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
 from ood.model.document import App, to_plain
-from ood.model.http.upstreams import UPSTREAMS, Tls, Upstream, parse_address, unverified
+from ood.model.http.upstreams import (
+    UPSTREAMS,
+    Upstream,
+    UpstreamTlsOptions,
+    parse_address,
+    unverified_upstreams,
+)
 from ood.model.schema import changed_app, check_app
 
 
@@ -99,12 +105,12 @@ class TlsTests(SynchronousTestCase):
         }
         for value in (f"https://10.0.0.5 {words}", [plain]):
             (found,) = UPSTREAMS.parse(value)
-            self.assertEqual(Tls("api.example", "/ca", "/cert", "/key"), found.tls())
+            self.assertEqual(UpstreamTlsOptions("api.example", "/ca", "/cert", "/key"), found.tls())
             self.assertEqual(plain, to_plain(found))
         (found,) = UPSTREAMS.parse(["https://api.example verify=false"])
-        self.assertEqual(Tls("api.example", verify=False), found.tls())
+        self.assertEqual(UpstreamTlsOptions("api.example", verify=False), found.tls())
         self.assertEqual({"address": "https://api.example:443", "verify": False}, to_plain(found))
-        self.assertEqual(("https://api.example:443",), unverified([found]))
+        self.assertEqual(("https://api.example:443",), unverified_upstreams([found]))
 
     def test_no_tls_is_used_without_https(self) -> None:
         """Without https:// there is no TLS, and default TLS options are tolerated."""

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.http.path_variants import Scope, readings_of
+from ood.model.http.path_variants import RuleScope, variants_of
 from ood.model.http.urlpath import parse_path, read_target
 
 targets = st.lists(
@@ -85,7 +85,7 @@ class ReadTargetTests(SynchronousTestCase):
         self.assertRaises(ValueError, read_target, b"/%" + b"25" * 5000)
 
     def covers(self, rule: str, target: bytes) -> bool:
-        return Scope(parse_path(rule)).may_cover(read_target(target).readings)
+        return RuleScope(parse_path(rule)).may_cover(read_target(target).readings)
 
     def test_rule_covers_whatever_a_server_may_take_for_its_path(self) -> None:
         for target in (
@@ -119,7 +119,7 @@ class ReadTargetTests(SynchronousTestCase):
     @given(st.text("aZ0._~@:+,=-/", max_size=8))
     def test_shortcut_for_plain_paths_finds_the_same_readings(self, text: str) -> None:
         path = read_target(b"/x" + text.encode())
-        self.assertEqual(readings_of(path.sent), path.readings)
+        self.assertEqual(variants_of(path.sent), path.readings)
 
     @given(targets)
     def test_no_form_of_an_accepted_path_climbs(self, target: bytes) -> None:

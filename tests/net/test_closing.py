@@ -9,7 +9,7 @@ import struct
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.net import closing
-from ood.net.closing import HeldSocket, close_held, held
+from ood.net.closing import UntrustedSocket, as_untrusted, close_in_background
 
 HOUR = struct.pack("ii", 1, 3600)
 RESET = struct.pack("ii", 1, 0)
@@ -46,12 +46,12 @@ class ClosingTests(SynchronousTestCase):
         """``close`` returns at once despite SO_LINGER, and the client gets all data and EOF."""
         sent = self.fill()
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, HOUR)
-        held(self.sock).close()
+        as_untrusted(self.sock).close()
         self.assertEqual(self.read(), sent)
 
     def test_a_reset_stays_one(self) -> None:
         """A linger time of zero is kept, so closing still resets the connection."""
-        sock = held(self.sock)
+        sock = as_untrusted(self.sock)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET)
         sock.close()
         sock.close()
@@ -81,14 +81,14 @@ class HeldTests(SynchronousTestCase):
     def test_what_is_no_socket(self) -> None:
         """Descriptors other than sockets can be closed too."""
         reader, writer = os.pipe()
-        close_held((writer,))
+        close_in_background((writer,))
         self.assertEqual(os.read(reader, 1), b"")
         os.close(reader)
 
     def test_socket_that_is_already_held_is_returned_unchanged(self) -> None:
         ours, theirs = socket.socketpair()
         theirs.close()
-        sock = held(ours)
-        self.assertIsInstance(sock, HeldSocket)
-        self.assertIs(held(sock), sock)
+        sock = as_untrusted(ours)
+        self.assertIsInstance(sock, UntrustedSocket)
+        self.assertIs(as_untrusted(sock), sock)
         sock.close()

@@ -8,7 +8,7 @@ import socket
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.net.connect import LOOPBACK, LOOPBACK_6, accepts, connect_local
+from ood.net.connect import LOOPBACK, LOOPBACK_6, connect_local, is_listening
 from ood.net.socketowners import owners_supported
 from tests.support.ipv6 import has_ipv6
 
@@ -22,9 +22,9 @@ class LocalTests(SynchronousTestCase):
             with socket.socket(family) as listener:
                 listener.bind((address, 0))
                 port = listener.getsockname()[1]
-                self.assertFalse(accepts(port))
+                self.assertFalse(is_listening(port))
                 listener.listen()
-                self.assertTrue(accepts(port))
+                self.assertTrue(is_listening(port))
                 sock = connect_local(port)
                 assert sock is not None
                 with sock:
@@ -41,8 +41,8 @@ class LocalTests(SynchronousTestCase):
             listener.bind((LOOPBACK, 0))
             listener.listen()
             port = listener.getsockname()[1]
-            self.assertTrue(accepts(port, user))
-            self.assertFalse(accepts(port, user + 1))
+            self.assertTrue(is_listening(port, user))
+            self.assertFalse(is_listening(port, user + 1))
             refused = connect_local(port, user + 1)
             assert refused is not None
             with refused:

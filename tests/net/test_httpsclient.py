@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.client import ResponseDone
 
 from ood.net.httpsclient import HttpsConnections, escape_url
-from ood.net.responses import TooLongError, receive_body, whole_body
+from ood.net.responses import TooLongError, read_whole_body, receive_body
 
 
 class Response:
@@ -78,7 +78,7 @@ class BodyTests(SynchronousTestCase):
         self.response = Response()
 
     def test_body_up_to_the_limit_is_returned_when_complete(self) -> None:
-        whole = Deferred.fromCoroutine(whole_body(self.response, 100))
+        whole = Deferred.fromCoroutine(read_whole_body(self.response, 100))
         self.response.body.dataReceived(b"x" * 99)
         self.response.body.dataReceived(b"y")
         self.assertNoResult(whole)
@@ -86,13 +86,13 @@ class BodyTests(SynchronousTestCase):
         self.assertEqual(self.successResultOf(whole), b"x" * 99 + b"y")
 
     def test_body_over_the_limit_fails_and_closes_its_connection(self) -> None:
-        whole = Deferred.fromCoroutine(whole_body(self.response, 100))
+        whole = Deferred.fromCoroutine(read_whole_body(self.response, 100))
         self.response.body.dataReceived(b"x" * 101)
         self.failureResultOf(whole, TooLongError)
         self.assertTrue(self.response.transport.disconnecting)
 
     def test_lost_connection_fails_the_body(self) -> None:
-        whole = Deferred.fromCoroutine(whole_body(self.response, 100))
+        whole = Deferred.fromCoroutine(read_whole_body(self.response, 100))
         self.response.body.dataReceived(b"x")
         self.response.end(ConnectionLost())
         self.failureResultOf(whole, ConnectionLost)

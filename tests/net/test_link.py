@@ -9,9 +9,9 @@ from twisted.internet.task import Clock, deferLater
 from twisted.trial.unittest import TestCase
 
 from ood.net import link
-from ood.net.link import Link
+from ood.net.link import MessageLink
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.state import EdgeState, SiteFiles, Update
+from ood.proxy.ipc.state import ProxyState, RuleFiles, Update
 from tests.support.descriptors import all_closed
 
 
@@ -21,14 +21,14 @@ class LinkTests(TestCase):
     timeout = 60
 
     def setUp(self) -> None:
-        self.came: list[tuple[m.ToEdge, socket.socket | None]] = []
+        self.came: list[tuple[m.ToProxy, socket.socket | None]] = []
         self.ended: list[str] = []
         here, there = socket.socketpair()
-        self.service = self.end(here, m.FROM_EDGE, "service")
-        self.edge = self.end(there, m.TO_EDGE, "edge")
+        self.service = self.end(here, m.FROM_PROXY, "service")
+        self.edge = self.end(there, m.TO_PROXY, "edge")
 
-    def end(self, sock: socket.socket, decoder: object, name: str) -> Link:
-        made: Link = Link(
+    def end(self, sock: socket.socket, decoder: object, name: str) -> MessageLink:
+        made: MessageLink = MessageLink(
             reactor,
             Clock(),
             sock,
@@ -40,7 +40,7 @@ class LinkTests(TestCase):
         self.addCleanup(made.close)
         return made
 
-    def received(self, message: m.ToEdge, sock: socket.socket | None) -> None:
+    def received(self, message: m.ToProxy, sock: socket.socket | None) -> None:
         if isinstance(message, m.Stop):
             raise ValueError("on purpose")
         self.came.append((message, sock))
@@ -57,8 +57,8 @@ class LinkTests(TestCase):
                 here.send(b"%d" % number)
                 self.service.send(m.Adopt(number), there.fileno())
             self.service.send(m.Pause(number))
-        files = SiteFiles({"503": bytes(range(256)) * 100_000})
-        update = Update(EdgeState(files={"site": files}))
+        files = RuleFiles({"503": bytes(range(256)) * 100_000})
+        update = Update(ProxyState(files={"site": files}))
         self.service.send(update)
         await self.until(81)
         self.assertEqual(self.came[-1][0], update)
@@ -87,7 +87,7 @@ class LinkTests(TestCase):
     async def test_sender_learns_of_a_closed_link_after_the_last_messages(self) -> None:
         """A sender learns of a closed link only later, after the other end's last messages."""
         here, there = socket.socketpair()
-        service, edge = self.end(here, m.FROM_EDGE, "service"), self.end(there, m.TO_EDGE, "edge")
+        service, edge = self.end(here, m.FROM_PROXY, "service"), self.end(there, m.TO_PROXY, "edge")
         edge.send(m.Done(1))
         edge.close()
         all_closed()
@@ -100,7 +100,7 @@ class LinkTests(TestCase):
         self.patch(link, "QUEUE_MESSAGES_MAX", 2)
         here, there = socket.socketpair()
         self.addCleanup(there.close)
-        service = self.end(here, m.FROM_EDGE, "service")
+        service = self.end(here, m.FROM_PROXY, "service")
         for _ in range(4):
             service.send(m.Answered(1, text="a" * 1_000_000))
         await self.until(1)

@@ -8,7 +8,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.handshake import WriteFirstError
-from ood.net.closing import held
+from ood.net.closing import as_untrusted
 from ood.net.stream import READ_BYTES, READ_BYTES_MAX, WRITE_HIGH_BYTES, WRITE_LOW_BYTES, Stream
 
 
@@ -152,7 +152,7 @@ class StreamTests(SynchronousTestCase):
 
     def test_a_file_on_a_held_socket(self) -> None:
         """``write_file`` declines a held socket, which a site could make blocking again."""
-        stream = Recorder(self.reactor, held(self.stream.sock.dup()))
+        stream = Recorder(self.reactor, as_untrusted(self.stream.sock.dup()))
         self.addCleanup(stream.close)
         file = MemoryFile(1)
         self.addCleanup(file.close)

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.net import systemd
 from ood.net.listen import bind, bind_public
-from ood.net.systemd import SystemdNotifier, name_of
+from ood.net.systemd import SystemdNotifier, fdstore_name
 from tests.support.ports import free_port
 from tests.support.systemd import Systemd
 
@@ -77,7 +77,7 @@ class SupervisorTests(SynchronousTestCase):
         """New public sockets go to the descriptor store, and the next process reuses them."""
         known = SystemdNotifier({"NOTIFY_SOCKET": self.systemd.path}, PID)
         before = bind_public(0, what="test", systemd=known)
-        names = [name_of(sock) for sock in before]
+        names = [fdstore_name(sock) for sock in before]
         for name in names:
             self.assertEqual(self.systemd.hear(), ["FDSTORE=1", f"FDNAME={name}"])
         self.assertEqual(list(self.systemd.kept), names)

@@ -16,10 +16,10 @@ from ood.common.background import Background
 from ood.events import EventBus
 from ood.model.document import Document, Settings
 from ood.model.monitoring.notify import NotifyTarget
-from ood.notify.channel import KEPT_FOR, LOG_AGAIN_SECONDS, QUEUE_MAX, RETRY_SECONDS, TargetQueue
+from ood.notify.channel import KEPT_FOR, LOG_AGAIN_SECONDS, QUEUE_MAX, RETRY_SECONDS, ChannelQueue
 from ood.notify.core.coalesce import WINDOW_SECONDS, Notification
-from ood.notify.senders import POST_SECONDS, Sender, SendError
-from ood.notify.service import FINISH_SECONDS, Notifier, Surroundings
+from ood.notify.senders import POST_SECONDS, NotificationSender, SendError
+from ood.notify.service import FINISH_SECONDS, Notifier, NotifierDependencies
 from ood.system.command_result import CommandResult
 from tests.notify.test_core import HOOK, event
 
@@ -40,8 +40,8 @@ class ChannelTests(SynchronousTestCase):
         self.addCleanup(lambda: self.assertEqual(self.clock.getDelayedCalls(), []))
         self.addCleanup(lambda: self.channel.discard())  # noqa: PLW0108 - tests replace it
 
-    def queue(self) -> TargetQueue:
-        queue = TargetQueue(
+    def queue(self) -> ChannelQueue:
+        queue = ChannelQueue(
             TARGET,
             self.path,
             self.clock,
@@ -175,14 +175,14 @@ class NotifierTests(SynchronousTestCase):
         self.answers: list[Deferred[int]] = []
         self.programs: list[tuple[str, ...]] = []
         self.status = 0
-        self.sender = Sender(None, self.clock, self.run_program, "h", self.post)
+        self.sender = NotificationSender(None, self.clock, self.run_program, "h", self.post)
         self.notifier = Notifier(
             Path(self.mktemp()),
             self.clock,
             self.events,
             self.sender,
             pace=self.clock,
-            around=Surroundings(),
+            deps=NotifierDependencies(),
         )
         self.notifier.startService()
         self.addCleanup(lambda: self.assertEqual(self.clock.getDelayedCalls(), []))
@@ -242,7 +242,7 @@ class NotifierTests(SynchronousTestCase):
     def test_silent_server_is_reported_as_a_timeout(self) -> None:
         """A server that accepts the connection and never responds is reported as a timeout."""
         reactor = MemoryReactorClock()
-        sender = Sender(reactor, self.clock, self.run_program, "h")
+        sender = NotificationSender(reactor, self.clock, self.run_program, "h")
         target = NotifyTarget(webhook="http://127.0.0.1:8000/hook")
         sent = Deferred.fromCoroutine(sender.send(target, Notification(event())))
         factory = reactor.tcpClients[0][2]

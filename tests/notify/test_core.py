@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
 from ood.model.document import Settings
-from ood.model.monitoring.notify import DEFAULT_EVENTS, Event, NotifyTarget, mask
+from ood.model.monitoring.notify import DEFAULT_EVENTS, Event, NotifyTarget, mask_url
 from ood.model.schema import changed_settings, check_settings
 from ood.notify.core import message, selection
 from ood.notify.core.coalesce import (
@@ -133,25 +133,25 @@ class MessageTests(SynchronousTestCase):
         """By default a target gets actionable events; otherwise only those it lists."""
         plain = NotifyTarget(webhook=HOOK)
         for kind in set(DEFAULT_EVENTS) - {"problem"}:
-            self.assertTrue(selection.wants(plain, event(kind=kind, outcome="failed")))
-        self.assertFalse(selection.wants(plain, event(kind="worker")))
+            self.assertTrue(selection.wants_event(plain, event(kind=kind, outcome="failed")))
+        self.assertFalse(selection.wants_event(plain, event(kind="worker")))
         renewed = event(kind="certificate", outcome="obtained")
-        self.assertFalse(selection.wants(plain, renewed))
+        self.assertFalse(selection.wants_event(plain, renewed))
         self.assertTrue(
-            selection.wants(NotifyTarget(webhook=HOOK, events=("certificate",)), renewed)
+            selection.wants_event(NotifyTarget(webhook=HOOK, events=("certificate",)), renewed)
         )
         self.assertTrue(
-            selection.wants(NotifyTarget(webhook=HOOK, events=("all",)), event(kind="worker"))
+            selection.wants_event(NotifyTarget(webhook=HOOK, events=("all",)), event(kind="worker"))
         )
         some = NotifyTarget(webhook=HOOK, events=("errored",), apps=("shop",))
-        self.assertFalse(selection.wants(some, event(kind="errored")))
-        self.assertFalse(selection.wants(some, event(app="shop")))
-        self.assertTrue(selection.wants(some, event(kind="errored", app="shop")))
+        self.assertFalse(selection.wants_event(some, event(kind="errored")))
+        self.assertFalse(selection.wants_event(some, event(app="shop")))
+        self.assertTrue(selection.wants_event(some, event(kind="errored", app="shop")))
 
     def test_chat_messages_are_escaped_and_limited_in_length(self) -> None:
         """Chat messages escape Slack's control characters, ping nobody, and are length-limited."""
         one = Event(id=1, time="t", kind="death", app="x", text="<!channel> & @everyone" * 200)
-        body = message.chat(Notification(one), "host")
+        body = message.webhook_body(Notification(one), "host")
         self.assertIn("&lt;!channel&gt; &amp; @\u200beveryone", body["text"])
         self.assertLessEqual(len(body["content"]), 2000)
         self.assertEqual(body["allowed_mentions"], {"parse": []})
@@ -161,15 +161,17 @@ class MessageTests(SynchronousTestCase):
     def test_message_that_covers_several_events_gives_their_count(self) -> None:
         batch = Notification(event(5), 4, "2026-01-01T00:00:02.000Z")
         text = "[h] site death (the latest of 4 related events since 2026-01-01T00:00:02.000Z)"
-        self.assertEqual(message.sentence(batch, "h"), text)
-        environment = message.environment(batch, "h")
+        self.assertEqual(message.chat_text(batch, "h"), text)
+        environment = message.program_environment(batch, "h")
         self.assertEqual(environment["OOD_EVENT_COUNT"], "4")
         self.assertEqual(environment["OOD_EVENT_KIND"], "death")
 
     def test_nul_bytes_are_dropped(self) -> None:
         """NUL bytes are dropped, since environment variables can't hold them."""
         one = Event(id=1, time="t", kind="death", app="x", text="a\0b")
-        self.assertEqual(message.environment(Notification(one), "h")["OOD_EVENT_TEXT"], "ab")
+        self.assertEqual(
+            message.program_environment(Notification(one), "h")["OOD_EVENT_TEXT"], "ab"
+        )
 
 
 class SettingTests(SynchronousTestCase):
@@ -211,19 +213,19 @@ class SettingTests(SynchronousTestCase):
 
     def test_brackets_in_a_password_are_valid_on_every_python(self) -> None:
         (target,) = check_settings({"notify": [{"webhook": "https://u:p[w]@h.example/"}]}).notify
-        self.assertRegex(mask(target.url), r"^https://h\.example/")
+        self.assertRegex(mask_url(target.url), r"^https://h\.example/")
 
     def test_masked_url_reveals_only_the_host_and_can_be_sent_back(self) -> None:
         """A masked URL reveals only the host, and resolves to the stored URL when sent back."""
         self.assertRegex(
-            mask("https://u:pw@h.example:8443/a?b#c"), r"^https://h\.example:8443/\*\*\*#"
+            mask_url("https://u:pw@h.example:8443/a?b#c"), r"^https://h\.example:8443/\*\*\*#"
         )
-        self.assertRegex(mask("http://[fd00::1]:80/a"), r"^http://\[fd00::1\]:80/\*\*\*#")
-        self.assertNotIn("verysecret", mask(HOOK))
+        self.assertRegex(mask_url("http://[fd00::1]:80/a"), r"^http://\[fd00::1\]:80/\*\*\*#")
+        self.assertNotIn("verysecret", mask_url(HOOK))
         stored = Settings(notify=(NotifyTarget(webhook=HOOK), NotifyTarget(webhook=HOOK + "2")))
-        change = {"notify": [{"webhook": mask(HOOK + "2"), "events": ["death"]}]}
+        change = {"notify": [{"webhook": mask_url(HOOK + "2"), "events": ["death"]}]}
         changed = changed_settings(stored, change)
         self.assertEqual(changed.notify, (NotifyTarget(webhook=HOOK + "2", events=("death",)),))
-        other = {"notify": [{"webhook": mask(HOOK + "3")}]}
+        other = {"notify": [{"webhook": mask_url(HOOK + "3")}]}
         self.assertRaises(InvalidError, changed_settings, stored, other)
         self.assertEqual(changed_settings(stored, {"apiPort": 4}).notify, stored.notify)

@@ -15,17 +15,17 @@ from ood.common.clock import wall_time
 from ood.errors import InvalidError
 from ood.events import EventBus
 from ood.model.document import Document, Settings
-from ood.model.monitoring.notify import NotifyTarget, masked
+from ood.model.monitoring.notify import NotifyTarget, mask_targets
 from ood.model.monitoring.problems import Problem
 from ood.model.schema import changed_settings, check_settings
 from ood.notify.core.coalesce import MESSAGES_PER_HOUR_MAX, WINDOW_SECONDS
-from ood.notify.core.message import Evidence
-from ood.notify.core.secrets import mask, secrets_of
+from ood.notify.core.message import AppDiagnostics
+from ood.notify.core.secrets import mask, secrets_to_mask
 from ood.notify.core.selection import HOLD_SECONDS
-from ood.notify.outages import TOLD_PER_HOUR_MAX, Outages
-from ood.notify.senders import Sender
-from ood.notify.service import BEAT_SECONDS, Notifier, Surroundings
-from ood.text.cutting import cut
+from ood.notify.outages import TOLD_PER_HOUR_MAX, OutageDetector
+from ood.notify.senders import NotificationSender
+from ood.notify.service import BEAT_SECONDS, Notifier, NotifierDependencies
+from ood.text.cutting import truncate
 
 PERSON = NotifyTarget(webhook="http://person/", events=("attention",))
 RELEASED = NotifyTarget(webhook="http://released/")
@@ -43,18 +43,18 @@ class NotifierCase(SynchronousTestCase):
         self.problems: list[Problem] = []
         self.deploying: set[str] = set()
         self.obstacle, self.status = "", 200
-        around = Surroundings(
-            evidence=lambda app: Evidence(log=(f"a line of {app}",)),
+        around = NotifierDependencies(
+            evidence=lambda app: AppDiagnostics(log=(f"a line of {app}",)),
             problems=lambda: self.problems,
             announced=lambda: self.problems,
             is_explained=lambda app: any(app in found.apps for found in self.problems),
             is_busy=self.deploying.__contains__,
             obstacle=lambda: self.obstacle,
         )
-        sender = Sender(None, self.clock, None, "web1", self.request)
+        sender = NotificationSender(None, self.clock, None, "web1", self.request)
         self.directory = Path(self.mktemp())
         self.notifier = Notifier(
-            self.directory, self.clock, self.events, sender, pace=self.clock, around=around
+            self.directory, self.clock, self.events, sender, pace=self.clock, deps=around
         )
         self.notifier.startService()
         self.addCleanup(self.notifier.stopService)
@@ -210,12 +210,12 @@ class OutageTests(SynchronousTestCase):
 
     def test_new_boot_is_told_as_a_failure_of_the_server(self) -> None:
         self.path.write_text('{"boot": "an earlier one"}')
-        Outages(self.path, self.events).begin(wall_time())
+        OutageDetector(self.path, self.events).begin(wall_time())
         self.assertIn("power failure", self.events.after(0)[0].text)
 
     def test_service_that_keeps_crashing_tells_only_the_first_times(self) -> None:
         for _ in range(10):
-            Outages(self.path, self.events).begin(wall_time())
+            OutageDetector(self.path, self.events).begin(wall_time())
         self.assertEqual(self.events.last_id, TOLD_PER_HOUR_MAX)
 
 
@@ -230,7 +230,7 @@ class SecretTests(SynchronousTestCase):
             "SITE": "shop.example",
             "DATA": "/srv/shop/data",
         }
-        secrets = secrets_of(variables.items(), {"shop.example"})
+        secrets = secrets_to_mask(variables.items(), {"shop.example"})
         for line in ("hunter", "sk_live_51H", "p@ss-word", "p%40ss-word", "MIIEvQIBADAN"):
             self.assertEqual(mask(f"got {line}!", secrets), "got ***!")
         harmless = "shop.example runs in production from /srv/shop/data"
@@ -238,12 +238,12 @@ class SecretTests(SynchronousTestCase):
 
     def test_simple_password_is_masked_by_an_abbreviated_name(self) -> None:
         for name in ("DB_PW", "DBPW", "adminPin", "WIFI_PSK", "MAIL_LOGIN", "INVITE_CODE"):
-            self.assertEqual(secrets_of([(name, "hunter2")]), {"hunter2"}, name)
+            self.assertEqual(secrets_to_mask([(name, "hunter2")]), {"hunter2"}, name)
         for name in ("PING_HOST", "MAPPING", "ENCODE", "PWA_NAME"):
-            self.assertEqual(secrets_of([(name, "shop")]), set(), name)
+            self.assertEqual(secrets_to_mask([(name, "shop")]), set(), name)
 
     def test_secret_is_masked_as_javascript_encodes_it(self) -> None:
-        secrets = secrets_of([("SMTP_PASS", "Summer 24!#~")])
+        secrets = secrets_to_mask([("SMTP_PASS", "Summer 24!#~")])
         for spelling in ("Summer%2024!%23~", "Summer+24%21%23%7E"):
             self.assertEqual(mask(f"body: u=ann&p={spelling}", secrets), "body: u=ann&p=***")
 
@@ -251,7 +251,7 @@ class SecretTests(SynchronousTestCase):
         key = "sk_live_51HxQ9...aBcDeFgH7iJkLmN0"
         for secret in (key, key.replace(".", "")):
             for length in range(8, 40):
-                masked = mask(f"{cut(f'got {secret} twice', length)} at a.js", {secret})
+                masked = mask(f"{truncate(f'got {secret} twice', length)} at a.js", {secret})
                 self.assertRegex(masked, r"^got \*\*\*[ a-z]*(\.\.\.)? at a\.js$")
         self.assertEqual(mask("postgres://app:s3c...", ()), "postgres://app:***...")
 
@@ -297,7 +297,7 @@ class SettingTests(SynchronousTestCase):
 
     def test_masked_password_is_restored_only_for_its_server(self) -> None:
         stored = check_settings({"notify": [self.mail(), {"apprise": "tgram://verysecret/1"}]})
-        shown = json.loads(msgspec.json.encode(masked(stored.notify)))
+        shown = json.loads(msgspec.json.encode(mask_targets(stored.notify)))
         self.assertNotIn("verysecret", str(shown))
         self.assertEqual(changed_settings(stored, {"notify": shown}), stored)
         shown[0]["smtp"]["host"] = "elsewhere.example"

@@ -7,14 +7,14 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.errors import OodError, Remedy
 from ood.events import EventBus
 from ood.notify.core.coalesce import Notification
-from ood.notify.core.message import Evidence, explained
+from ood.notify.core.message import AppDiagnostics, with_diagnostics
 
 SECRET = "correct-horse-battery"
 
 
 def notification(error: OodError) -> Notification:
     event = EventBus().publish("deploy", error.message, "shop", **error.advice_fields())
-    return explained(Notification(event), lambda _: Evidence(secrets={SECRET}), ())
+    return with_diagnostics(Notification(event), lambda _: AppDiagnostics(secrets={SECRET}), ())
 
 
 class RemedyTests(SynchronousTestCase):

@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from ood.errors import OodError
-from ood.model.plan import KINDS, Entry, Plan
+from ood.model.plan import KINDS, Plan, PlanEntry
 from tests.integration.databases.orms import ORMS
 from tests.plans.deployments import Deployments
 from tests.support.sources import write_sources
@@ -82,6 +82,6 @@ def _table(plan: Plan, kinds: Sequence[str]) -> Iterator[str]:
             yield f"  $ {suggestion.command}"
 
 
-def _row(entry: Entry) -> tuple[str, ...]:
+def _row(entry: PlanEntry) -> tuple[str, ...]:
     value = f"{entry.value} (pending)".lstrip() if entry.pending else entry.value
     return entry.key, value, f"{entry.basis}: {entry.evidence}", f"[{entry.setting}]"

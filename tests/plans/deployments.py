@@ -17,14 +17,14 @@ from ood.control.deploying.pipeline import dry_run
 from ood.data.clients import DatabaseError
 from ood.data.databases import Databases
 from ood.deploy.store import ReleaseStore
-from ood.detect.analysis import analyse
+from ood.detect.analysis import analyse_project
 from ood.detect.core.project import BrokenPackageError
-from ood.detect.directory import Directory
+from ood.detect.directory import DiskFiles
 from ood.detect.facts import Facts
-from ood.detect.request import Request
+from ood.detect.request import AnalysisRequest
 from ood.errors import ReleaseError
-from ood.interfaces import IDraft
-from ood.model.deployment.release import Order, Release
+from ood.interfaces import IReleaseDraft
+from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.model.plan import Plan
@@ -51,13 +51,15 @@ def result_of(coroutine: Coroutine[Any, Any, T]) -> T:
 class InProcessAnalyzer(Analyzer):
     """Unlike the real one, it lets a detector's exception through."""
 
-    def standing_by(self, root: str, account: SystemUser) -> Any:
+    def prestart(self, root: str, account: SystemUser) -> Any:
         return nullcontext()
 
-    async def analyse(self, request: Request, account: SystemUser) -> Facts:
-        files = Directory(Path(request.root), confined=True, hidden=request.hidden)
+    async def analyse(self, request: AnalysisRequest, account: SystemUser) -> Facts:
+        files = DiskFiles(Path(request.root), inside_only=True, hidden=request.hidden)
         try:
-            return msgspec.json.decode(msgspec.json.encode(analyse(files, request)), type=Facts)
+            return msgspec.json.decode(
+                msgspec.json.encode(analyse_project(files, request)), type=Facts
+            )
         except BrokenPackageError as error:
             raise ReleaseError(str(error)) from None
 
@@ -149,7 +151,7 @@ class Deployments:
         self._release, self.answers = release.name, {}
         return release
 
-    async def _all_stages(self, draft: IDraft) -> Release:
+    async def _all_stages(self, draft: IReleaseDraft) -> Release:
         await dry_run(draft)
         await draft.provision()
         write_sources(draft._target, self.built)
@@ -159,9 +161,9 @@ class Deployments:
             await draft.migrate()
         return await draft.finish()
 
-    async def _with_draft(self, stages: Callable[[IDraft], Awaitable[T]]) -> T:
+    async def _with_draft(self, stages: Callable[[IReleaseDraft], Awaitable[T]]) -> T:
         source = str(self.sources)
         own = {"source": source, "release": self._release, "port": 3001, "confine": False}
         app = msgspec.convert(own | self.settings, App)
-        order = Order(source=source, answers=self.answers, fresh=True)
+        order = DeployOrder(source=source, answers=self.answers, fresh=True)
         return await self._store.with_draft(NAME, app, order, lambda *_: None, stages)

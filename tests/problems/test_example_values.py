@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.facts import Facts
 from ood.model.document import FOUND, App, Document
-from ood.problems.sources.examplevalues import UnsafeVariables
+from ood.problems.sources.examplevalues import UnsafeVariableSource
 from tests.detect.test_variables import analysed
 
 
@@ -17,7 +17,7 @@ class UnsafeVariablesTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.store: Any = SimpleNamespace()
         self.readings = 0
-        self.source = UnsafeVariables(self.store, self.facts, lambda _: True)
+        self.source = UnsafeVariableSource(self.store, self.facts, lambda _: True)
         self.source.startService()
         self.addCleanup(self.source.stopService)
 

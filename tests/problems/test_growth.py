@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.problems.sources.core.growth import Growth
+from ood.problems.sources.core.growth import GrowthForecast
 from ood.problems.sources.disks import LOOK_SECONDS
 
 GB = 1 << 30
@@ -15,7 +15,7 @@ HOUR = 360
 
 class GrowthTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.growth, self.free = Growth(), 20.0 * GB
+        self.growth, self.free = GrowthForecast(), 20.0 * GB
 
     def forecasts(self, steps: Iterable[float]) -> list[bool]:
         """Return whether the end is in sight after each step."""
@@ -45,6 +45,6 @@ class GrowthTests(SynchronousTestCase):
 
     def test_forecast_of_an_earlier_run_goes_on_only_if_the_growth_does(self) -> None:
         for step, goes_on in ((self.free / (20 * HOUR), True), (0, False)):
-            self.growth = Growth(predicted=True)
+            self.growth = GrowthForecast(predicted=True)
             self.assertTrue(self.growth.is_undecided)
             self.assertEqual(self.forecasts([step] * 9)[-1], goes_on)

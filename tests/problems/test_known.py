@@ -8,7 +8,7 @@ from typing import Any
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.features.view.problemlist import machine_troubles
+from ood.cluster.features.view.problemlist import find_unreachable_machines
 from ood.model.data.backups import BackupStatus
 from ood.model.status import CertificateStatus
 from ood.problems import known
@@ -22,7 +22,7 @@ class CertificateTests(SynchronousTestCase):
         status = CertificateStatus(
             name="shop.example", names=(), source=source, state=state, apps=(app,), **more
         )
-        troubles = known.Certificates(Clock(), lambda: [status], "shop".__eq__, lambda: NOW)
+        troubles = known.CertificateSource(Clock(), lambda: [status], "shop".__eq__, lambda: NOW)
         return "".join(trouble.cause for trouble in troubles())
 
     def test_missing_expired_and_unrenewable_certificates_are_problems(self) -> None:
@@ -44,11 +44,15 @@ class CertificateTests(SynchronousTestCase):
 
 class BackupTests(SynchronousTestCase):
     def test_late_backups_are_a_problem_with_the_last_good_one(self) -> None:
-        [trouble] = known.backups(BackupStatus(state="late", place="/b", wanted=True, good=SOON))
+        [trouble] = known.backup_troubles(
+            BackupStatus(state="late", place="/b", wanted=True, good=SOON)
+        )
         self.assertIn("are overdue. The last good backup is from 2026-01-05", trouble.cause)
 
     def test_command_after_a_failed_test_repeats_the_test(self) -> None:
-        [trouble] = known.backups(BackupStatus(state="failed", place="/b", good=SOON, tried=SOON))
+        [trouble] = known.backup_troubles(
+            BackupStatus(state="failed", place="/b", good=SOON, tried=SOON)
+        )
         self.assertIn("ood backup check", trouble.command)
 
 
@@ -67,7 +71,7 @@ class MachineTests(SynchronousTestCase):
             for name in "abc"
         ]
         cluster = {"machines": machines, "majority": majority}
-        return [trouble.subject for trouble in machine_troubles(cluster)]
+        return [trouble.subject for trouble in find_unreachable_machines(cluster)]
 
     def test_only_one_machine_reports_a_missing_one(self) -> None:
         self.assertEqual((self.subjects("b", "bc"), self.subjects("c", "bc")), (["a"], []))

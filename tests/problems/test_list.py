@@ -15,10 +15,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.errors import NotFoundError
 from ood.events import Event, EventBus
 from ood.model.data.backups import BackupStatus
-from ood.model.monitoring.problems import Relation, Trouble
+from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.problems import known
-from ood.problems.probe import Probe
-from ood.problems.service import LOOK_SECONDS, Problems
+from ood.problems.probe import PeriodicProbe
+from ood.problems.service import LOOK_SECONDS, ProblemService
 
 MINUTE, HOUR, DAY = 60, 3600, 86_400
 START = datetime(2026, 1, 1, tzinfo=timezone.utc)
@@ -28,14 +28,19 @@ DATABASE = Trouble(
     cause="PostgreSQL is stopped.",
     command="systemctl start postgresql",
     apps=("shop", "blog"),
-    relation=Relation.CAUSE,
+    relation=TroubleRelation.CAUSE,
 )
 FORECAST = Trouble(kind="disk", subject="/", cause="/ will be full.", apps=("shop",))
 
 
 def symptom(kind: str, **more: Any) -> Trouble:
     return Trouble(
-        kind=kind, subject="shop", cause=kind, apps=("shop",), relation=Relation.SYMPTOM, **more
+        kind=kind,
+        subject="shop",
+        cause=kind,
+        apps=("shop",),
+        relation=TroubleRelation.SYMPTOM,
+        **more,
     )
 
 
@@ -52,7 +57,9 @@ class ListCase(SynchronousTestCase):
     def start(self) -> None:
         bus = EventBus()
         bus.subscribe(self.events.append)
-        self.problems = Problems(self.path, self.clock, bus, self.resting.__contains__, self.now)
+        self.problems = ProblemService(
+            self.path, self.clock, bus, self.resting.__contains__, self.now
+        )
         self.problems.add("the test", lambda: self.troubles)
         self.problems.startService()
 
@@ -74,7 +81,7 @@ class ListCase(SynchronousTestCase):
         return [f"{event.data['problem']['kind']} {event.data['outcome']}" for event in self.events]
 
     def listed(self) -> list[str]:
-        return [problem.kind for problem in self.problems.look().problems]
+        return [problem.kind for problem in self.problems.refresh().problems]
 
 
 class AnnouncementTests(ListCase):
@@ -113,11 +120,11 @@ class AnnouncementTests(ListCase):
 
     def test_reworded_problem_is_not_announced_again_and_stays_silenced(self) -> None:
         self.have(MINUTE, DATABASE, FORECAST)
-        self.problems.silence(self.problems.lasting()[0].id, DAY)
+        self.problems.silence(self.problems.unresolved()[0].id, DAY)
         self.restart()
         self.have(HOUR, *(replace(old, cause="Reworded.") for old in (DATABASE, FORECAST)))
         self.assertEqual(self.told(), ["database began", "disk began"])
-        self.assertIsNotNone(self.problems.lasting()[0].silenced_until)
+        self.assertIsNotNone(self.problems.unresolved()[0].silenced_until)
 
     def test_list_is_current_before_anything_is_told(self) -> None:
         self.troubles = [DATABASE]
@@ -125,7 +132,7 @@ class AnnouncementTests(ListCase):
         self.troubles = []
         self.assertEqual(self.listed(), [])
         self.wait(HOUR)
-        self.assertEqual((self.told(), self.problems.look().ended), ([], ()))
+        self.assertEqual((self.told(), self.problems.refresh().ended), ([], ()))
 
     def test_trouble_counts_only_after_its_time_without_a_break(self) -> None:
         slow = symptom("errors", after_seconds=60)
@@ -153,7 +160,7 @@ class AnnouncementTests(ListCase):
     def test_cause_is_one_line_without_passwords(self) -> None:
         cause = "postgres://shop:hunter2@db/shop\n\x1b[2J" + "x" * 5000
         self.troubles = [Trouble(kind="app", subject="shop", cause=cause)]
-        [problem] = self.problems.look().problems
+        [problem] = self.problems.refresh().problems
         self.assertNotIn("hunter2", problem.cause)
         self.assertTrue(problem.cause.isprintable())
         self.assertLess(len(problem.cause), 2000)
@@ -188,7 +195,7 @@ class FoldingTests(ListCase):
         self.assertEqual(self.told(), ["disk began", "errors began"])
 
     def test_warning_that_comes_true_is_told_again_once(self) -> None:
-        full = replace(FORECAST, cause="/ is full.", relation=Relation.CAUSE)
+        full = replace(FORECAST, cause="/ is full.", relation=TroubleRelation.CAUSE)
         for trouble in (FORECAST, full, FORECAST, full):
             self.have(2 * MINUTE, trouble)
         self.assertEqual([event.text for event in self.events], ["/ will be full.", "/ is full."])
@@ -205,7 +212,7 @@ class FoldingTests(ListCase):
     def test_database_stands_for_a_backup_that_fails_only_for_its_sites(self) -> None:
         def backup(error: str) -> Trouble:
             status = BackupStatus(state="failed", place="/b", wanted=True, error=error)
-            return next(known.backups(status, lambda name: name in ("shop", "wiki")))
+            return next(known.backup_troubles(status, lambda name: name in ("shop", "wiki")))
 
         self.have(HOUR, DATABASE, backup("shop: can't connect: refused; 2 others are saved"))
         self.assertEqual(self.told(), ["database began"])
@@ -232,11 +239,11 @@ class FoldingTests(ListCase):
 class RestartTests(ListCase):
     def test_restart_repeats_nothing_and_still_tells_the_end(self) -> None:
         self.have(MINUTE, DATABASE)
-        [before] = self.problems.lasting()
+        [before] = self.problems.unresolved()
         self.restart()
         self.have(45)
         self.have(5 * MINUTE, DATABASE)
-        self.assertEqual(self.problems.lasting(), (before,))
+        self.assertEqual(self.problems.unresolved(), (before,))
         self.restart()
         self.have(2 * MINUTE)
         self.assertEqual(self.told(), ["database began", "database ended"])
@@ -267,19 +274,19 @@ class RestartTests(ListCase):
 class SilenceTests(ListCase):
     def test_silence_outlasts_a_restart_and_a_return_but_not_its_time(self) -> None:
         self.have(2 * MINUTE, DATABASE)
-        self.problems.silence(self.problems.lasting()[0].id, HOUR)
+        self.problems.silence(self.problems.unresolved()[0].id, HOUR)
         self.restart()
         self.have(2 * MINUTE)
         self.have(50 * MINUTE, DATABASE)
         self.assertEqual(self.told(), ["database began", "database ended"])
-        self.assertIsNotNone(self.problems.lasting()[0].silenced_until)
+        self.assertIsNotNone(self.problems.unresolved()[0].silenced_until)
         self.wait(10 * MINUTE)
         self.assertEqual(self.told()[2:], ["database began"])
-        self.assertIsNone(self.problems.lasting()[0].silenced_until)
+        self.assertIsNone(self.problems.unresolved()[0].silenced_until)
 
     def test_silence_of_past_errors_does_not_hide_a_crash(self) -> None:
         self.have(2 * MINUTE, symptom("errors"))
-        self.problems.silence(self.problems.lasting()[0].id, DAY)
+        self.problems.silence(self.problems.unresolved()[0].id, DAY)
         self.have(2 * MINUTE)
         self.have(2 * MINUTE, symptom("crash"))
         self.assertEqual(self.told(), ["errors began", "errors ended", "crash began"])
@@ -305,7 +312,7 @@ class BrokenSourceTests(ListCase):
             looks.append(Deferred())
             return looks[-1]
 
-        self.problems.add("the disks", Probe(self.clock, 10, look))
+        self.problems.add("the disks", PeriodicProbe(self.clock, 10, look))
         self.wait(2 * MINUTE)
         self.assertEqual((self.told(), len(looks)), (["unwatched began"], 1))
         looks[0].callback([FORECAST])

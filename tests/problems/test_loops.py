@@ -9,14 +9,14 @@ from ood.model.values.networks import CLOUDFLARE, parse_networks
 from ood.problems.sources.loops import _trouble
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import parse_request
-from ood.proxy.reporting.redirect_loops import RedirectLoops
+from ood.proxy.reporting.redirect_loops import RedirectLoopDetector
 
 PROXY = "192.0.2.1"
 
 
 class LoopTests(SynchronousTestCase):
     def reports(self, fields: str, paths: list[str]) -> list[str]:
-        loops, found = RedirectLoops(Clock()), []
+        loops, found = RedirectLoopDetector(Clock()), []
         loops.report = lambda _app, proxy: found.append(proxy)
         for path in paths:
             head = f"GET {path} HTTP/1.1\r\nHost: shop.example\r\n{fields}\r\n\r\n"

@@ -10,12 +10,12 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.events import EventBus
-from ood.problems.service import Problems
+from ood.problems.service import ProblemService
 from ood.problems.sources import machine as sources
-from ood.problems.sources.machine import Memory, Processors
+from ood.problems.sources.machine import CpuProbe, MemoryProbe
 from ood.system import machine
-from ood.system.memoryguard import MemoryGuard
-from ood.system.resources import Usage
+from ood.system.memoryguard import OomKiller
+from ood.system.resources import ResourceUsage
 
 GB = 1 << 30
 
@@ -23,11 +23,11 @@ GB = 1 << 30
 class MachineTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.free, self.is_deploying, self.busy_ticks = 2 * GB, False, 0
-        self.usage = {"blog": Usage(1, GB // 10), "shop": Usage(2, 3 * GB)}
+        self.usage = {"blog": ResourceUsage(1, GB // 10), "shop": ResourceUsage(2, 3 * GB)}
         looks = count()
 
-        def ticks() -> machine.Ticks:
-            return machine.Ticks((look := next(looks)) * self.busy_ticks, look * 100)
+        def ticks() -> machine.CpuTicks:
+            return machine.CpuTicks((look := next(looks)) * self.busy_ticks, look * 100)
 
         for owner, name, value in (
             (machine, "free_bytes", lambda: self.free),
@@ -41,9 +41,9 @@ class MachineTests(SynchronousTestCase):
         ):
             self.patch(owner, name, value)
         self.clock = Clock()
-        self.problems = Problems(Path(self.mktemp()), self.clock, EventBus())
-        guard = MemoryGuard(self.clock, total=machine.total_bytes)
-        for source, *more in ((Memory, guard), (Processors,)):
+        self.problems = ProblemService(Path(self.mktemp()), self.clock, EventBus())
+        guard = OomKiller(self.clock, total=machine.total_bytes)
+        for source, *more in ((MemoryProbe, guard), (CpuProbe,)):
             watcher = source(self.clock, list, self.problems, lambda: self.is_deploying, *more)
             self.problems.add(source.__name__, watcher)
         self.problems.startService()
@@ -51,7 +51,7 @@ class MachineTests(SynchronousTestCase):
 
     def after(self, seconds: int) -> list[str]:
         self.clock.pump([5] * (seconds // 5))
-        return [problem.text for problem in self.problems.lasting()]
+        return [problem.text for problem in self.problems.unresolved()]
 
     def test_lack_of_memory_names_the_largest_site(self) -> None:
         self.free = GB // 10
@@ -65,7 +65,7 @@ class MachineTests(SynchronousTestCase):
         self.assertEqual(self.after(3600), [])
 
     def test_sites_that_keep_the_processors_busy_are_a_problem_within_two_minutes(self) -> None:
-        self.busy_ticks, self.usage["shop"] = 100, Usage(190, GB)
+        self.busy_ticks, self.usage["shop"] = 100, ResourceUsage(190, GB)
         (text,) = self.after(90)
         self.assertIn("shop uses 95%", text)
         self.busy_ticks = 50

@@ -24,11 +24,11 @@ from ood.model.document import App, Document
 from ood.procmon.app import NodeApp
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.system.command import NodeRuntime
-from ood.system.machine import Machine as Room
-from ood.system.memoryguard import MemoryGuard
+from ood.system.machine import FreeResources as Room
+from ood.system.memoryguard import OomKiller
 from tests.support.descriptors import all_closed
 from tests.support.monitor import make_context
-from tests.support.pooledge import PoolEdge
+from tests.support.pooledge import ProxyPool
 from tests.support.readable import readable
 
 FIRST_PID = 1 << 23
@@ -161,9 +161,9 @@ class MachineTestCase(SynchronousTestCase):
             clock=self.clock,
             logs=self.logs,
             runtime=NodeRuntime("/bin/true"),
-            memory=MemoryGuard(self.clock, available=lambda: 1 << 40),
+            memory=OomKiller(self.clock, available=lambda: 1 << 40),
             run=run,
-            guard="/guard.cjs",
+            preload_path="/guard.cjs",
             inherited={},
             rng=random.Random(7),
             machine=lambda: self.room,
@@ -190,7 +190,7 @@ class ContainerTestCase(MachineTestCase):
             self.context, "app", self.app, hosts, dependencies=self.dependencies.copy
         )
         self.container = self.node_app
-        self.edge: PoolEdge | None = None
+        self.edge: ProxyPool | None = None
         self.woken: list[str] = []
         self.addCleanup(self.end)
 
@@ -229,8 +229,8 @@ class ContainerTestCase(MachineTestCase):
             machine: Any = self.machine
             pool = self.container.pool
             wake = self.woken.append
-            self.edge = PoolEdge(machine, self.clock, lambda _: pool, "app", wake=wake)
-            self.context.edge = self.edge
+            self.edge = ProxyPool(machine, self.clock, lambda _: pool, "app", wake=wake)
+            self.context.proxy = self.edge
             self.edge.workers_changed("app")
         return self.edge.backends("app").when_available()
 

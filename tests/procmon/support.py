@@ -26,10 +26,10 @@ from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.system import processes
 from ood.system.command import NodeRuntime
-from ood.system.machine import OomKills
+from ood.system.machine import KernelOomCounter
 from tests.support.apps import every_node
 from tests.support.monitor import make_context, make_monitor
-from tests.support.pooledge import PoolEdge
+from tests.support.pooledge import ProxyPool
 from tests.support.ports import free_port
 
 CLIENT_SECONDS = 60.0
@@ -48,7 +48,7 @@ class Edge:
 
     def __init__(self, monitor: ProcessMonitor, app: str) -> None:
         clock = MonotonicClock(reactor)
-        self._workers = PoolEdge(reactor, clock, monitor.endpoints, app, wake=monitor.wake)
+        self._workers = ProxyPool(reactor, clock, monitor.endpoints, app, wake=monitor.wake)
         self.workers_changed = self._workers.workers_changed
         self.backends: Any = self._workers.backends(app)
         self.adopted = 0
@@ -231,10 +231,10 @@ class MonitorTestCase(unittest.TestCase):
         self.logs = Logs(self.home / "logs", self.clock, deferToThread)
         self.context = make_context(self.clock, self.home / "run", self.logs, self.runtime)
         # The kernel's OOM count is machine-wide, and another test runs out of memory.
-        self.context.oom = OomKills(self.home / "nowhere")
+        self.context.oom = KernelOomCounter(self.home / "nowhere")
         self.monitor = make_monitor(self.context)
         self.edge = Edge(self.monitor, "app")
-        self.monitor.set_edge(self.edge)
+        self.monitor.set_proxy(self.edge)
         self.monitor.startService()
         self.app = App(
             cwd=str(self.cwd), port=free_port(), script="server.js", running=True, kill_timeout=5000
@@ -246,7 +246,7 @@ class MonitorTestCase(unittest.TestCase):
         await self.monitor.stopService()
         await self.logs.stopService()
         self.edge.close()
-        left = processes.family(processes.table(), roots)
+        left = processes.family(processes.read_table(), roots)
         self.assertEqual(left, [], "processes are left behind")
 
     def tearDown(self) -> Deferred[None]:

@@ -71,7 +71,7 @@ class TellingTests(RollTestCase):
     def test_restart_publishes_its_beginning_progress_and_end(self) -> None:
         """A restart publishes "begun", "progress", and then "ended" or "failed"."""
         old = self.start(2)
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         for number in range(2):
             self.listen()
             old[number].exit()
@@ -87,7 +87,7 @@ class TellingTests(RollTestCase):
         ]
         self.assertEqual(self.data("restart", "phase", "done", "workers", "doing"), told)
         self.published.clear()
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.machine.nodes[-1].exit(1)
         reason = self.failureResultOf(done, WorkerError).value.message
         told = [("begun", ""), ("failed", reason)]

@@ -12,13 +12,26 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.death import DeathReport, RequestInFlight
 from ood.model.document import App
-from ood.procmon.core.advice import SiteFacts
-from ood.procmon.core.causes import Cause, ExitFacts, explain, explain_page, last_error
-from ood.procmon.core.crashreport import NOTHING, SLOT_BYTES, Thrown, masked, parse, pattern
+from ood.procmon.core.advice import AppFacts
+from ood.procmon.core.causes import (
+    CrashCause,
+    ExitFacts,
+    explain_error_page,
+    explain_exit,
+    last_error,
+)
+from ood.procmon.core.crashreport import (
+    EMPTY_REPORT,
+    SLOT_BYTES,
+    UncaughtException,
+    describe_common_request,
+    mask_path,
+    parse_crash_report,
+)
 from ood.procmon.core.ending import Ending
 from ood.procmon.core.nodeerrors import ERRORS, STATUSES
-from ood.procmon.crashes.evidence import Growth
-from ood.procmon.crashes.site import site_facts
+from ood.procmon.crashes.evidence import MemoryGrowth
+from ood.procmon.crashes.site import collect_app_facts
 from tests.support.facts import facts_of
 from tests.support.sources import write_sources
 
@@ -33,8 +46,8 @@ TypeError: no price
 Node.js v20.20.2"""
 
 
-def cause(**facts: object) -> Cause:
-    return explain(ExitFacts(app="shop", cwd="/srv/shop", **facts))  # type: ignore[arg-type]
+def cause(**facts: object) -> CrashCause:
+    return explain_exit(ExitFacts(app="shop", cwd="/srv/shop", **facts))  # type: ignore[arg-type]
 
 
 class CauseTests(SynchronousTestCase):
@@ -42,21 +55,19 @@ class CauseTests(SynchronousTestCase):
 
     def test_native_crash_advises_a_rebuild_with_another_node(self) -> None:
         """After a native crash the advice is to rebuild, with another Node if possible."""
-        site = SiteFacts(
-            unavailable_node="engines.node: ^22.23.1 is not available", other_node="22"
-        )
+        site = AppFacts(unavailable_node="engines.node: ^22.23.1 is not available", other_node="22")
         frame = "/srv/node_modules/.pnpm/sql@1/node_modules/@x/sql/build/Release/sql.node]"
         stack = ("# Assertion failed: (env) != nullptr", f" 3: 0x7f Database::~Database() [{frame}")
-        aborted = cause(signal="SIGABRT", err=stack, site=site)
+        aborted = cause(signal="SIGABRT", err=stack, app_facts=site)
         self.assertEqual(aborted.text, "native code crashed (@x/sql)")
         self.assertIn("is not available). To try", aborted.advice)
-        for found in (aborted, cause(signal="SIGSEGV", site=site)):
+        for found in (aborted, cause(signal="SIGSEGV", app_facts=site)):
             self.assertIn("-s node 22 && ood deploy shop", found.advice)
         self.assertIn("rebuild them: ood deploy shop", cause(signal="SIGSEGV").advice)
 
     def test_unset_variable_on_stdout_is_the_cause(self) -> None:
         log = ('- Missing environment variable "SMTP_HOST"', "   at anonymous start/env.js:2")
-        found = cause(code=1, log=log, site=SiteFacts(unset=("SMTP_HOST", "SMTP_PORT")))
+        found = cause(code=1, log=log, app_facts=AppFacts(unset=("SMTP_HOST", "SMTP_PORT")))
         self.assertEqual(found.kind, "variable")
         self.assertIn("not set: SMTP_HOST", found.text)
         self.assertIn("-s env.SMTP_PORT VALUE", found.advice)
@@ -72,8 +83,8 @@ class CauseTests(SynchronousTestCase):
         app = App(cwd=str(directory), script="db.js", env={"DB_HOST": "{mariadb.host}"})
         err = ("Error: connect ECONNREFUSED 127.0.0.1:3306",)
         for port, kind in (("3307", "fixed-login"), ("3306", "refused")):
-            site = site_facts(app, err, facts_of(app), logins={"{mariadb.port}": port})
-            self.assertEqual(cause(code=1, err=err, site=site).kind, kind)
+            site = collect_app_facts(app, err, facts_of(app), logins={"{mariadb.port}": port})
+            self.assertEqual(cause(code=1, err=err, app_facts=site).kind, kind)
 
     def test_sealed_code_is_not_to_be_given_to_the_site(self) -> None:
         directory = Path(self.mktemp()).absolute()
@@ -82,7 +93,8 @@ class CauseTests(SynchronousTestCase):
         for confine, advice in ((False, "chown -R"), (True, "the shared setting")):
             app = App(cwd=str(directory), script="a.js", release="1", confine=confine)
             self.assertIn(
-                advice, cause(code=1, err=err, site=site_facts(app, err, facts_of(app))).advice
+                advice,
+                cause(code=1, err=err, app_facts=collect_app_facts(app, err, facts_of(app))).advice,
             )
 
     def test_marked_as_error(self) -> None:
@@ -106,41 +118,41 @@ class CauseTests(SynchronousTestCase):
 
     def test_keys_of_outside_services_can_be_done_without(self) -> None:
         own = ("JWT_SECRET", "STRIPE_WEBHOOK_SECRET", "API_KEY")
-        site = SiteFacts(unset=(*own, "GITHUB_CLIENTID", "GOOGLE_SECRET"))
+        site = AppFacts(unset=(*own, "GITHUB_CLIENTID", "GOOGLE_SECRET"))
         found = cause(
-            code=1, err=("TypeError: OAuth2Strategy requires a clientID option",), site=site
+            code=1, err=("TypeError: OAuth2Strategy requires a clientID option",), app_facts=site
         )
         command = "ood config -a shop -s env.GITHUB_CLIENTID unused -s env.GOOGLE_SECRET unused &&"
         self.assertIn(command, found.advice)
 
     def test_wrong_url_for_mongodb_is_blamed_on_the_code_that_has_it(self) -> None:
-        site = SiteFacts(fixed_login=("it is fixed", "change it"))
+        site = AppFacts(fixed_login=("it is fixed", "change it"))
         for error in (
             "MongoParseError: Invalid scheme, expected connection string to start with "
             '"mongodb://"',
             "MongoServerError: Command find requires authentication",
         ):
-            self.assertEqual(cause(code=1, err=(error,), site=site).kind, "fixed-login")
-        thrown = Thrown(name="MongooseServerSelectionError")
-        self.assertEqual(cause(code=1, thrown=thrown, site=site).kind, "fixed-login")
+            self.assertEqual(cause(code=1, err=(error,), app_facts=site).kind, "fixed-login")
+        thrown = UncaughtException(name="MongooseServerSelectionError")
+        self.assertEqual(cause(code=1, thrown=thrown, app_facts=site).kind, "fixed-login")
         printed = "querySrv ENOTFOUND _mongodb._tcp.a.invalid"
-        self.assertEqual(cause(code=0, log=(printed,), site=site).kind, "fixed-login")
-        self.assertEqual(cause(code=0, log=(printed, "done"), site=site).kind, "ended")
+        self.assertEqual(cause(code=0, log=(printed,), app_facts=site).kind, "fixed-login")
+        self.assertEqual(cause(code=0, log=(printed, "done"), app_facts=site).kind, "ended")
 
     def test_schema_error_is_not_blamed_on_unset_variables(self) -> None:
-        site = SiteFacts(unset=("PORT_OF_SMTP",))
+        site = AppFacts(unset=("PORT_OF_SMTP",))
         for error in (
             "Error: CREATE INDEX a - SQLITE_ERROR: index a already exists",
             "MigrationsAreLockedError: Migration lock was never released",
         ):
-            found = cause(code=1, err=(error,), site=site)
+            found = cause(code=1, err=(error,), app_facts=site)
             self.assertEqual(found.kind, "tables")
             self.assertNotIn("PORT_OF_SMTP", found.advice)
 
     def test_exception_is_reported_even_without_an_exit_status(self) -> None:
         facts = ExitFacts(app="shop", cwd="/srv/shop")
-        self.assertEqual(explain(facts).kind, "unseen")
-        thrown = explain(replace(facts, err=UNCAUGHT.splitlines()))
+        self.assertEqual(explain_exit(facts).kind, "unseen")
+        thrown = explain_exit(replace(facts, err=UNCAUGHT.splitlines()))
         self.assertEqual(thrown.error, cause(code=1, err=UNCAUGHT.splitlines()).error)
 
     def test_exception_is_read_from_stderr_without_the_guard(self) -> None:
@@ -150,7 +162,9 @@ class CauseTests(SynchronousTestCase):
 
     def test_the_guard_knows_better(self) -> None:
         """The exception that the guard reported takes precedence over stderr."""
-        thrown = Thrown("Error", "really\nthis", "", "Error: really\n    at /srv/shop/a.js:1:2")
+        thrown = UncaughtException(
+            "Error", "really\nthis", "", "Error: really\n    at /srv/shop/a.js:1:2"
+        )
         found = cause(code=1, err=UNCAUGHT.splitlines(), thrown=thrown)
         self.assertEqual(found.error, "Error: really this at /srv/shop/a.js:1:2")
 
@@ -158,15 +172,15 @@ class CauseTests(SynchronousTestCase):
         """``serve`` picks another port when ood holds its own, so the advice is "handoff never"."""
         log = (" INFO  Accepting connections at http://localhost:42649",)
         facts = ExitFacts("a", "/", Ending.NOT_LISTENING, log=log)
-        self.assertTrue(explain(facts).advice.endswith("-s handoff never && ood restart a"))
-        own = replace(facts, site=SiteFacts(handed=False))
-        self.assertNotIn("handoff", explain(own).advice)
+        self.assertTrue(explain_exit(facts).advice.endswith("-s handoff never && ood restart a"))
+        own = replace(facts, app_facts=AppFacts(handed=False))
+        self.assertNotIn("handoff", explain_exit(own).advice)
 
     def test_server_that_retries_instead_of_listening_is_explained_by_its_log(self) -> None:
         silent = ExitFacts("a", "/", Ending.NOT_LISTENING)
         known = replace(silent, log=('error: schema "shop" does not exist', "Retrying"))
-        self.assertEqual(explain(known).text, "its database lacks a schema: shop")
-        self.assertEqual(explain(replace(silent, err=("Error: odd",))).error, "Error: odd")
+        self.assertEqual(explain_exit(known).text, "its database lacks a schema: shop")
+        self.assertEqual(explain_exit(replace(silent, err=("Error: odd",))).error, "Error: odd")
 
     def test_faulty_sql_is_no_reason_to_restore_a_backup(self) -> None:
         told = cause(code=1, err=["Error: SQLITE_ERROR: Cannot add a UNIQUE column"])
@@ -180,8 +194,8 @@ class CauseTests(SynchronousTestCase):
         self.assertTrue(told.endswith("VALUE; then repeat the deployment"), told)
 
     def test_line_endings_of_a_release_are_changed_in_its_sources(self) -> None:
-        site = SiteFacts(released=True, windows_file="/srv/shop/releases/1/start.sh")
-        told = cause(code=127, site=site, refused=True).advice
+        site = AppFacts(released=True, windows_file="/srv/shop/releases/1/start.sh")
+        told = cause(code=127, app_facts=site, refused=True).advice
         self.assertIn("start.sh with Unix line endings (LF) in the source code", told)
         self.assertNotIn("/releases/", told)
 
@@ -189,11 +203,11 @@ class CauseTests(SynchronousTestCase):
         missing = ["Error: Cannot find module 'left-pad'"]
         self.assertIn("ood run shop -- npm install left-pad", cause(code=1, err=missing).advice)
         told = cause(
-            code=1, err=missing, site=SiteFacts(released=True, extra_packages=("ms",))
+            code=1, err=missing, app_facts=AppFacts(released=True, extra_packages=("ms",))
         ).advice
         self.assertTrue(told.endswith("-s extraPackages ms,left-pad && ood deploy shop"), told)
         alias = ["Error: Cannot find module '@/lib/db'"]
-        self.assertNotIn("ood ", cause(code=1, err=alias, site=SiteFacts(released=True)).advice)
+        self.assertNotIn("ood ", cause(code=1, err=alias, app_facts=AppFacts(released=True)).advice)
 
     def test_logged_error_is_not_blamed_for_a_kill_or_clean_exit(self) -> None:
         """A logged error is not blamed when the worker was killed or exited with status 0."""
@@ -216,11 +230,11 @@ class CauseTests(SynchronousTestCase):
             ("read ECONNRESET", "ECONNRESET", "reset", ""),
             ("This error originated", "ERR_UNHANDLED_REJECTION", "rejection", ""),
         ):
-            found = cause(code=1, thrown=Thrown("Error", message, code))
+            found = cause(code=1, thrown=UncaughtException("Error", message, code))
             self.assertEqual(found.kind, kind, message)
             self.assertTrue(found.text.endswith(about) and found.advice, message)
             self.assertNotIn("{", found.text + found.advice)
-        refused = Thrown("Error", "connect ECONNREFUSED 127.0.0.1:27017", "ECONNREFUSED")
+        refused = UncaughtException("Error", "connect ECONNREFUSED 127.0.0.1:27017", "ECONNREFUSED")
         self.assertIn("ood database add shop mongodb", cause(code=1, thrown=refused).advice)
 
     def test_database_advice_has_the_command_to_run(self) -> None:
@@ -237,13 +251,13 @@ class CauseTests(SynchronousTestCase):
             (">>> Unable to read configuration file! Did you create the config.yml file?",
              "configuration", "ood restart"),
         ):  # fmt: skip
-            site = SiteFacts(database_user="shop", database_name="orders")
-            found = cause(code=1, err=[line], site=site)
+            site = AppFacts(database_user="shop", database_name="orders")
+            found = cause(code=1, err=[line], app_facts=site)
             self.assertEqual(found.kind, kind)
             self.assertIn(command, found.advice)
 
     def test_no_advice_has_a_placeholder_that_ood_could_fill_or_needs_npm(self) -> None:
-        sites = (SiteFacts(), SiteFacts(released=True, database_user="x", database_name="x"))
+        sites = (AppFacts(), AppFacts(released=True, database_user="x", database_name="x"))
         texts = [
             error.advise(site, "x") for error in ERRORS if error.kind != "refused" for site in sites
         ]
@@ -287,13 +301,13 @@ class CauseTests(SynchronousTestCase):
 
     def test_app_with_a_database_is_not_advised_to_create_one(self) -> None:
         err = ("Error: connect ECONNREFUSED 127.0.0.1:5432",)
-        own = SiteFacts(database_ports=frozenset({"5432"}))
+        own = AppFacts(database_ports=frozenset({"5432"}))
         self.assertIn("ood database add", cause(code=1, err=err).advice)
-        self.assertNotIn("ood database add", cause(code=1, err=err, site=own).advice)
+        self.assertNotIn("ood database add", cause(code=1, err=err, app_facts=own).advice)
 
     def test_logged_by_itself(self) -> None:
         """A cause is found in the app's own log messages, even if it then exits with status 0."""
-        site = SiteFacts(unset=("MONGO_URI", "SECRET"))
+        site = AppFacts(unset=("MONGO_URI", "SECRET"))
         refused = "No database: ConnectionError [SqlError]: connect ECONNREFUSED 127.0.0.1:3306"
         for code, line, kind, advice in (
             (1, refused, "refused", "this is probably MySQL"),
@@ -303,7 +317,7 @@ class CauseTests(SynchronousTestCase):
             (1, "fatal", "exit", "not set: MONGO_URI, SECRET."),
             (0, "served 3 visitors", "ended", "scheduled job"),
         ):
-            found = cause(code=code, log=[line, "    at x (/srv/a.js:1:2)"], site=site)
+            found = cause(code=code, log=[line, "    at x (/srv/a.js:1:2)"], app_facts=site)
             self.assertEqual(found.kind, kind, line)
             self.assertIn(advice, found.advice)
 
@@ -335,35 +349,39 @@ class CauseTests(SynchronousTestCase):
         """Failures that ood detects itself (hung, not listening, not ready) are explained."""
         self.assertEqual(cause(hung=True).kind, "hang")
         silent = ExitFacts("a", "/", Ending.NOT_LISTENING)
-        self.assertEqual(explain(silent).kind, "silent")
-        silent = ExitFacts("a", "/", Ending.NOT_LISTENING, site=SiteFacts())
-        worker = replace(silent, site=SiteFacts(silent=True))
-        self.assertTrue(explain(silent).advice.endswith("listenTimeout 2m && ood restart a"))
-        self.assertTrue(explain(worker).advice.endswith("type worker && ood restart a"))
+        self.assertEqual(explain_exit(silent).kind, "silent")
+        silent = ExitFacts("a", "/", Ending.NOT_LISTENING, app_facts=AppFacts())
+        worker = replace(silent, app_facts=AppFacts(silent=True))
+        self.assertTrue(explain_exit(silent).advice.endswith("listenTimeout 2m && ood restart a"))
+        self.assertTrue(explain_exit(worker).advice.endswith("type worker && ood restart a"))
         moved = ExitFacts("a", "/", Ending.NOT_LISTENING, (3999, 4000))
-        self.assertEqual(explain(moved).text, "it listens on 3999, 4000, not on the port in PORT")
-        named = replace(moved, site=SiteFacts(port_variable="APP_PORT"))
-        self.assertIn("ood config -a a -s env.APP_PORT '{port}' && ", explain(named).advice)
-        self.assertIn("--upstream http://127.0.0.1:3999", explain(moved).advice)
+        self.assertEqual(
+            explain_exit(moved).text, "it listens on 3999, 4000, not on the port in PORT"
+        )
+        named = replace(moved, app_facts=AppFacts(port_variable="APP_PORT"))
+        self.assertIn("ood config -a a -s env.APP_PORT '{port}' && ", explain_exit(named).advice)
+        self.assertIn("--upstream http://127.0.0.1:3999", explain_exit(moved).advice)
         waits = replace(
             silent, err=("ood: it waits for a service: connect ECONNREFUSED ::1:27017",)
         )
-        self.assertEqual(explain(waits).kind, "refused")
-        self.assertTrue(explain(waits).text.endswith("refuses connections: ::1:27017"))
-        self.assertIn("worker", explain(silent).advice)
-        self.assertNotIn("worker", explain(replace(silent, site=SiteFacts(serves=True))).advice)
+        self.assertEqual(explain_exit(waits).kind, "refused")
+        self.assertTrue(explain_exit(waits).text.endswith("refuses connections: ::1:27017"))
+        self.assertIn("worker", explain_exit(silent).advice)
+        self.assertNotIn(
+            "worker", explain_exit(replace(silent, app_facts=AppFacts(serves=True))).advice
+        )
         log = ("[nodemon] app crashed - waiting for file changes before starting...",)
-        watched = explain(replace(silent, err=tuple(UNCAUGHT.splitlines()), log=log))
+        watched = explain_exit(replace(silent, err=tuple(UNCAUGHT.splitlines()), log=log))
         self.assertEqual(watched.detail, "TypeError: no price at /srv/shop/server.js:3:11")
         self.assertNotIn("worker", watched.advice)
         unready = ExitFacts("a", "/", Ending.NOT_READY)
-        self.assertEqual(explain(unready).kind, "unready")
+        self.assertEqual(explain_exit(unready).kind, "unready")
 
     @given(st.integers(0, 255), st.lists(st.text()), st.text(), st.text())
     def test_arbitrary_output_yields_a_text_of_bounded_length(
         self, code: int, err: list[str], name: str, stack: str
     ) -> None:
-        found = cause(code=code, err=err, thrown=Thrown(name, name * 100, name, stack))
+        found = cause(code=code, err=err, thrown=UncaughtException(name, name * 100, name, stack))
         self.assertLess(len(found.error), 500 + 2 * len(stack) + len(name) + 100)
 
     def test_missing_file_of_variables_is_not_blamed_on_its_option(self) -> None:
@@ -382,7 +400,7 @@ class RunningAppTests(SynchronousTestCase):
             ("The table `public.User` does not exist in the current", "a table: public.User"),
             ("INSERT command denied to user 'a'@'b' for table `shopdb`.`users`", "own: shopdb"),
         ):
-            self.assertIn(text, explain_page("shop", ["started", line]).text)
+            self.assertIn(text, explain_error_page("shop", ["started", line]).text)
 
     def test_last_error_is_found_among_other_lines(self) -> None:
         lines = ["Error: first", "MongooseError: buffering timed out", "    at x", "GET / 200"]
@@ -395,25 +413,25 @@ class LastWordsTests(SynchronousTestCase):
 
     def test_json_format_has_the_exception_and_the_requests(self) -> None:
         content = {"error": {"name": "E", "more": 1}, "requests": [["GET", "/a?b=c", 12.5]]}
-        words = parse(json.dumps(content).encode())
-        self.assertEqual(words.thrown, Thrown("E"))
+        words = parse_crash_report(json.dumps(content).encode())
+        self.assertEqual(words.thrown, UncaughtException("E"))
         self.assertEqual(words.requests, (RequestInFlight(method="GET", path="/a", age_ms=12),))
 
     def test_free_slots_are_skipped(self) -> None:
         """The slot format has requests in fixed-size slots; free slots are skipped."""
         slots = [b"GET /a\n", b"\0ET /gone\n", b"", b"POST /b\nrest of an older one\n"]
-        words = parse(b"".join(one.ljust(SLOT_BYTES, b"\0") for one in slots))
+        words = parse_crash_report(b"".join(one.ljust(SLOT_BYTES, b"\0") for one in slots))
         self.assertEqual([one.path for one in words.requests], ["/a", "/b"])
 
     @given(st.binary(max_size=2000))
     def test_arbitrary_content_parses_without_error(self, content: bytes) -> None:
         """Arbitrary content parses without error, since the app can write to the file."""
-        parse(b"{" + content)
-        self.assertLessEqual(len(parse(content).requests), 32)
+        parse_crash_report(b"{" + content)
+        self.assertLessEqual(len(parse_crash_report(content).requests), 32)
 
     def test_value_of_the_wrong_type_discards_the_whole_report(self) -> None:
         """A value of the wrong type discards the whole report without raising."""
-        self.assertEqual(parse(b'{"requests":[["GET",1,2]]}'), NOTHING)
+        self.assertEqual(parse_crash_report(b'{"requests":[["GET",1,2]]}'), EMPTY_REPORT)
 
     def test_masking_keeps_the_route_and_removes_possible_secrets(self) -> None:
         """Masking keeps the route and removes anything that may be a secret."""
@@ -424,7 +442,7 @@ class LastWordsTests(SynchronousTestCase):
             ("/a-rather-long-name-without-digits", "/a-rather-long-name-without-digits"),
             ("/a#b", "/a"),
         ):
-            self.assertEqual(masked(path), shown)
+            self.assertEqual(mask_path(path), shown)
 
 
 def death(*paths: str, age: int | None = 5, cause: str = "exception") -> DeathReport:
@@ -438,29 +456,36 @@ class PatternTests(SynchronousTestCase):
     def test_in_a_row(self) -> None:
         """Only the unbroken run that ends with the newest death counts."""
         row = [death("/a", "/b"), death("/b", "/c"), death("/b"), death("/x"), death("/b")]
-        self.assertEqual(pattern(row), "GET /b was in progress in the last 3 crashes")
-        self.assertEqual(pattern([death("/b"), death(), death("/b")]), "")
-        self.assertEqual(pattern([death("/b")]), "")
-        self.assertEqual(pattern([]), "")
+        self.assertEqual(
+            describe_common_request(row), "GET /b was in progress in the last 3 crashes"
+        )
+        self.assertEqual(describe_common_request([death("/b"), death(), death("/b")]), "")
+        self.assertEqual(describe_common_request([death("/b")]), "")
+        self.assertEqual(describe_common_request([]), "")
 
     def test_paths_that_differ_only_in_an_id_count_as_one_route(self) -> None:
         """Paths that differ only in a numeric id count as the same route."""
         row = [death("/user/1"), death("/user/22"), death("/user/1")]
-        self.assertEqual(pattern(row), "GET /user/* was in progress in the last 3 crashes")
+        self.assertEqual(
+            describe_common_request(row), "GET /user/* was in progress in the last 3 crashes"
+        )
 
     def test_exact_path_is_preferred_to_a_wildcard(self) -> None:
         """An exact path common to all deaths is preferred to a wildcard."""
-        self.assertIn("GET /user/1 was", pattern([death("/user/1"), death("/user/1", "/user/2")]))
+        self.assertIn(
+            "GET /user/1 was",
+            describe_common_request([death("/user/1"), death("/user/1", "/user/2")]),
+        )
 
     def test_long_lived_request_is_suspected_only_if_the_worker_hung(self) -> None:
         """A long-lived request such as an event stream is suspected only if the worker hung."""
         row = [death("/events", age=60_000)] * 3
-        self.assertEqual(pattern(row), "")
+        self.assertEqual(describe_common_request(row), "")
         hung = [death("/regex", age=60_000, cause="hang")] * 2
-        self.assertIn("GET /regex", pattern(hung))
+        self.assertIn("GET /regex", describe_common_request(hung))
 
     def test_no_request_is_suspected_when_too_many_are_common(self) -> None:
-        self.assertEqual(pattern([death("/a", "/b", "/c", "/d")] * 5), "")
+        self.assertEqual(describe_common_request([death("/a", "/b", "/c", "/d")] * 5), "")
 
 
 class GrowthTests(SynchronousTestCase):
@@ -468,14 +493,14 @@ class GrowthTests(SynchronousTestCase):
 
     def test_growth_rate_is_the_slope_through_noisy_samples(self) -> None:
         """The growth rate is the slope of a line fitted through noisy samples."""
-        growth = Growth()
+        growth = MemoryGrowth()
         for second in range(0, 100, 5):
             growth.add(second, 1000 + 7 * second + (second % 2) * 0.001)
         self.assertAlmostEqual(growth.per_minute() or 0, 420, 1)
         self.assertEqual(growth.last, 1000 + 7 * 95)
 
     def test_short_history_gives_no_growth_rate(self) -> None:
-        growth = Growth()
+        growth = MemoryGrowth()
         self.assertEqual((growth.last, growth.per_minute()), (0, None))
         for at in (0, 1, 2):
             growth.add(at, at)
@@ -483,7 +508,7 @@ class GrowthTests(SynchronousTestCase):
 
     def test_only_the_last_few_minutes_count(self) -> None:
         """Only the last few minutes count, so growth during startup is forgotten."""
-        growth = Growth()
+        growth = MemoryGrowth()
         for look in range(1000):
             growth.add(look * 5, min(look, 500))
         self.assertAlmostEqual(growth.per_minute() or 0, 0)

@@ -8,8 +8,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.lines import Lines, TooLongError
-from ood.net.handoffmessages import MESSAGE_BYTES_MAX, Ack, InvalidMessageError, Nack, connection
+from ood.common.lines import LineSplitter, TooLongError
+from ood.net.handoffmessages import (
+    MESSAGE_BYTES_MAX,
+    Ack,
+    InvalidMessageError,
+    Nack,
+    connection_message,
+)
 from ood.procmon.core import join, node_ipc, restart
 
 
@@ -22,7 +28,7 @@ class LinesTests(SynchronousTestCase):
     ) -> None:
         stream = b"".join(line + b"\n" for line in lines)
         found: list[bytes] = []
-        splitter = Lines(100)
+        splitter = LineSplitter(100)
         while stream:
             size = data.draw(st.integers(1, len(stream)))
             found += splitter.feed(stream[:size])
@@ -31,14 +37,14 @@ class LinesTests(SynchronousTestCase):
         self.assertFalse(splitter.partial)
 
     def test_line_is_refused_as_soon_as_it_exceeds_the_limit(self) -> None:
-        splitter = Lines(10)
+        splitter = LineSplitter(10)
         splitter.feed(b"x" * 10)
         self.assertRaises(TooLongError, splitter.feed, b"x")
 
     @given(st.binary(max_size=100))
     def test_pieces_lose_nothing(self, data: bytes) -> None:
         """Splitting long lines preserves every byte, and no piece exceeds the limit."""
-        splitter = Lines(7)
+        splitter = LineSplitter(7)
         pieces = splitter.feed_pieces(data)
         self.assertTrue(all(len(piece) <= 7 for piece in pieces))
         rest = splitter.rest()
@@ -53,16 +59,16 @@ class JoinTests(SynchronousTestCase):
         said = {
             b'{"ood":"hello","v":1,"token":"t","pid":5,"node":"v20"}': join.Hello(1, "t", 5, "v20"),
             b'{"ood":"listening","id":63,"port":80,"host":null,"tls":true,"http":false}': (
-                join.Listening(63, 80, None, tls=True, http=False)
+                join.ServerListening(63, 80, None, tls=True, http=False)
             ),
-            b'{"ood":"close","id":0}': join.Close(0),
+            b'{"ood":"close","id":0}': join.ServerClosed(0),
             b'{"ood":"ack","n":7}': Ack(7),
             b'{"ood":"nack","n":7}': Nack(7),
             b'{"ood":"nack","n":7,"full":true}': Nack(7, full=True),
-            b'{"ood":"back"}': join.Back(),
-            b'{"ood":"drained","left":2}': join.Drained(2),
+            b'{"ood":"back"}': join.ReturnedConnection(),
+            b'{"ood":"drained","left":2}': join.DrainComplete(2),
             b'{"ood":"stats","requests":3,"inFlight":1,"lag":0.5}': (
-                join.Stats(requests=3, in_flight=1, lag=0.5)
+                join.ProcessStats(requests=3, in_flight=1, lag=0.5)
             ),
         }
         for line, message in said.items():
@@ -102,7 +108,7 @@ class JoinTests(SynchronousTestCase):
             return
 
     def test_hosts_message_uses_the_keys_of_the_protocol(self) -> None:
-        line = join.encode_hosts(join.Hosts(("a.b",), ("c.d",), default=True, port=3001))
+        line = join.encode_hosts(join.RoutingConfig(("a.b",), ("c.d",), default=True, port=3001))
         self.assertTrue(line.endswith(b"\n"))
         expected = {"ood": "hosts", "own": ["a.b"], "foreign": ["c.d"], "default": True}
         self.assertEqual(json.loads(line), {**expected, "port": 3001})
@@ -110,19 +116,19 @@ class JoinTests(SynchronousTestCase):
     def test_too_many_hosts(self) -> None:
         """A hosts message that would be too long drops the default flag or the proxy list."""
         foreign = tuple(f"host{number}.example.com" for number in range(10_000))
-        line = join.encode_hosts(join.Hosts(("a.b",), foreign, default=True, port=3001))
+        line = join.encode_hosts(join.RoutingConfig(("a.b",), foreign, default=True, port=3001))
         self.assertLess(len(line), MESSAGE_BYTES_MAX)
         self.assertFalse(json.loads(line)["default"])
         proxies = tuple(f"10.{number // 256}.{number % 256}.1/32" for number in range(10_000))
-        hosts = join.Hosts(("a.b",), (), default=True, port=3001, proxies=proxies)
+        hosts = join.RoutingConfig(("a.b",), (), default=True, port=3001, proxies=proxies)
         line = join.encode_hosts(hosts)
         self.assertLess(len(line), MESSAGE_BYTES_MAX)
         self.assertTrue(json.loads(line)["every"])
 
     def test_two_bytes_of_a_handoff_name_the_server(self) -> None:
         """The two bytes of a hand-off name the server."""
-        self.assertEqual(connection(0), b"C@")
-        self.assertEqual(connection(63), b"C\x7f")
+        self.assertEqual(connection_message(0), b"C@")
+        self.assertEqual(connection_message(63), b"C\x7f")
 
 
 class ClusterTests(SynchronousTestCase):
@@ -133,9 +139,9 @@ class ClusterTests(SynchronousTestCase):
         b'"port":3000,"addressType":6,"fd":null,"flags":0,"backlog":511,"seq":1}'
     )
 
-    def query(self) -> node_ipc.Query:
+    def query(self) -> node_ipc.ListenQuery:
         message = node_ipc.decode(self.QUERY)
-        assert isinstance(message, node_ipc.Query)
+        assert isinstance(message, node_ipc.ListenQuery)
         return message
 
     def test_reply_to_listen_has_the_requested_port(self) -> None:
@@ -148,10 +154,10 @@ class ClusterTests(SynchronousTestCase):
         self.assertEqual(json.loads(node_ipc.error_reply(self.query(), 1, 98))["errno"], -98)
 
     def test_app_messages_are_distinguished_from_protocol_messages(self) -> None:
-        self.assertEqual(node_ipc.decode(b'"ready"'), node_ipc.User("ready"))
-        self.assertEqual(node_ipc.decode(b'{"cmd":"mine"}'), node_ipc.User({"cmd": "mine"}))
+        self.assertEqual(node_ipc.decode(b'"ready"'), node_ipc.AppMessage("ready"))
+        self.assertEqual(node_ipc.decode(b'{"cmd":"mine"}'), node_ipc.AppMessage({"cmd": "mine"}))
         self.assertEqual(
-            [node_ipc.Received(arrived=True), node_ipc.Received(arrived=False)],
+            [node_ipc.HandleAck(arrived=True), node_ipc.HandleAck(arrived=False)],
             [node_ipc.decode(b'{"cmd":"NODE_HANDLE_%bACK"}' % one) for one in (b"", b"N")],
         )
 
@@ -165,7 +171,7 @@ class ClusterTests(SynchronousTestCase):
         for act in ("queryServer", "listening", "close", "exitedAfterDisconnect"):
             plain = {"act": act, **values, "cmd": "NODE_CLUSTER"}
             message = node_ipc.decode(json.dumps(plain).encode())
-            if isinstance(message, node_ipc.Query):
+            if isinstance(message, node_ipc.ListenQuery):
                 self.assertGreaterEqual(message.port, -1)
                 json.loads(node_ipc.listen_reply(message, 1, message.data))
 
@@ -173,11 +179,13 @@ class ClusterTests(SynchronousTestCase):
 class RestartTests(SynchronousTestCase):
     """The restart policy."""
 
-    LIMITS = restart.Limits(min_uptime=1, max_restarts=4, first_delay=0.1)
+    LIMITS = restart.RestartLimits(min_uptime=1, max_restarts=4, first_delay=0.1)
 
-    def die(self, history: restart.RestartHistory, uptime: float, **more: bool) -> restart.Decision:
-        death = restart.Exit(started=100, was_online=more.get("was_online", True))
-        return restart.decide(history, death, 100 + uptime, self.LIMITS, 0.5)
+    def die(
+        self, history: restart.RestartHistory, uptime: float, **more: bool
+    ) -> restart.RestartDecision:
+        death = restart.WorkerExit(started=100, was_online=more.get("was_online", True))
+        return restart.decide_restart(history, death, 100 + uptime, self.LIMITS, 0.5)
 
     def test_worker_that_ran_long_is_replaced_at_once(self) -> None:
         """A worker that ran longer than minUptime is replaced at once, whatever its history."""
@@ -213,9 +221,9 @@ class RestartTests(SynchronousTestCase):
         self.assertEqual(seen, [*waiting, *[("errored", 15.0)] * 3])
 
     def test_worker_stays_down_without_autorestart(self) -> None:
-        death = restart.Exit(0, was_online=True)
-        limits = restart.Limits(autorestart=False)
-        decision = restart.decide(restart.RestartHistory(), death, 99, limits, 0.5)
+        death = restart.WorkerExit(0, was_online=True)
+        limits = restart.RestartLimits(autorestart=False)
+        decision = restart.decide_restart(restart.RestartHistory(), death, 99, limits, 0.5)
         self.assertEqual((decision.delay, decision.state), (None, "stopped"))
 
     @given(st.integers(0, 10_000), st.floats(0, 1), st.floats(0, 604_800))
@@ -223,8 +231,10 @@ class RestartTests(SynchronousTestCase):
         self, early_deaths: int, jitter: float, first: float
     ) -> None:
         """The delay after an early death is positive and never exceeds the cap."""
-        limits = restart.Limits(first_delay=first, max_restarts=20_000)
-        death = restart.Exit(0, was_online=False)
-        decision = restart.decide(restart.RestartHistory(early_deaths), death, 0, limits, jitter)
+        limits = restart.RestartLimits(first_delay=first, max_restarts=20_000)
+        death = restart.WorkerExit(0, was_online=False)
+        decision = restart.decide_restart(
+            restart.RestartHistory(early_deaths), death, 0, limits, jitter
+        )
         assert decision.delay is not None
         self.assertTrue(0 < decision.delay <= restart.DELAY_MAX_SECONDS)

@@ -7,7 +7,7 @@ from pathlib import Path
 from ood.procmon.app import NodeApp
 from ood.procmon.core.scaling import SAMPLE_SECONDS
 from ood.procmon.rolling.overlap import HOLD_SECONDS
-from ood.procmon.scaler import Scaler
+from ood.procmon.scaler import Autoscaler
 from tests.procmon.machine import Node
 from tests.procmon.test_rolling import RollTestCase
 
@@ -22,7 +22,7 @@ class DataFileTests(RollTestCase):
         return node
 
     def candidate(self, *report: str) -> Node:
-        self.done = self.node_app.roll()
+        self.done = self.node_app.rolling_restart()
         self.machine.nodes[-1].report(*report)
         return self.listen()
 
@@ -62,7 +62,7 @@ class DataFileTests(RollTestCase):
 
     def test_first_write_during_the_overlap_discards_the_new_worker(self) -> None:
         old = self.running()
-        self.done = self.node_app.roll()
+        self.done = self.node_app.rolling_restart()
         old.report(STORE)
         self.assert_third_worker_follows(old, self.listen())
 
@@ -113,7 +113,7 @@ class DataFileTests(RollTestCase):
         self.converge(instances="1-2")
         self.node_app.resize(2, "it is busy")
         node.report(STORE)
-        scaler = Scaler(self.clock, lambda: [self.node_app], lambda: self.room)
+        scaler = Autoscaler(self.clock, lambda: [self.node_app], lambda: self.room)
         scaler.start()
         self.clock.pump([SAMPLE_SECONDS] * 3)
         scaler.stop()
@@ -124,7 +124,7 @@ class DataFileTests(RollTestCase):
         self.converge(release="20260102-030405-1a2b")
         for _ in range(2):
             self.assertFalse(self.overlaps())
-            self.node_app.roll()
+            self.node_app.rolling_restart()
             self.leave(node)
             node = self.listen()
         self.assertTrue(self.overlaps())

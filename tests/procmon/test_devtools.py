@@ -15,7 +15,12 @@ from twisted.internet.protocol import connectionDone
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.procmon.core.devtools import FRAMES_MAX, DevtoolsError, InspectorSession, listening
+from ood.procmon.core.devtools import (
+    FRAMES_MAX,
+    DevtoolsError,
+    InspectorSession,
+    find_inspector_address,
+)
 from ood.procmon.crashes import stacks
 from ood.system import environment
 
@@ -106,8 +111,8 @@ class TalkTests(SynchronousTestCase):
     def test_last_loopback_address_on_stderr_wins(self) -> None:
         """The inspector's address is read from stderr; the last loopback one wins."""
         lines = [f"Debugger listening on ws://127.0.0.1:{port}/{UUID}" for port in (1, 2)]
-        self.assertEqual(listening(["x", *lines, "For help, see"]), (2, UUID))
-        self.assertIsNone(listening([f"Debugger listening on ws://10.0.0.1:1/{UUID}"]))
+        self.assertEqual(find_inspector_address(["x", *lines, "For help, see"]), (2, UUID))
+        self.assertIsNone(find_inspector_address([f"Debugger listening on ws://10.0.0.1:1/{UUID}"]))
 
 
 class SilentInspectorTests(SynchronousTestCase):
@@ -118,7 +123,7 @@ class SilentInspectorTests(SynchronousTestCase):
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, lambda *_: 0))
         reactor = MemoryReactorClock()
         stderr = [f"Debugger listening on ws://127.0.0.1:9229/{UUID}"]
-        looking = stacks.Stacks(reactor, reactor).capture(os.getpid(), lambda: stderr)
+        looking = stacks.StackInspector(reactor, reactor).capture(os.getpid(), lambda: stderr)
         result = Deferred.fromCoroutine(looking)
         reactor.advance(stacks.TIMEOUT_SECONDS)
         ((_, _, factory, _, _),) = reactor.tcpClients
@@ -134,7 +139,7 @@ class OptionTests(SynchronousTestCase):
     """Inspector options in NODE_OPTIONS."""
 
     def options(self, own: str = "", *, debugged: bool = False) -> str:
-        return environment.with_guard(own, "/guard.cjs", debugged=debugged)
+        return environment.with_preload(own, "/guard.cjs", debugged=debugged)
 
     def test_inspector_address_is_published_only_on_stderr(self) -> None:
         """The inspector's address is published only on stderr, unless the app is being debugged."""

@@ -13,17 +13,17 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.facts import Facts
 from ood.model.document import App
-from ood.procmon.core.causes import ExitFacts, explain
-from ood.procmon.core.crashreport import NOTHING
+from ood.procmon.core.causes import ExitFacts, explain_exit
+from ood.procmon.core.crashreport import EMPTY_REPORT
 from ood.procmon.core.ending import Ending
-from ood.procmon.core.join import Stats
-from ood.procmon.crashes.evidence import CrashEvidence, take_report
-from ood.procmon.crashes.history import DEATHS_KEPT, CrashHistory, cause_of
-from ood.procmon.crashes.record import Death
-from ood.procmon.crashes.tail import TAIL_LINES, Tail
+from ood.procmon.core.join import ProcessStats
+from ood.procmon.crashes.evidence import CrashEvidence, take_crash_report
+from ood.procmon.crashes.history import DEATHS_KEPT, CrashHistory, explain_death
+from ood.procmon.crashes.record import WorkerDeath
+from ood.procmon.crashes.tail import TAIL_LINES, OutputTail
 from ood.system import machine
 from ood.system.command import NodeRuntime
-from ood.system.machine import OomKills
+from ood.system.machine import KernelOomCounter
 
 LEFT = b'{"requests":[["GET","/left",1]]}'
 
@@ -46,24 +46,26 @@ class TakeTests(CrashEvidenceTestCase):
 
     def test_report_is_deleted_once_it_has_been_read(self) -> None:
         path = self.leave(7)
-        self.assertEqual([one.path for one in take_report(self.directory, 7).requests], ["/left"])
+        self.assertEqual(
+            [one.path for one in take_crash_report(self.directory, 7).requests], ["/left"]
+        )
         self.assertFalse(path.exists())
-        self.assertEqual(take_report(self.directory, 7), NOTHING)
+        self.assertEqual(take_crash_report(self.directory, 7), EMPTY_REPORT)
 
     def test_link_in_place_of_the_report_is_not_read(self) -> None:
         """A symlink or hard link in place of the report is not read."""
         secret = self.leave(1)
         (self.directory / "last-2").symlink_to(secret)
         os.link(secret, self.directory / "last-3")
-        self.assertEqual(take_report(self.directory, 2), NOTHING)
-        self.assertEqual(take_report(self.directory, 3), NOTHING)
+        self.assertEqual(take_crash_report(self.directory, 2), EMPTY_REPORT)
+        self.assertEqual(take_crash_report(self.directory, 3), EMPTY_REPORT)
 
     def test_fifo_or_directory_is_ignored_without_blocking(self) -> None:
         """A FIFO or directory in place of the report is ignored without blocking."""
         os.mkfifo(self.directory / "last-4")
         (self.directory / "last-5").mkdir()
-        self.assertEqual(take_report(self.directory, 4), NOTHING)
-        self.assertEqual(take_report(self.directory, 5), NOTHING)
+        self.assertEqual(take_crash_report(self.directory, 4), EMPTY_REPORT)
+        self.assertEqual(take_crash_report(self.directory, 5), EMPTY_REPORT)
 
 
 class Member:
@@ -71,7 +73,7 @@ class Member:
 
     def __init__(self, pid: int, **stats: object) -> None:
         self.pid = pid
-        self.stats = Stats(**stats)  # type: ignore[arg-type]
+        self.stats = ProcessStats(**stats)  # type: ignore[arg-type]
 
     def silent_seconds(self) -> float:
         return 2.0
@@ -83,23 +85,23 @@ class EvidenceTests(CrashEvidenceTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.clock = Clock()
-        self.tail = Tail()
+        self.tail = OutputTail()
         self.evidence = CrashEvidence(
-            self.clock, OomKills(), self.directory, self.tail, NodeRuntime()
+            self.clock, KernelOomCounter(), self.directory, self.tail, NodeRuntime()
         )
         self.app = App(cwd="/srv", port=3000, release="r1")
 
     def test_report_counts_only_if_its_worker_dies_soon_afterwards(self) -> None:
         self.leave(7)
         self.evidence.gone(Member(7))
-        self.assertEqual(len(self.evidence.evidence(self.app, [], {}, Facts()).requests), 1)
+        self.assertEqual(len(self.evidence.collect(self.app, [], {}, Facts()).requests), 1)
         self.clock.advance(6)
-        self.assertEqual(self.evidence.evidence(self.app, [], {}, Facts()).requests, ())
+        self.assertEqual(self.evidence.collect(self.app, [], {}, Facts()).requests, ())
 
     def test_slow_requests_from_the_last_stats_replace_a_missing_report(self) -> None:
         """Without a report, the slow requests from the last stats are used, with updated ages."""
         endpoint = Member(7, slow=(("GET", "/slow?x", 1500),))
-        (request,) = self.evidence.evidence(self.app, [endpoint], {}, Facts()).requests
+        (request,) = self.evidence.collect(self.app, [endpoint], {}, Facts()).requests
         self.assertEqual((request.path, request.age_ms), ("/slow", 3500))
 
     def test_evidence_includes_memory_release_and_last_log_lines(self) -> None:
@@ -109,7 +111,7 @@ class EvidenceTests(CrashEvidenceTestCase):
             self.evidence.sample_memory(1000 * second)
         self.tail.add("out", [str(number) for number in range(1000)])
         self.tail.add("err", ["Error: x" + "y" * 9999])
-        found = self.evidence.evidence(self.app, [Member(7, rss=50_000)], {}, Facts())
+        found = self.evidence.collect(self.app, [Member(7, rss=50_000)], {}, Facts())
         self.assertEqual((found.release, found.memory_bytes), ("r1", 55_000))
         self.assertAlmostEqual(found.memory_growth or 0, 60_000)
         self.assertEqual(len(found.log), TAIL_LINES)
@@ -124,17 +126,17 @@ class TailTests(SynchronousTestCase):
     REASON = "MongoServerSelectionError: connect ECONNREFUSED 127.0.0.1:27017"
 
     def test_message_of_a_long_exception_is_kept_and_shown_first(self) -> None:
-        tail = Tail()
+        tail = OutputTail()
         dump = [f"      servers: {number}," for number in range(200)]
         tail.add("err", ["/srv/driver.js:3", self.REASON, "    at a (/srv/a.js:1:2) {", *dump])
         tail.add("err", [*dump, "}", "", "Node.js v20.20.2"])
         self.assertEqual(tail.err[0], self.REASON)
         self.assertEqual((tail.last()[0], tail.last()[-1]), (self.REASON, "Node.js v20.20.2"))
         facts = ExitFacts("shop", "/srv", code=1, err=tail.err)
-        self.assertEqual(explain(facts).kind, "refused")
+        self.assertEqual(explain_exit(facts).kind, "refused")
 
     def test_logged_exception_is_not_blamed_for_a_much_later_exit(self) -> None:
-        tail = Tail()
+        tail = OutputTail()
         tail.add("err", [self.REASON, "    at a (/srv/a.js:1:2)"])
         tail.add("err", ["going on"])
         tail.add("err", [f"  {number}" for number in range(100)])
@@ -162,25 +164,25 @@ class OomTests(CrashEvidenceTestCase):
         (self.directory / "system").mkdir()
         self.write("system/ood/memory.events", "oom 3\noom_kill 1\n")
         self.use(vmstat, own)
-        kills = OomKills()
+        kills = KernelOomCounter()
         vmstat.write_text("oom_kill 9\n")
-        self.assertFalse(kills.rose())
+        self.assertFalse(kills.has_risen())
         self.write("system/ood/memory.events", "oom 3\noom_kill 2\n")
-        self.assertTrue(kills.rose())
+        self.assertTrue(kills.has_risen())
         kills.poll()
-        self.assertTrue(kills.rose())  # the death may not have been noticed yet
+        self.assertTrue(kills.has_risen())  # the death may not have been noticed yet
         kills.poll()
-        self.assertFalse(kills.rose())
+        self.assertFalse(kills.has_risen())
 
     def test_machine_wide_count_is_used_without_cgroup_v2(self) -> None:
         own = self.write("own", "3:memory:/x\n")
         vmstat = self.write("vmstat", "pgfault 1\noom_kill 5\npgpgin 3\n")
         self.use(vmstat, own)
-        kills = OomKills()
+        kills = KernelOomCounter()
         vmstat.write_text("oom_kill 6\n")
-        self.assertTrue(kills.rose())
+        self.assertTrue(kills.has_risen())
         vmstat.unlink()
-        self.assertFalse(OomKills().rose())
+        self.assertFalse(KernelOomCounter().has_risen())
 
 
 class CrashHistoryTests(CrashEvidenceTestCase):
@@ -189,14 +191,14 @@ class CrashHistoryTests(CrashEvidenceTestCase):
     def kept(self) -> CrashHistory:
         return CrashHistory("shop", self.directory / "deaths" / "shop.json")
 
-    def death(self, number: int = 0) -> Death:
+    def death(self, number: int = 0) -> WorkerDeath:
         now = datetime(2026, 1, 2, 3, 4, number, tzinfo=timezone.utc)
-        return Death(now, number, 1, "exited with status 1", 2.5, code=1)
+        return WorkerDeath(now, number, 1, "exited with status 1", 2.5, code=1)
 
     def test_cause_does_not_depend_on_words_in_the_reason(self) -> None:
         reason = "is not healthy: GET /start got no connection for 3 s"
-        death = Death(datetime.now(timezone.utc), 0, 1, reason, 3, ending=Ending.TERMINATED)
-        self.assertEqual(cause_of("shop", death).kind, "ood")
+        death = WorkerDeath(datetime.now(timezone.utc), 0, 1, reason, 3, ending=Ending.TERMINATED)
+        self.assertEqual(explain_death("shop", death).kind, "ood")
 
     def test_most_recent_deaths_survive_a_restart(self) -> None:
         """The most recent deaths survive a restart and are listed newest first."""

@@ -20,7 +20,7 @@ from ood.edgesupervisor import helper
 from ood.edgesupervisor.helper import start_helper
 from ood.errors import StartupError
 from ood.model.document import App
-from ood.procmon.core.join import Stats
+from ood.procmon.core.join import ProcessStats
 from ood.procmon.fdstore import process
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.upgrade import UNKNOWN, SavedEndpoint, SavedWorker
@@ -40,7 +40,7 @@ while True:
 
 def saved(pid: int, output: int, channel: int) -> SavedWorker:
     """Return a saved worker with one output and one joined process."""
-    endpoint = SavedEndpoint(channel, pid, b"", UNKNOWN, (), Stats())
+    endpoint = SavedEndpoint(channel, pid, b"", UNKNOWN, (), ProcessStats())
     return SavedWorker(
         name="site",
         app=App(stop_signal="SIGUSR2"),
@@ -86,14 +86,14 @@ class FdStoreTests(SynchronousTestCase):
         store = started()
         store.keep(worker)
         store.keep_joining("/run/site.0", (writer, writer))
-        store.lead(self.run_directory)
+        store.become_current(self.run_directory)
         os.close(reader)
         ours.close()
         for text in (b"first\n", b"second\n"):
             lose(store)
             os.write(writer, text)
             store, before = started(), store
-            left = store.left_by_killed(self.run_directory)
+            left = store.recover_after_crash(self.run_directory)
             self.assertEqual([*left.joining], ["/run/site.0"])
             (worker,) = left.workers
             written = b""
@@ -106,7 +106,7 @@ class FdStoreTests(SynchronousTestCase):
             self.assertEqual(theirs.recv(10), b"hello")
             store.keep(worker)
             store.keep_joining("/run/site.0", left.joining["/run/site.0"])
-            store.lead(self.run_directory)
+            store.become_current(self.run_directory)
             os.waitpid(before.pid, 0)  # the old store is done
             for descriptor in (*worker.descriptors(), *worker.unread.values()):
                 os.close(descriptor)
@@ -121,19 +121,19 @@ class FdStoreTests(SynchronousTestCase):
         reader, writer = os.pipe()
         store = started()
         store.keep(saved(os.getpid(), reader, writer))
-        store.lead(self.run_directory)
+        store.become_current(self.run_directory)
         lose(store)
         found = []
         for text in (b"first\n", b"second\n"):
             os.write(writer, text)
             following = started()
-            (worker,) = following.left_by_killed(self.run_directory).workers
+            (worker,) = following.recover_after_crash(self.run_directory).workers
             with open(worker.unread[OUTPUT], "rb") as unread:
                 found.append(unread.read())
             for descriptor in worker.descriptors():
                 os.close(descriptor)
             if len(found) == 2:
-                following.lead(self.run_directory)
+                following.become_current(self.run_directory)
             lose(following)
             os.waitpid(following.pid, 0)
             del following
@@ -147,11 +147,11 @@ class FdStoreTests(SynchronousTestCase):
         reader, writer = os.pipe()
         self.addCleanup(os.close, reader)
         self.addCleanup(os.close, writer)
-        self.patch(helper, "run", lambda *_: None)
+        self.patch(helper, "run_proxy_process", lambda *_: None)
         for answered in (False, True):
             launch, store = start_helper()
             store.keep(saved(os.getpid(), reader, writer))
-            store.lead(self.run_directory)
+            store.become_current(self.run_directory)
 
             def die(sock: socket.socket, _size: int, answered: bool = answered) -> bytes:
                 if answered:
@@ -165,8 +165,8 @@ class FdStoreTests(SynchronousTestCase):
                 launch(theirs, Begin(1, b"", (0, 0), 100))
             lose(store)
             following = started()
-            left = following.left_by_killed(self.run_directory)
-            following.lead(self.run_directory)
+            left = following.recover_after_crash(self.run_directory)
+            following.become_current(self.run_directory)
             following.end()
             os.waitpid(store.pid, 0)
             (worker,) = left.workers
@@ -178,7 +178,7 @@ class FdStoreTests(SynchronousTestCase):
         with socket.create_server(("127.0.0.1", 0)) as sock:
             store.keep_listening([sock.fileno()])
             port = sock.getsockname()[1]
-        store.lead(self.run_directory)
+        store.become_current(self.run_directory)
         lose(store)
         os.waitpid(store.pid, 0)
         with socket.create_server(("127.0.0.1", port)):
@@ -201,7 +201,7 @@ class FdStoreTests(SynchronousTestCase):
             ours, theirs = socket.socketpair()
             store = started()
             store.keep(saved(program.pid, program.stdout.fileno(), ours.fileno()))
-            store.lead(self.run_directory)
+            store.become_current(self.run_directory)
             ours.close()
             lose(store)
             self.assertEqual(program.wait(PATIENCE_SECONDS), 3)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.data.appdata.records import KeptPaths
+from ood.data.appdata.records import WrittenPathsFile
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ReleaseError
 from ood.model.deployment.release import Release
@@ -32,7 +32,7 @@ class RecordTests(SynchronousTestCase):
         self.directory.mkdir()
 
     def test_paths_recorded_earlier_stay(self) -> None:
-        kept = KeptPaths(self.directory / "beside.json")
+        kept = WrittenPathsFile(self.directory / "beside.json")
         kept.with_new(["var/pads.db"])
         with self.assertRaises(OSError), full_disk():
             kept.with_new(["uploads"])
@@ -41,7 +41,7 @@ class RecordTests(SynchronousTestCase):
     def test_failed_record_of_a_release_leaves_nothing_behind(self) -> None:
         """Nothing is left, and the next attempt to copy a release can record it."""
         files = ReleaseFiles(self.directory)
-        files.make_passages("shop")
+        files.make_parents("shop")
         record = Release(name="20260102-030405-0001", time="", source="/site")
         with self.assertRaises(ReleaseError), full_disk():
             files.write("shop", record)

@@ -8,23 +8,23 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.errors import StartupError
-from ood.procmon.monitor import GUARD_ENTRY, install_guard
+from ood.procmon.monitor import PRELOAD_ENTRY, install_preload
 
 
 class Installing(SynchronousTestCase):
-    """:func:`install_guard`."""
+    """:func:`install_preload`."""
 
     def setUp(self):
         self.run_directory = Path(self.mktemp()).absolute()
         self.run_directory.mkdir()
 
     def install(self):
-        return Path(install_guard(self.run_directory))
+        return Path(install_preload(self.run_directory))
 
     def test_everybody_can_read_them(self):
         """The entry point is readable by other users."""
         entry = self.install()
-        self.assertEqual(entry.name, GUARD_ENTRY)
+        self.assertEqual(entry.name, PRELOAD_ENTRY)
         self.assertEqual(stat.S_IMODE(entry.stat().st_mode), 0o644)
         self.assertEqual(stat.S_IMODE(entry.parent.stat().st_mode), 0o755)
 
@@ -53,7 +53,7 @@ class Installing(SynchronousTestCase):
         """Older versions' files are kept while workers may still load them."""
         old = self.run_directory / "guard-0123456789ab"
         old.mkdir()
-        install_guard(self.run_directory, in_use=True)
+        install_preload(self.run_directory, in_use=True)
         self.assertTrue(old.exists())
         self.install()
         self.assertFalse(old.exists())

@@ -12,8 +12,8 @@ from ood.system import machine
 from ood.system.machine import (
     ONE_MORE,
     WORKER_BYTES_MIN,
+    FreeResources,
     Headroom,
-    Machine,
     cores,
     free_bytes,
     headroom,
@@ -29,13 +29,13 @@ class HeadroomTests(SynchronousTestCase):
     def test_starts_are_limited_by_cores_and_free_memory(self) -> None:
         """One start is allowed per core, and extra workers may fill half the free memory."""
         for free, worker, extra in ((2000, 100, 10), (2000, 0, 15), (150, 100, 1), (0, 500, 1)):
-            room = headroom(Machine(4, free * MIB), worker * MIB)
+            room = headroom(FreeResources(4, free * MIB), worker * MIB)
             self.assertEqual(room, Headroom(starting=4, extra=extra))
 
     @given(st.integers(0, 64), st.integers(0, 1 << 40), st.integers(0, 1 << 36))
     def test_one_extra_worker_is_always_allowed(self, count: int, free: int, worker: int) -> None:
         """One extra worker is always allowed; more only if they fit in free memory."""
-        room = headroom(Machine(count, free), worker)
+        room = headroom(FreeResources(count, free), worker)
         self.assertGreaterEqual(min(room.starting, room.extra), 1)
         if room.extra > ONE_MORE.extra:
             self.assertLessEqual(room.extra * max(worker, WORKER_BYTES_MIN), free)
@@ -57,7 +57,7 @@ class MachineTests(TemporaryTestCase):
         (self.ood / "memory.max").write_text("max\n")
         (self.ood / "cpu.max").write_text("max 100000\n")
         self.assertEqual(cores(), len(os.sched_getaffinity(0)))
-        self.assertGreater(machine.machine().free_bytes, 0)
+        self.assertGreater(machine.free_resources().free_bytes, 0)
 
     def test_the_tightest_counts(self) -> None:
         """Parent groups' limits apply too, and the file cache counts as free."""
@@ -77,4 +77,4 @@ class MachineTests(TemporaryTestCase):
     def test_no_limits_apply_without_cgroup_v2(self) -> None:
         self.patch(machine, "OWN_CGROUP", self.directory / "none")
         self.assertEqual(cores(), len(os.sched_getaffinity(0)))
-        self.assertGreater(machine.machine().free_bytes, 0)
+        self.assertGreater(machine.free_resources().free_bytes, 0)

@@ -17,7 +17,7 @@ from ood.errors import WorkerError
 from ood.model.document import App, Document
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.jobs.app import WATCHED_SECONDS, JobApp
-from ood.procmon.jobs.timetable import JobRecord, Timetable, due, next_time
+from ood.procmon.jobs.timetable import JobRecord, Timetable, is_due_between, next_time
 from tests.procmon.machine import MachineTestCase, Node
 
 EVENING = datetime(2026, 3, 1, 22, 0, tzinfo=timezone.utc)
@@ -60,7 +60,7 @@ class TimeTests(SynchronousTestCase):
         """Polling, as for cronRestart, finds a time of day once."""
         zone = ZoneInfo("Europe/Vienna")
         polls = [(AUTUMN + timedelta(minutes=minute)).astimezone(zone) for minute in range(140)]
-        self.assertEqual(sum(due("30 2 * * *", *pair) for pair in pairwise(polls)), 1)
+        self.assertEqual(sum(is_due_between("30 2 * * *", *pair) for pair in pairwise(polls)), 1)
 
 
 class JobTests(MachineTestCase):

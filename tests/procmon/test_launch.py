@@ -15,14 +15,14 @@ from msgspec import structs
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.cgroups import WorkerGroup
+from ood.common.cgroups import WorkerCgroup
 from ood.errors import WorkerError
 from ood.model.document import App
-from ood.net.connect import accepts
+from ood.net.connect import is_listening
 from ood.procmon.endpoints.extras import ExtraPorts
 from ood.procmon.endpoints.port import free_port
 from ood.procmon.workers import launcher
-from ood.procmon.workers.launcher import mode
+from ood.procmon.workers.launcher import connection_mode
 from ood.system import accounts, command, processes
 from ood.system.command import NodeRuntime
 from ood.system.environment import QUIET_INSPECTOR
@@ -49,7 +49,7 @@ class ModeTests(SynchronousTestCase):
             ({"env": {"NODE_OPTIONS": "--permission"}}, False, "cluster"),
         ):
             changed = App(**{"cwd": app.cwd, "port": 1, **changes})  # type: ignore[arg-type]
-            self.assertEqual(mode(changed, guard_unsupported), expected, changes)
+            self.assertEqual(connection_mode(changed, guard_unsupported), expected, changes)
 
 
 class EnvironmentTests(ContainerTestCase):
@@ -63,7 +63,7 @@ class EnvironmentTests(ContainerTestCase):
     def test_little_is_inherited(self) -> None:
         """Only the listed variables pass from the service to a worker."""
         self.context.inherited = {"PATH": "/bin", "SECRET": "1", "LC_ALL": "C", "https_proxy": "p"}
-        env, account = self.environment(), accounts.find(None, None)
+        env, account = self.environment(), accounts.find_account(None, None)
         self.assertNotIn("SECRET", env)
         self.assertEqual((env["LC_ALL"], env["https_proxy"], env["PATH"]), ("C", "p", "/bin"))
         self.assertEqual(env["HOME"], account.home)
@@ -81,7 +81,7 @@ class EnvironmentTests(ContainerTestCase):
 
     def test_guard_comes_after_the_options_of_the_app(self) -> None:
         """The guard comes after the app's own options, in quotes that Node understands."""
-        self.context.guard = '/o d/"g".cjs'
+        self.context.preload_path = '/o d/"g".cjs'
         env = self.environment(handoff="guard", env={"NODE_OPTIONS": "--enable-source-maps"})
         self.assertEqual(
             shlex.split(env["NODE_OPTIONS"]),
@@ -117,8 +117,8 @@ class ControlGroupTests(ContainerTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.group = WorkerGroup(self.home / "group")
-        self.patch(launcher, "worker_group", lambda _app, _token: self.group)
+        self.group = WorkerCgroup(self.home / "group")
+        self.patch(launcher, "worker_cgroup", lambda _app, _token: self.group)
 
     def test_worker_is_moved(self) -> None:
         self.converge()
@@ -147,7 +147,8 @@ class PermissionTests(TemporaryTestCase):
         app = App(cwd=str(self.directory), port=1, interpreter="npm")
         for script, expected in ((None, "port"), ("start", "port"), ("other", "guard")):
             self.assertEqual(
-                mode(structs.replace(app, script=script), guard_unsupported=False), expected
+                connection_mode(structs.replace(app, script=script), preload_unsupported=False),
+                expected,
             )
 
 
@@ -159,7 +160,9 @@ class PreflightTests(TemporaryTestCase):
 
     def error(self, **changes: Any) -> str:
         runtime = NodeRuntime("/bin/true", "/usr/bin:/bin")
-        raised = self.assertRaises(WorkerError, command.command, self.app(**changes), runtime)
+        raised = self.assertRaises(
+            WorkerError, command.resolve_command, self.app(**changes), runtime
+        )
         return str(raised)
 
     def test_error_names_the_setting_whose_value_is_missing(self) -> None:
@@ -193,17 +196,21 @@ class PreflightTests(TemporaryTestCase):
         group = inner.stat().st_gid
         for groups, wall in ((frozenset({group}), None), (frozenset({99_999}), inner)):
             account = accounts.SystemUser("x", "/", 99_999, 99_999, groups, other=True)
-            self.assertEqual(accounts.obstacle(account, inner, os.X_OK), wall)
+            self.assertEqual(accounts.blocking_path(account, inner, os.X_OK), wall)
 
     def test_node_out_of_reach(self) -> None:
         """A Node binary in a directory that the user can't enter is refused with a hint."""
         closed = self.directory / "home"
         closed.mkdir(mode=0o700)
         node = closed / "node"
-        self.assertEqual(command.runnable(self.stranger(), "/bin/true", "node"), "/bin/true")
+        self.assertEqual(
+            command.require_runnable(self.stranger(), "/bin/true", "node"), "/bin/true"
+        )
         node.write_text("")
         node.chmod(0o755)
-        error = self.assertRaises(WorkerError, command.runnable, self.stranger(), str(node), "node")
+        error = self.assertRaises(
+            WorkerError, command.require_runnable, self.stranger(), str(node), "node"
+        )
         self.assertIn("node: user x can't enter /", str(error))
         self.assertIn("install node where every user can run it", str(error))
 
@@ -215,7 +222,7 @@ class PreflightTests(TemporaryTestCase):
         (self.directory / "b.js").write_text("")
         (self.directory / "a.js").symlink_to("b.js")
         app = self.app(node_args=("--inspect",), args=("x",))
-        argv = command.command(app, NodeRuntime("/bin/true")).argv
+        argv = command.resolve_command(app, NodeRuntime("/bin/true")).argv
         script = str((self.directory / "b.js").resolve())
         self.assertEqual(argv, ("/bin/true", "--inspect", script, "x"))
 
@@ -227,11 +234,11 @@ class PortTests(SynchronousTestCase):
         """A free port is below the ephemeral range and has no listener."""
         port = free_port(frozenset(), random.Random(1))
         self.assertTrue(20_000 <= port < 32_768)
-        self.assertFalse(accepts(port))
+        self.assertFalse(is_listening(port))
         with socket.socket() as sock:
             sock.bind(("127.0.0.1", port))
             sock.listen()
-            self.assertTrue(accepts(port))
+            self.assertTrue(is_listening(port))
 
     def test_occupied_extra_port_is_reported_once_and_others_are_served(self) -> None:
         """An extra port that is in use is reported once, and the other ports are still served."""
@@ -260,9 +267,9 @@ class ProcessTests(SynchronousTestCase):
         assert me is not None
         self.assertEqual(me.parent, os.getppid())
         self.assertGreater(me.memory_bytes, 1 << 20)
-        self.assertTrue(processes.belongs(me.pid, me.parent))
-        self.assertFalse(processes.belongs(me.parent, me.pid))
-        self.assertFalse(processes.belongs(1 << 23, me.pid))
+        self.assertTrue(processes.belongs_to_tree(me.pid, me.parent))
+        self.assertFalse(processes.belongs_to_tree(me.parent, me.pid))
+        self.assertFalse(processes.belongs_to_tree(1 << 23, me.pid))
 
     def test_family_is_the_session_and_its_descendants(self) -> None:
         """A family is the session's processes plus their descendants in any session."""

@@ -10,8 +10,8 @@ from pathlib import Path
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.cgroups import WorkerGroup
-from ood.system.memoryguard import CHECK_SECONDS_MAX, CHECK_SECONDS_MIN, Consumer, MemoryGuard
+from ood.common.cgroups import WorkerCgroup
+from ood.system.memoryguard import CHECK_SECONDS_MAX, CHECK_SECONDS_MIN, MemoryConsumer, OomKiller
 from ood.system.processtree import ProcessTree
 
 MIB = 1 << 20
@@ -19,26 +19,26 @@ TOTAL, RESERVE = 160 * MIB, 10 * MIB
 HOLD = "import sys; kept = b'x' * (int(sys.argv[1]) << 20); print(flush=True); input()"
 
 
-class GuardTests(SynchronousTestCase):
+class KillerTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock, self.available = Clock(), RESERVE - 1
-        self.guard = MemoryGuard(self.clock, lambda: self.available, lambda: TOTAL)
-        self.guard.start()
-        self.children: dict[Consumer, subprocess.Popen[bytes]] = {}
+        self.killer = OomKiller(self.clock, lambda: self.available, lambda: TOTAL)
+        self.killer.start()
+        self.children: dict[MemoryConsumer, subprocess.Popen[bytes]] = {}
 
-    def start(self, app: str, megabytes: int, *, is_build: bool = False) -> Consumer:
+    def start(self, app: str, megabytes: int, *, is_build: bool = False) -> MemoryConsumer:
         argv = [sys.executable, "-Sc", HOLD, str(megabytes)]
         child = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self.addCleanup(child.communicate)
         self.addCleanup(child.kill)
         assert child.stdout is not None
         child.stdout.readline()
-        consumer = Consumer(app, ProcessTree(self.clock, child.pid), is_build=is_build)
-        self.guard.consumers.add(consumer)
+        consumer = MemoryConsumer(app, ProcessTree(self.clock, child.pid), is_build=is_build)
+        self.killer.consumers.add(consumer)
         self.children[consumer] = child
         return consumer
 
-    def killed(self, seconds: float = CHECK_SECONDS_MAX) -> list[Consumer]:
+    def killed(self, seconds: float = CHECK_SECONDS_MAX) -> list[MemoryConsumer]:
         self.clock.advance(seconds)
         return [consumer for consumer in self.children if consumer.killed]
 
@@ -69,12 +69,12 @@ class GuardTests(SynchronousTestCase):
 
     def test_reserve_can_be_turned_off(self) -> None:
         self.start("shop", 20)
-        self.guard.setting = self.available = 0
+        self.killer.setting = self.available = 0
         self.assertEqual(self.killed(), [])
 
     def test_reserve_is_at_most_half_of_the_memory(self) -> None:
         worker = self.start("shop", 20)
-        self.guard.setting, self.available = 4 * TOTAL, TOTAL // 2
+        self.killer.setting, self.available = 4 * TOTAL, TOTAL // 2
         self.assertEqual(self.killed(), [])
         self.available -= 1
         self.assertEqual(self.killed(), [worker])
@@ -82,7 +82,7 @@ class GuardTests(SynchronousTestCase):
     def test_limit_counts_swap_but_no_cache(self) -> None:
         worker, group, self.available = self.start("shop", 0), Path(self.mktemp()), TOTAL
         group.mkdir()
-        worker.limit_bytes, worker.tree.group = 100 * MIB, WorkerGroup(group)
+        worker.limit_bytes, worker.tree.group = 100 * MIB, WorkerCgroup(group)
         (group / "memory.stat").write_text(f"anon {60 * MIB}\nfile {40 * MIB}\nswapcached {MIB}\n")
         (group / "memory.swap.current").write_text(str(41 * MIB))
         self.assertEqual(self.killed(), [])

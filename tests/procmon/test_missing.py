@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.procmon.core.causes import explain_page
-from ood.procmon.core.missing import is_still_missing
+from ood.procmon.core.causes import explain_error_page
+from ood.procmon.core.missing import schema_still_lacks
 
 COLUMNS = [("users", "id"), ("teams", "name")]
 
@@ -16,10 +16,10 @@ class MissingTests(SynchronousTestCase):
             ['select "name" from "public"."users" - column "name" does not exist'],
             ["Unknown column 'name' in 'field list'", "sql: 'SELECT `name` FROM `users`'"],
         ):
-            cause = explain_page("shop", log)
-            self.assertIs(is_still_missing(COLUMNS, cause, log), True, log)
-            self.assertIs(is_still_missing([*COLUMNS, ("users", "name")], cause, log), False, log)
+            cause = explain_error_page("shop", log)
+            self.assertIs(schema_still_lacks(COLUMNS, cause, log), True, log)
+            self.assertIs(schema_still_lacks([*COLUMNS, ("users", "name")], cause, log), False, log)
 
     def test_error_without_its_table_proves_nothing_if_another_has_the_column(self):
         log = ['column "name" does not exist']
-        self.assertIsNone(is_still_missing(COLUMNS, explain_page("shop", log), log))
+        self.assertIsNone(schema_still_lacks(COLUMNS, explain_error_page("shop", log), log))

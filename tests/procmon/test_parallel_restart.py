@@ -11,7 +11,7 @@ from ood.errors import WorkerError
 from ood.procmon.rolling.restart import DRAIN_RESERVE_SECONDS
 from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
 from ood.system.machine import WORKER_BYTES_MIN
-from ood.system.machine import Machine as Room
+from ood.system.machine import FreeResources as Room
 from tests.procmon.machine import Node
 from tests.procmon.test_rolling import RollTestCase
 
@@ -27,7 +27,9 @@ class TogetherTestCase(RollTestCase):
 
     def roll(self, **changes: Any) -> Deferred[None]:
         """Begin a restart and get the first new worker through its probation."""
-        done = self.node_app.roll(msgspec.structs.replace(self.app, **(changes or {"env": NEW})))
+        done = self.node_app.rolling_restart(
+            msgspec.structs.replace(self.app, **(changes or {"env": NEW}))
+        )
         self.answer(self.machine.nodes[-1])
         self.clock.advance(FIRST_PROBATION_SECONDS)
         return done
@@ -68,7 +70,7 @@ class TogetherTests(TogetherTestCase):
 
     def test_a_start_for_each_processor(self) -> None:
         """No other worker starts during the first one's probation; then one per core at a time."""
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.answer(self.machine.nodes[-1])
         self.clock.advance(FIRST_PROBATION_SECONDS - 0.1)
         self.assertEqual(len(self.fresh()), 1)
@@ -120,7 +122,7 @@ class TogetherTests(TogetherTestCase):
         self.finish()
         self.successResultOf(done)
         count = len(self.machine.nodes)
-        back = self.node_app.roll(self.app)
+        back = self.node_app.rolling_restart(self.app)
         self.assertEqual(len(self.machine.nodes), count + 2)
         for _ in range(MANY):
             self.answer(*[one for one in self.machine.nodes[count:] if not one.seq])
@@ -209,7 +211,7 @@ class FailureTests(TogetherTestCase):
         self.converge(spare=1)
         self.answer(self.machine.nodes[-1])
         spare = self.container.spare.worker
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         first = self.machine.nodes[-1]
         self.answer(first)
         self.clock.advance(FIRST_PROBATION_SECONDS)
@@ -221,7 +223,7 @@ class FailureTests(TogetherTestCase):
 
     def test_workers_that_cannot_overlap_are_never_stopped_together(self) -> None:
         self.converge(overlap=False)
-        done = self.node_app.roll(msgspec.structs.replace(self.app, env=NEW))
+        done = self.node_app.rolling_restart(msgspec.structs.replace(self.app, env=NEW))
         for number in range(MANY):
             self.assertEqual(self.states().count("online"), MANY - 1)
             self.old[number].exit()

@@ -15,18 +15,18 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import WorkerError
 from ood.interfaces import Backend, ReservedRequests
-from ood.model.document import App, Document, Settings, urls
+from ood.model.document import App, Document, Settings, app_urls
 from ood.model.http.rules import Maintenance, Redirect
 from ood.net import messagecost
 from ood.net.fdchannel import FdChannel
 from ood.net.handoff import REST_SECONDS
-from ood.net.returned import returned_socket, untouched
-from ood.procmon.core.join import Hello, Hosts
+from ood.net.returned import is_unread, verify_returned_socket
+from ood.procmon.core.join import Hello, RoutingConfig
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.endpoints.joined import JoinedEndpoint
-from ood.procmon.endpoints.joinlistener import REFUSAL_SECONDS, JoinListener, directory_name
+from ood.procmon.endpoints.joinlistener import REFUSAL_SECONDS, JoinListener, socket_directory_name
 from ood.system import accounts
-from ood.traffic.traffic import AppTraffic
+from ood.traffic.traffic import AppRequestStats
 from tests.procmon.machine import Machine
 
 
@@ -64,7 +64,7 @@ class JoinListenerTests(TemporaryTestCase):
         self.remarks.append(text)
 
     def join_listener(self, directory: Path | None = None, uid: int | None = None) -> JoinListener:
-        account = accounts.find(None, None)
+        account = accounts.find_account(None, None)
         if uid is not None:
             account = accounts.SystemUser("x", "/", uid, 0, frozenset(), other=False)
         machine: Any = self.machine
@@ -160,7 +160,7 @@ class JoinListenerTests(TemporaryTestCase):
         self.assertIn("at most 107 bytes", str(error))
 
     def test_long_app_names_map_to_short_distinct_directories(self) -> None:
-        names = {directory_name("a" * 99 + end, 1) for end in "bc"}
+        names = {socket_directory_name("a" * 99 + end, 1) for end in "bc"}
         self.assertEqual(len(names), 2)
         self.assertTrue(all(len(name) < 60 for name in names))
 
@@ -186,24 +186,24 @@ class ReturnedTests(ConnectionTestCase):
         """A returned connection is accepted, and counts as untouched until it is read again."""
         self.client.sendall(b"first request")
         self.ours.recv(100)
-        self.assertFalse(untouched(self.ours))
-        returned = returned_socket(self.ours, {self.port})
+        self.assertFalse(is_unread(self.ours))
+        returned = verify_returned_socket(self.ours, {self.port})
         assert returned is not None
         self.addCleanup(returned.close)
-        self.assertTrue(untouched(returned))
+        self.assertTrue(is_unread(returned))
         self.client.sendall(b"second request")
-        self.assertTrue(untouched(returned))
+        self.assertTrue(is_unread(returned))
         returned.recv(3)
-        self.assertFalse(untouched(returned))
+        self.assertFalse(is_unread(returned))
 
     def test_fin_does_not_make_the_connection_count_as_read(self) -> None:
         self.client.sendall(b"request")
         self.client.shutdown(socket.SHUT_WR)
-        self.assertTrue(untouched(self.ours))
+        self.assertTrue(is_unread(self.ours))
 
     def test_sockets_that_are_not_client_connections_are_refused(self) -> None:
         """Connections on other ports, listeners, and Unix and UDP sockets are refused."""
-        self.assertIsNone(returned_socket(self.ours, {1}))
+        self.assertIsNone(verify_returned_socket(self.ours, {1}))
         left, right = socket.socketpair()
         listener = socket.create_server(("127.0.0.1", 0))
         with left, right, listener, socket.socket(type=socket.SOCK_DGRAM) as udp:
@@ -211,7 +211,7 @@ class ReturnedTests(ConnectionTestCase):
             udp.connect(udp.getsockname())
             ports = {listener.getsockname()[1], udp.getsockname()[1]}
             for sock in (left, listener, udp):
-                self.assertIsNone(returned_socket(sock, ports))
+                self.assertIsNone(verify_returned_socket(sock, ports))
 
 
 class CongestedSocket(socket.socket):
@@ -265,7 +265,13 @@ class AcknowledgementTests(ConnectionTestCase):
         owner: Any = self
         worker = Backend(app="app", instance=0)
         self.endpoint = JoinedEndpoint(
-            worker, owner, 1, channel=self.channel, pid=1, clock=self.clock, traffic=AppTraffic("a")
+            worker,
+            owner,
+            1,
+            channel=self.channel,
+            pid=1,
+            clock=self.clock,
+            traffic=AppRequestStats("a"),
         )
         self.addCleanup(self.endpoint.close)
         self.say(b'{"ood":"listening","id":0,"port":1}\n')
@@ -366,7 +372,7 @@ class HostsTests(SynchronousTestCase):
         return Document(apps=apps)
 
     @staticmethod
-    def hosts_of(name: str, document: Document) -> Hosts:
+    def hosts_of(name: str, document: Document) -> RoutingConfig:
         return HostsByApp(document).of(name)
 
     def test_only_app_is_the_default(self) -> None:
@@ -420,7 +426,7 @@ class AddressTests(SynchronousTestCase):
     def addresses(self, tls: str = "terminate", **ports: int) -> tuple[str, ...]:
         app = App(cwd="/", port=3001, domains=("a.org", "*.a.org"), tls=tls)
         document = Document(settings=Settings(**ports), apps={"shop": app})
-        return urls("shop", document, False)
+        return app_urls("shop", document, False)
 
     def test_urls_are_each_name_and_the_own_port(self) -> None:
         """The URLs are each name over HTTP, plus the app's own port."""
@@ -433,7 +439,7 @@ class AddressTests(SynchronousTestCase):
     def test_name_that_only_redirects_is_not_listed(self) -> None:
         redirects = {"www.a.org": Redirect(to="a.org")}
         app = App(cwd="/", port=3001, domains=("a.org",), redirects=redirects)
-        found = urls("shop", Document(apps={"shop": app}), False)
+        found = app_urls("shop", Document(apps={"shop": app}), False)
         self.assertFalse([url for url in found if "www." in url], found)
 
     def test_app_with_tls_passthrough_has_only_https_urls(self) -> None:

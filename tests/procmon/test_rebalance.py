@@ -20,15 +20,15 @@ from ood.procmon.core.rebalance import (
     UNEVEN,
     UNEVEN_SAMPLES,
     WARMUP_SAMPLES,
-    Load,
-    Move,
-    Rebalance,
-    moves,
+    ConnectionMove,
+    ProcessLoad,
+    RebalancePolicy,
+    plan_moves,
 )
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.procmon.rebalancer import Rebalancer
-from ood.traffic.traffic import AppTraffic
+from ood.traffic.traffic import AppRequestStats
 from tests.procmon.machine import Machine
 
 FIRST_MOVE_SAMPLES = WARMUP_SAMPLES + UNEVEN_SAMPLES
@@ -37,7 +37,7 @@ Clients = list[float]
 """The request rate of each of a process's clients, per second."""
 
 rates = st.floats(0, 10_000)
-process = st.builds(Load, rates, st.integers(0, 100), st.floats(0, 1))
+process = st.builds(ProcessLoad, rates, st.integers(0, 100), st.floats(0, 1))
 
 
 def given_back(clients: Clients, share: float) -> Clients:
@@ -65,7 +65,7 @@ class Simulation:
 
     def __init__(self, processes: list[Clients]) -> None:
         self.processes = processes
-        self.rebalance = Rebalance()
+        self.rebalance = RebalancePolicy()
         self.looks = 0
         self.asked: list[int] = []
         self.moved: list[int] = []
@@ -73,7 +73,7 @@ class Simulation:
     def run(self, looks: int) -> None:
         for _ in range(looks):
             self.looks += 1
-            for move in self.rebalance.observe([Load(sum(one)) for one in self.processes]):
+            for move in self.rebalance.observe([ProcessLoad(sum(one)) for one in self.processes]):
                 gone = given_back(self.processes[move.source], move.share)
                 self.processes[move.target] += gone
                 self.asked.append(self.looks)
@@ -90,25 +90,29 @@ class MovesTests(SynchronousTestCase):
 
     def test_busiest_process_gives_half_the_difference_to_the_least_busy(self) -> None:
         """The busiest process gives half the difference to the least busy, and so on in pairs."""
-        loads = [Load(1000), Load(0), Load(600), Load(200)]
-        self.assertEqual([Move(0, 1, 0.5), Move(2, 3, 1 / 3)], moves(loads))
+        loads = [ProcessLoad(1000), ProcessLoad(0), ProcessLoad(600), ProcessLoad(200)]
+        self.assertEqual(
+            [ConnectionMove(0, 1, 0.5), ConnectionMove(2, 3, 1 / 3)], plan_moves(loads)
+        )
 
     def test_nothing_to_do(self) -> None:
         """Small differences and low request rates are treated as noise."""
         for requests in ([], [0, 0], [1000], [1000, 1200], [12, 2], [100, 60]):
-            self.assertEqual([], moves([Load(one) for one in requests]), requests)
+            self.assertEqual([], plan_moves([ProcessLoad(one) for one in requests]), requests)
 
     def test_slow_process_is_skipped_as_a_target(self) -> None:
         """A process that serves less because it is slow is skipped as a target."""
-        source = Load(1000, in_flight=20, busy=0.6)
-        for slow in (Load(100, in_flight=20), Load(100, busy=0.6)):
-            self.assertEqual([], moves([source, slow]))
-            self.assertEqual([(0, 2)], [one[:2] for one in moves([source, slow, Load(400)])])
+        source = ProcessLoad(1000, in_flight=20, busy=0.6)
+        for slow in (ProcessLoad(100, in_flight=20), ProcessLoad(100, busy=0.6)):
+            self.assertEqual([], plan_moves([source, slow]))
+            self.assertEqual(
+                [(0, 2)], [one[:2] for one in plan_moves([source, slow, ProcessLoad(400)])]
+            )
 
     @given(st.lists(process, max_size=20))
-    def test_no_more_than_needed(self, loads: list[Load]) -> None:
+    def test_no_more_than_needed(self, loads: list[ProcessLoad]) -> None:
         """A move exactly levels its pair, and no more than the load above the average moves."""
-        found = moves(loads)
+        found = plan_moves(loads)
         concerned = [one for move in found for one in move[:2]]
         self.assertEqual(len(set(concerned)), len(concerned))
         moved = 0.0
@@ -188,7 +192,7 @@ class Process:
             channel=self._channel,
             pid=1,
             clock=clock,
-            traffic=AppTraffic("app"),
+            traffic=AppRequestStats("app"),
         )
         self.say({"ood": "listening", "id": 0, "port": 1})
         pool.add(self.endpoint)

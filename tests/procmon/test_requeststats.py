@@ -18,56 +18,56 @@ from ood.procmon.core import join
 from ood.procmon.endpoints import requeststats
 from ood.procmon.endpoints.requeststats import ProcessRequestStats
 from ood.traffic.access import AccessLogs
-from ood.traffic.traffic import HANDED, AppTraffic, recent_stats
+from ood.traffic.traffic import HANDOFF, AppRequestStats, recent_stats
 
 LINE = [1e12, "1.2.3.4", "GET", "/a\nb", "1.1", 200, 5, 1.5, "r", "u", "h", "7"]
 
 
-def meter(ok: int, failed: int, **more: int) -> join.Meter:
+def meter(ok: int, failed: int, **more: int) -> join.RouteStats:
     buckets = [ok, *[0] * 13, failed]
-    return join.Meter(status=[0, ok, 0, 0, failed], buckets=buckets, **more)
+    return join.RouteStats(status=[0, ok, 0, 0, failed], buckets=buckets, **more)
 
 
 class ToldTests(SynchronousTestCase):
     """One process of one app."""
 
     def setUp(self) -> None:
-        self.traffic = AppTraffic("a")
+        self.traffic = AppRequestStats("a")
         self.stats = ProcessRequestStats(Backend(app="a", instance=3), self.traffic)
 
     def test_only_increases_are_added(self) -> None:
         """Only increases are added: handed-off requests to the app, all requests to the process."""
-        self.stats.count(join.Stats(handed=meter(2, 1), piped=meter(5, 0)), 1.0)
-        self.stats.count(join.Stats(handed=meter(4, 1, bytes=70), piped=meter(5, 0)), 2.0)
-        handed = self.traffic.tally(HANDED)
+        self.stats.count(join.ProcessStats(handed=meter(2, 1), piped=meter(5, 0)), 1.0)
+        self.stats.count(join.ProcessStats(handed=meter(4, 1, bytes=70), piped=meter(5, 0)), 2.0)
+        handed = self.traffic.tally(HANDOFF)
         self.assertEqual((handed.classes, handed.size), ([0, 0, 4, 0, 0, 1], 70))
         self.assertEqual(self.stats.tally.classes, [0, 0, 9, 0, 0, 1])
         self.assertEqual(recent_stats([self.stats.tally], 2.0).errors_per_second, 0.1)
 
     def test_counter_that_decreases_subtracts_nothing(self) -> None:
-        self.stats.count(join.Stats(handed=meter(4, 1)), 1.0)
-        self.stats.count(join.Stats(handed=meter(0, 2)), 2.0)
-        self.assertEqual(self.traffic.tally(HANDED).classes, [0, 0, 4, 0, 0, 2])
+        self.stats.count(join.ProcessStats(handed=meter(4, 1)), 1.0)
+        self.stats.count(join.ProcessStats(handed=meter(0, 2)), 2.0)
+        self.assertEqual(self.traffic.tally(HANDOFF).classes, [0, 0, 4, 0, 0, 2])
 
     def test_huge_counts_cannot_overflow_a_database_integer(self) -> None:
         """Repeated huge counts can't overflow a 64-bit database integer."""
         for number in range(2000):
-            self.stats.count(join.Stats(handed=meter((1 << 53) - 1, 0)), number)
-            self.stats.count(join.Stats(), number)
-        self.assertLess(sum(self.traffic.tally(HANDED).buckets), 1 << 63)
+            self.stats.count(join.ProcessStats(handed=meter((1 << 53) - 1, 0)), number)
+            self.stats.count(join.ProcessStats(), number)
+        self.assertLess(sum(self.traffic.tally(HANDOFF).buckets), 1 << 63)
 
     def test_in_flight_requests_stop_counting_when_the_process_ends(self) -> None:
-        self.stats.count(join.Stats(handed=meter(0, 0, in_flight=3)), 1.0)
-        self.stats.count(join.Stats(handed=meter(0, 0, in_flight=2)), 2.0)
-        self.assertEqual(self.traffic.tally(HANDED).in_flight, 2)
+        self.stats.count(join.ProcessStats(handed=meter(0, 0, in_flight=3)), 1.0)
+        self.stats.count(join.ProcessStats(handed=meter(0, 0, in_flight=2)), 2.0)
+        self.assertEqual(self.traffic.tally(HANDOFF).in_flight, 2)
         self.stats.end()
         self.stats.end()
-        self.assertEqual(self.traffic.tally(HANDED).in_flight, 0)
+        self.assertEqual(self.traffic.tally(HANDOFF).in_flight, 0)
 
-    def access(self, *lines: object, lost: int = 0) -> join.Access:
+    def access(self, *lines: object, lost: int = 0) -> join.AccessLogBatch:
         text = msgspec.json.encode({"lost": lost, "lines": lines})
         message = join.decode(join.ACCESS_PREFIX + text[1:])
-        assert isinstance(message, join.Access)
+        assert isinstance(message, join.AccessLogBatch)
         return message
 
     def log(self) -> list[LogLine]:

@@ -30,7 +30,7 @@ class Scenario:
         """Apply a "limits" line."""
         said = dict(pair.split("=") for pair in text.split())
         self.rng = float(said.pop("chance", "0.5"))
-        self.now = restart.Limits(
+        self.now = restart.RestartLimits(
             min_uptime=float(said.pop("minUptime", "1")),
             max_restarts=int(said.pop("maxRestarts", "16")),
             first_delay=float(said.pop("firstDelay", "0.1")),
@@ -41,9 +41,9 @@ class Scenario:
 
     def dies(self, uptime: float, answered: bool) -> str:
         """Decide on a death; return the state and delay in the scenario files' format."""
-        death = restart.Exit(STARTED, was_online=answered)
+        death = restart.WorkerExit(STARTED, was_online=answered)
         now = STARTED + uptime
-        decision = restart.decide(self.history, death, now, self.now, self.rng)
+        decision = restart.decide_restart(self.history, death, now, self.now, self.rng)
         self.history = decision.history
         delay = "never" if decision.delay is None else f"{decision.delay:g}"
         return f"{decision.state} {delay}"

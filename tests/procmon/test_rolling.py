@@ -35,7 +35,7 @@ class RollTests(RollTestCase):
     def test_one_after_the_other(self) -> None:
         """Each new worker is online before its old one drains, with at most one extra worker."""
         old = self.start(2)
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         for number in range(2):
             self.assertEqual(len(self.machine.nodes), 3 + number)
             self.assertEqual(self.states(), ["online", "online"])
@@ -49,7 +49,7 @@ class RollTests(RollTestCase):
 
     def test_release_that_is_committed_during_a_restart_is_the_one_that_runs(self) -> None:
         [old] = self.start()
-        self.node_app.roll()
+        self.node_app.rolling_restart()
         self.converge(release="20260102-030405-1a2b")
         for _ in range(2):
             new = self.machine.nodes[-1]
@@ -63,7 +63,7 @@ class RollTests(RollTestCase):
         """If the new worker dies, the restart fails and the old workers are untouched."""
         self.start(2)
         before = [slot.worker for slot in self.container.slots.values()]
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.machine.nodes[-1].protocol.errReceived(b"broken\n")
         self.machine.nodes[-1].exit(1)
         error = self.failureResultOf(done, WorkerError).value
@@ -76,7 +76,7 @@ class RollTests(RollTestCase):
     def test_death_during_probation_fails_the_restart(self) -> None:
         """A new worker gets no requests during probation, and dying then fails the restart."""
         self.start()
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         fresh = self.machine.nodes[-1]
         fresh.listen()
         self.machine.pump()
@@ -92,7 +92,7 @@ class RollTests(RollTestCase):
         """A new worker serves before the old one drains; later ones must stay up for minUptime."""
         old = self.start(2)
         self.converge(min_uptime=2000)
-        self.node_app.roll()
+        self.node_app.rolling_restart()
         self.listen()
         self.assertEqual(len(self.container.pool.accepting), 2)
         self.assertEqual([worker.state for worker in self.container.launcher.leaving], ["draining"])
@@ -111,7 +111,7 @@ class RollTests(RollTestCase):
         self.clock.advance(FIRST_PROBATION_SECONDS)
         later = datetime.now(timezone.utc) + timedelta(hours=1)
         self.patch(trust, "wall_time", lambda: later)
-        self.node_app.roll()
+        self.node_app.rolling_restart()
         self.assertEqual(len(self.machine.nodes), 4)
         for node in self.machine.nodes[2:]:
             node.listen()
@@ -127,7 +127,7 @@ class RollTests(RollTestCase):
         self.machine.pump()
         later = datetime.now(timezone.utc) + timedelta(hours=1)
         self.patch(trust, "wall_time", lambda: later)
-        self.node_app.roll()
+        self.node_app.rolling_restart()
         for node in self.machine.nodes[2:]:
             node.listen()
         self.machine.pump()
@@ -135,7 +135,7 @@ class RollTests(RollTestCase):
 
     def test_second_restart_request_joins_the_one_in_progress(self) -> None:
         (old,) = self.start()
-        done = [self.node_app.roll(), self.node_app.roll()]
+        done = [self.node_app.rolling_restart(), self.node_app.rolling_restart()]
         self.listen()
         old.exit()
         self.pause()
@@ -146,9 +146,9 @@ class RollTests(RollTestCase):
     def test_settings_changed_meanwhile(self) -> None:
         """A request after a change does not join a restart with older settings."""
         (old,) = self.start()
-        first = self.node_app.roll()
+        first = self.node_app.rolling_restart()
         self.converge(env={"RELEASE": "2"})
-        second = self.node_app.roll()
+        second = self.node_app.rolling_restart()
         self.listen()
         old.exit()
         self.pause()
@@ -161,7 +161,7 @@ class RollTests(RollTestCase):
 
     def test_stopping_the_app_fails_a_restart_in_progress(self) -> None:
         self.start()
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.converge(running=False)
         self.failureResultOf(done, WorkerError)
 
@@ -169,7 +169,7 @@ class RollTests(RollTestCase):
         """An app in back-off is started at once."""
         self.converge()
         self.machine.nodes[-1].exit(1)
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.assertEqual(len(self.machine.nodes), 2)
         self.listen()
         self.successResultOf(done)
@@ -180,7 +180,7 @@ class CandidateTests(RollTestCase):
 
     def roll(self, **changes: Any) -> Deferred[None]:
         self.candidate = msgspec.structs.replace(self.app, **changes)
-        return self.node_app.roll(self.candidate)
+        return self.node_app.rolling_restart(self.candidate)
 
     def releases(self) -> list[str]:
         """Return the release marker of each slot's worker."""
@@ -274,7 +274,7 @@ class CandidateTests(RollTestCase):
         old.exit()
         self.pause()
         self.successResultOf(there)
-        back = self.node_app.roll(self.app)
+        back = self.node_app.rolling_restart(self.app)
         self.machine.nodes[-1].listen()
         self.machine.pump()
         self.assertEqual(self.releases(), ["old"])
@@ -305,7 +305,7 @@ class CandidateTests(RollTestCase):
         """A plain restart joins a candidate that succeeds; another candidate waits its turn."""
         (old,) = self.start()
         first = self.roll(env={"R": "1"})
-        joined, second = self.node_app.roll(), self.roll(env={"R": "2"})
+        joined, second = self.node_app.rolling_restart(), self.roll(env={"R": "2"})
         one = self.listen()
         old.exit()
         self.pause()
@@ -337,7 +337,7 @@ class CandidateTests(RollTestCase):
     def test_stopped_while_queued(self) -> None:
         """A candidate that still waits for its turn fails with a stop: it was never tried."""
         self.start()
-        first, second = self.node_app.roll(), self.roll(env={"R": "new"})
+        first, second = self.node_app.rolling_restart(), self.roll(env={"R": "new"})
         self.converge(running=False)
         for done in (first, second):
             self.assertIn("stopped", self.failureResultOf(done, WorkerError).value.message)
@@ -359,7 +359,7 @@ class CandidateTests(RollTestCase):
         self.start()
         first = self.roll(release="2")
         self.converge(env={"R": "new"})
-        second = self.node_app.roll()
+        second = self.node_app.rolling_restart()
         self.finish()
         self.successResultOf(first)
         self.successResultOf(second)
@@ -386,7 +386,7 @@ class CandidateTests(RollTestCase):
         self.machine.nodes[-1].exit(1)
         self.clock.pump([1] * 3)
         self.failureResultOf(done, WorkerError)
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.machine.nodes[-1].listen()
         self.machine.pump()
         self.machine.nodes[-1].exit(1)

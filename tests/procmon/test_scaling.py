@@ -12,8 +12,8 @@ from ood.procmon.core.scaling import (
     MEMORY_SHARE,
     SCARCE_SAMPLES,
     AppLoad,
-    Change,
-    Scaling,
+    ScalingDecision,
+    ScalingPolicy,
 )
 
 MEBIBYTE = 1 << 20
@@ -30,7 +30,7 @@ def load(
 
 class ScalingTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.scaling = Scaling()
+        self.scaling = ScalingPolicy()
 
     def after(
         self, looks: int, *loads: AppLoad, cores: int = 8, free: int = PLENTY
@@ -54,7 +54,7 @@ class ScalingTests(SynchronousTestCase):
     def test_apps_share_the_free_cores_busiest_first(self) -> None:
         both = load("blog", busy=0.85), load("shop", busy=1.0)
         self.assertEqual(self.after(FULL_SAMPLES, *both, cores=3), {"shop": 2})
-        self.scaling = Scaling()
+        self.scaling = ScalingPolicy()
         self.assertEqual(self.after(FULL_SAMPLES, *both, cores=4), {"shop": 2, "blog": 2})
         self.assertEqual(self.after(CALM_SAMPLES, *both, cores=2), {})
         self.assertEqual(self.after(CALM_SAMPLES, load(workers=2, busy=0.8), cores=2), {})
@@ -97,14 +97,14 @@ class ScalingTests(SynchronousTestCase):
         self, apps: list[tuple[int, float, int, int]], cores: int, free_mebibytes: int
     ) -> None:
         """Under any load, no app exceeds its range, and all apps together fit on the machine."""
-        scaling, free = Scaling(), free_mebibytes * MEBIBYTE
+        scaling, free = ScalingPolicy(), free_mebibytes * MEBIBYTE
         loads = {
             str(number): load(
                 str(number), workers, busy=busy, most=max(workers, most), waiting=wait
             )
             for number, (workers, busy, most, wait) in enumerate(apps)
         }
-        changes: list[Change] = []
+        changes: list[ScalingDecision] = []
         for _ in range(FULL_SAMPLES):
             changes = scaling.observe([*loads.values()], cores, free)
         more = sum(one.workers - loads[one.name].workers for one in changes)

@@ -12,10 +12,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.errors import UnavailableError, WorkerError
 from ood.model.document import App, Document
 from ood.procmon.app import NodeApp
-from ood.procmon.core.join import Work
+from ood.procmon.core.join import ActivityReport
 from ood.procmon.endpoints.hosts import HostsByApp
-from ood.procmon.sleeper import CHECK_SECONDS, QUIET_SECONDS, Sleeper
-from ood.system.machine import Machine
+from ood.procmon.sleeper import CHECK_SECONDS, QUIET_SECONDS, IdleScaler
+from ood.system.machine import FreeResources
 from tests.procmon.machine import ContainerTestCase, Node
 from tests.procmon.support import MonitorTestCase, get, in_thread, until
 
@@ -110,7 +110,7 @@ class SleepTests(SleepTestCase):
         """When memory is short, a new site is advised to sleep while idle."""
         self.converge(running=False)
         self.assertEqual(self.node_app.status().advice, ())
-        self.room = Machine(cores=2, free_bytes=200 << 20)
+        self.room = FreeResources(cores=2, free_bytes=200 << 20)
         self.converge(handoff="auto")
         (advice,) = self.node_app.status().advice
         self.assertEqual((advice.key, advice.value), ("instances", "0-1"))
@@ -193,10 +193,10 @@ class WorkTests(SynchronousTestCase):
             restarting=False,
             workers=[SimpleNamespace(joined=lambda: [process])],
         )
-        sleeper = Sleeper(clock, lambda: [app])
+        sleeper = IdleScaler(clock, lambda: [app])
         sleeper.start()
         for idle, said in ((100, ()), (QUIET_SECONDS * 1000, ("a timer",)), (0, ("a timer",))):
-            process.work = Work(idle=int(idle), keeps=("a timer",))
+            process.work = ActivityReport(idle=int(idle), keeps=("a timer",))
             clock.advance(CHECK_SECONDS)
             self.assertEqual(said, app.work)
         sleeper.stop()

@@ -79,7 +79,7 @@ class SpareTests(ContainerTestCase):
     def test_renewed_by_a_restart(self) -> None:
         """A restart replaces the spare too, because it has loaded the old files."""
         first, spare = self.begin()
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.listen()
         self.clock.advance(3)
         first.exit()

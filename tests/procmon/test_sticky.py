@@ -13,7 +13,7 @@ from ood.common.clock import Condition
 from ood.interfaces import Backend
 from ood.model.document import App
 from ood.procmon.endpoints.pool import EndpointPool
-from ood.procmon.workers.stopping import VISIT_SECONDS, linger
+from ood.procmon.workers.stopping import VISIT_SECONDS, serve_sticky_clients
 
 
 @dataclass
@@ -46,7 +46,9 @@ class LingerTests(SynchronousTestCase):
         context: Any = _AppContext(app, EndpointPool(), Condition(self.clock))
         endpoints: Any = [_Member(worker) for worker in self.workers]
         deadline = self.clock.seconds() + 100
-        return Deferred.fromCoroutine(linger(context, endpoints, lambda: self.exited, deadline))
+        return Deferred.fromCoroutine(
+            serve_sticky_clients(context, endpoints, lambda: self.exited, deadline)
+        )
 
     def visit(self) -> None:
         self.workers[1].visited = self.clock.seconds()

@@ -29,7 +29,7 @@ class InTurnTests(RollTestCase):
         """Requests wait during the gap between the old worker and the new one."""
         self.converge(overlap=False)
         (old,) = self.start()
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.assertEqual((len(self.machine.nodes), self.states()), (1, ["launching"]))
         waiting = self.available()
         self.clock.advance(20)
@@ -44,13 +44,13 @@ class InTurnTests(RollTestCase):
         """Only one worker can have the debugger's port; with port 0 each has its own."""
         self.converge(node_args=("--inspect=127.0.0.1:9229",))
         (old,) = self.start()
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.assertEqual(len(self.machine.nodes), 1)
         self.leave(old)
         self.listen()
         self.successResultOf(done)
         self.converge(node_args=("--inspect=0",))
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.assertEqual(self.states(), ["online"])
         self.listen()
         self.pause()
@@ -59,7 +59,7 @@ class InTurnTests(RollTestCase):
     def test_worker_that_fails_on_the_old_port_is_retried_after_the_stop(self) -> None:
         """A new worker that fails on the old one's port is retried once the old one stops."""
         (old,) = self.start()
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.assertEqual(self.states(), ["online"])
         self.machine.nodes[-1].protocol.errReceived(TAKEN)
         self.machine.nodes[-1].exit(1)
@@ -71,7 +71,7 @@ class InTurnTests(RollTestCase):
 
     def test_error_names_the_setting_if_no_trial_can_tell(self) -> None:
         self.start()
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.machine.nodes[-1].protocol.errReceived(b"Error: connect ECONNREFUSED 127.0.0.1:5432\n")
         self.machine.nodes[-1].exit(1)
         self.assertIn("-s overlap false", self.failureResultOf(done, WorkerError).value.hint)
@@ -81,7 +81,7 @@ class InTurnTests(RollTestCase):
         """If the new worker also dies without the old one, the app is rolled back."""
         (old,) = self.start()
         candidate = msgspec.structs.replace(self.app, env={"R": "new"})
-        done = self.node_app.roll(candidate)
+        done = self.node_app.rolling_restart(candidate)
         for number in range(2):
             self.machine.nodes[-1].protocol.errReceived(TAKEN)
             self.machine.nodes[-1].exit(1)
@@ -96,7 +96,7 @@ class InTurnTests(RollTestCase):
         """With an explicit ``overlap: true``, the old worker is never stopped first."""
         self.converge(overlap=True)
         self.start()
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.machine.nodes[-1].protocol.errReceived(TAKEN)
         self.machine.nodes[-1].exit(1)
         self.failureResultOf(done, WorkerError)
@@ -106,7 +106,7 @@ class InTurnTests(RollTestCase):
         """If the new worker dies during probation, the app is rolled back."""
         self.converge(overlap=False)
         (old,) = self.start()
-        done = self.node_app.roll(msgspec.structs.replace(self.app, env={"R": "new"}))
+        done = self.node_app.rolling_restart(msgspec.structs.replace(self.app, env={"R": "new"}))
         self.leave(old)
         fresh = self.machine.nodes[-1]
         fresh.listen()
@@ -123,7 +123,7 @@ class InTurnTests(RollTestCase):
     def test_old_release_starts_only_when_the_failed_worker_has_ended(self) -> None:
         self.converge(overlap=False, listen_timeout=1000)
         (old,) = self.start()
-        done = self.node_app.roll(msgspec.structs.replace(self.app, env={"R": "new"}))
+        done = self.node_app.rolling_restart(msgspec.structs.replace(self.app, env={"R": "new"}))
         old.exit()
         self.clock.pump([0.1] * 15)
         self.assertEqual([worker.state for worker in self.node_app.workers], ["stopping"])
@@ -149,7 +149,7 @@ class InTurnTests(RollTestCase):
         (old,) = self.start()
         self.converge(running=False)
         self.converge(running=True)
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.assertEqual(len(self.machine.nodes), 1)
         self.leave(old)
         self.listen()
@@ -170,7 +170,7 @@ class SilentTests(RollTestCase):
         self.assertNotIn("PORT", old.env)
         self.clock.advance(100)
         self.assertEqual(self.states(), ["online"])
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.assertEqual(len(self.machine.nodes), 1)
         old.exit()
         self.pause()

@@ -65,7 +65,7 @@ class WatchTests(ContainerTestCase):
         """After a deployment the new directory is watched, and the old one no longer."""
         release = self.context.run.with_name(f"{self.context.run.name}-release")
         self.addCleanup(rmtree, copytree(self.home, release))
-        self.node_app.roll(replace(self.app, cwd=str(release)))
+        self.node_app.rolling_restart(replace(self.app, cwd=str(release)))
         self.listen()
         self.leave(0)
         self.converge(cwd=str(release))
@@ -94,7 +94,7 @@ class WatchTests(ContainerTestCase):
 
     def test_during_another_restart(self) -> None:
         """A change during a manual restart causes another restart afterwards."""
-        done = self.node_app.roll()
+        done = self.node_app.rolling_restart()
         self.save()
         self.rest()
         self.assertEqual(len(self.machine.nodes), 2)

@@ -9,9 +9,9 @@ from zoneinfo import ZoneInfo
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.net.fdchannel import FdChannel
-from ood.procmon.jobs.timetable import due
+from ood.procmon.jobs.timetable import is_due_between
 from ood.procmon.watchdog import CHECK_SECONDS, Watchdog
-from ood.system.resources import Usage
+from ood.system.resources import ResourceUsage
 from tests.procmon.machine import FIRST_PID, ContainerTestCase
 
 NIGHT = datetime(2026, 3, 1, 3, 59, 30).astimezone()
@@ -24,10 +24,10 @@ class ScheduleTests(SynchronousTestCase):
         """A scheduled time is due once: after the previous check, up to and including this one."""
         minute = timedelta(minutes=1)
         four = NIGHT.replace(hour=4, minute=0, second=0)
-        self.assertTrue(due("0 4 * * *", NIGHT, four))
-        self.assertFalse(due("0 4 * * *", four, four + minute))
-        self.assertFalse(due("0 4 * * *", NIGHT, NIGHT + minute / 3))
-        self.assertFalse(due("* * * * *", four, four - minute), "the clock was set back")
+        self.assertTrue(is_due_between("0 4 * * *", NIGHT, four))
+        self.assertFalse(is_due_between("0 4 * * *", four, four + minute))
+        self.assertFalse(is_due_between("0 4 * * *", NIGHT, NIGHT + minute / 3))
+        self.assertFalse(is_due_between("* * * * *", four, four - minute), "the clock was set back")
 
 
 class WatchdogTests(ContainerTestCase):
@@ -107,7 +107,7 @@ class WatchdogTests(ContainerTestCase):
         """Workers that grow beyond maxMemoryRestart together are replaced one after the other."""
         before = self.start(3)
         self.converge(max_memory_restart=1 << 20)
-        self.resources.usage = lambda _: Usage(memory_bytes=2 << 20)
+        self.resources.usage = lambda _: ResourceUsage(memory_bytes=2 << 20)
         self.watchdog.start()
         for count in range(4, 7):
             self.looks(1)
@@ -125,7 +125,7 @@ class WatchdogTests(ContainerTestCase):
         self.start()
         self.converge(max_memory_restart=1 << 20)
         sizes = iter(range(2 << 20, 1 << 30, 1 << 20))
-        self.resources.usage = lambda _: Usage(memory_bytes=next(sizes))
+        self.resources.usage = lambda _: ResourceUsage(memory_bytes=next(sizes))
         self.watchdog.start()
         for _ in range(2):
             self.looks(4)
@@ -150,10 +150,10 @@ class WatchdogTests(ContainerTestCase):
         self.converge(max_memory_restart=1 << 20, cron_restart="0 4 * * *")
         self.watchdog.start()
         self.looks(5)
-        self.resources.usage = lambda _: Usage(memory_bytes=2 << 20)
+        self.resources.usage = lambda _: ResourceUsage(memory_bytes=2 << 20)
         self.looks(1)
         self.assertEqual(len(self.machine.nodes), 3)
-        self.resources.usage = lambda _: Usage()
+        self.resources.usage = lambda _: ResourceUsage()
         for count in range(3, 6):
             self.assertEqual(len(self.machine.nodes), count)
             self.machine.nodes[-1].listen()

@@ -14,7 +14,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.procmon import watchedtree
-from ood.procmon.core.watching import Ignored
+from ood.procmon.core.watching import IgnoredPaths
 from ood.procmon.watchedtree import WatchedTree
 from tests.support.readable import readable
 
@@ -61,7 +61,7 @@ class TreeTests(SynchronousTestCase):
             self.clock,
             str(self.cwd),
             roots=roots or [""],
-            ignored=Ignored(ignore),
+            ignored=IgnoredPaths(ignore),
             changed=self.changes.append,
             on_problem=self.problems.append,
         )
@@ -244,7 +244,7 @@ class TreeTests(SynchronousTestCase):
 
     def test_lost_events_count_as_a_change(self) -> None:
         """Lost events count as a change, even if all the others concern ignored files."""
-        events = int(watchedtree.limit("max_queued_events"))
+        events = int(watchedtree.inotify_limit("max_queued_events"))
         if events > 100_000:
             self.skipTest("the kernel's queue is too long to fill")
         self.watch()

@@ -14,8 +14,8 @@ from ood.procmon.core.watching import (
     PAUSE_SECONDS_MAX,
     QUIET_SECONDS,
     WAIT_SECONDS_MAX,
-    Debounce,
-    Ignored,
+    IgnoredPaths,
+    RestartDebouncer,
 )
 
 MEANT = (
@@ -75,7 +75,7 @@ class IgnoredTests(SynchronousTestCase):
 
     def test_dependencies_data_and_hidden_files_are_ignored_by_default(self) -> None:
         """Dependencies, runtime data and hidden files are ignored unless watched by name."""
-        ignored = Ignored(["sent"])
+        ignored = IgnoredPaths(["sent"])
         for path in (
             *("node_modules/a/b.js", ".git/HEAD", "x/.server.js.swp", "logs/a", "x/y.log"),
             *(
@@ -103,7 +103,7 @@ class PaceTests(SynchronousTestCase):
         """A restart is due after a quiet period, but at most WAIT_SECONDS_MAX after the first
         change.
         """
-        pace = Debounce()
+        pace = RestartDebouncer()
         self.assertIsNone(pace.due())
         pace.add("a", 10.0)
         self.assertEqual(pace.due(), 10.0 + QUIET_SECONDS)
@@ -112,7 +112,7 @@ class PaceTests(SynchronousTestCase):
         self.assertEqual(pace.due(), 10.0 + WAIT_SECONDS_MAX)
 
     def test_first_changed_files_are_named(self) -> None:
-        pace = Debounce()
+        pace = RestartDebouncer()
         for name in ("a", "b", "a"):
             pace.add(name, 0.0)
         self.assertEqual(pace.begin(), "a, b")
@@ -123,7 +123,7 @@ class PaceTests(SynchronousTestCase):
 
     def test_an_app_that_writes(self) -> None:
         """An app that changes a watched file at each start is restarted with a growing delay."""
-        pace, now, pauses = Debounce(), 0.0, []
+        pace, now, pauses = RestartDebouncer(), 0.0, []
         for _ in range(IN_A_ROW_MAX + 6):
             pace.add("state.json", now)
             due = pace.due()

@@ -13,7 +13,7 @@ from twisted.internet.task import Clock
 from ood.interfaces import IBackends
 from ood.model.document import App, Document
 from ood.model.http.upstreams import UPSTREAMS
-from ood.model.monitoring.health import Health
+from ood.model.monitoring.health import HealthState
 from ood.net.listen import bind
 from ood.proxy.external.loadbalancer import ExternalApps, LoadBalancer
 from ood.proxy.ipc import messages as m
@@ -51,7 +51,7 @@ class RemoteTestCase(ProxyTestCase):
         self.clock = Clock()
         self.remarks: list[str] = []
         self.lost: list[str] = []
-        self.shared: list[Health] = []
+        self.shared: list[HealthState] = []
         chance = random.Random(7).random
         self.external_apps = ExternalApps(reactor, self.clock, self.tell, b"secret", chance=chance)
         self.external_apps.checks = True
@@ -64,7 +64,7 @@ class RemoteTestCase(ProxyTestCase):
         self.addCleanup(self.external_apps.stopService)
         self.own_port = free_port()
 
-    def tell(self, message: m.FromEdge) -> None:
+    def tell(self, message: m.FromProxy) -> None:
         if isinstance(message, m.ServerHealth):
             self.shared.append(message.health)
         elif message.kind:

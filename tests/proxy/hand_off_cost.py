@@ -14,7 +14,7 @@ from typing import Any
 
 from twisted.internet.task import Clock
 
-from ood.proxy.ipc.state import EdgeState, Update, WorkerState
+from ood.proxy.ipc.state import ProxyState, Update, WorkerState
 from ood.proxy.ipc.workers import WorkerPools
 from tests.procmon.machine import Machine
 
@@ -49,7 +49,7 @@ def metric() -> tuple[float, float, float]:
     pools = WorkerPools(machine, Clock(), lambda _: None, dict)
     pools.keep({"app"})
     states = {number: WorkerState("app", number, accepting=True, server=0) for number in (1, 2)}
-    pools.update(Update(EdgeState(workers=states)))
+    pools.update(Update(ProxyState(workers=states)))
     pool, pipes, counts = pools.backends("app"), [], [0, 0]
     for number in states:
         ours, theirs = socket.socketpair()

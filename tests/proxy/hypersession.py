@@ -14,7 +14,15 @@ from h2.settings import SettingCodes, Settings
 
 from ood.proxy.core.h2 import Field
 from ood.proxy.http2 import session as limits
-from ood.proxy.http2.session import Closed, Data, Ended, Head, Http2Error, SessionEvent, Trailers
+from ood.proxy.http2.session import (
+    ConnectionEnded,
+    DataReceived,
+    HeadReceived,
+    Http2Error,
+    SessionEvent,
+    StreamClosed,
+    TrailersReceived,
+)
 
 _CONFIGURATION = H2Configuration(client_side=False, header_encoding=None)
 _SETTINGS = {
@@ -76,29 +84,29 @@ class HyperSession:
         streams = self._ended_by_peer & self._ended_by_us
         for stream in streams:
             self._forget(stream)
-        return [Closed(stream, 0, by_peer=False) for stream in streams]
+        return [StreamClosed(stream, 0, by_peer=False) for stream in streams]
 
     def _translate(self, event: Any) -> Iterable[SessionEvent]:
         if isinstance(event, events.RequestReceived):
             self._unread[event.stream_id] = 0
             self._queues[event.stream_id] = _Queue()
-            yield Head(event.stream_id, event.headers, event.stream_ended is not None)
+            yield HeadReceived(event.stream_id, event.headers, event.stream_ended is not None)
         elif isinstance(event, events.DataReceived):
             padding = event.flow_controlled_length - len(event.data)
             if padding:
                 self._connection.acknowledge_received_data(padding, event.stream_id)
             if event.stream_id in self._unread:
                 self._unread[event.stream_id] += len(event.data)
-            yield Data(event.stream_id, event.data, event.stream_ended is not None)
+            yield DataReceived(event.stream_id, event.data, event.stream_ended is not None)
         elif isinstance(event, events.TrailersReceived):
-            yield Trailers(event.stream_id, event.headers)
+            yield TrailersReceived(event.stream_id, event.headers)
         elif isinstance(event, events.StreamEnded):
             self._ended_by_peer.add(event.stream_id)
         elif isinstance(event, events.StreamReset):
             self._forget(event.stream_id)
-            yield Closed(event.stream_id, int(event.error_code), bool(event.remote_reset))
+            yield StreamClosed(event.stream_id, int(event.error_code), bool(event.remote_reset))
         elif isinstance(event, events.ConnectionTerminated) and event.error_code:
-            yield Ended(int(event.error_code))
+            yield ConnectionEnded(int(event.error_code))
 
     def _forget(self, stream: int) -> None:
         """Drop a stream's state and credit its unread bytes to the connection window."""
@@ -172,7 +180,7 @@ class HyperSession:
             self._connection.reset_stream(stream, code)
         except _GONE:
             return
-        self._later.append(Closed(stream, code, by_peer=False))
+        self._later.append(StreamClosed(stream, code, by_peer=False))
 
     def consumed(self, stream: int, amount: int) -> None:
         """Let the client send more of the stream's body."""

@@ -7,7 +7,13 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.interfaces import Backend
-from ood.proxy.core.balance import at_random, by_key, least_busy, of_two, round_robin
+from ood.proxy.core.balance import (
+    least_busy,
+    pick_at_random,
+    pick_best_of_two,
+    pick_by_hash,
+    round_robin,
+)
 from ood.proxy.core.forward import client_key
 
 
@@ -67,19 +73,19 @@ class BalanceTests(SynchronousTestCase):
     def test_random_share_is_proportional_to_the_weight(self) -> None:
         """Each server gets a share of the range from 0 to 1 proportional to its weight."""
         there = servers(1, 3)
-        counts = Counter(at_random(there, number / 1000).name for number in range(1000))
+        counts = Counter(pick_at_random(there, number / 1000).name for number in range(1000))
         self.assertEqual({"a": 250, "b": 750}, dict(counts))
-        self.assertEqual("b", at_random(there, 1.0).name)
+        self.assertEqual("b", pick_at_random(there, 1.0).name)
 
     def test_less_busy_of_two_servers_is_chosen(self) -> None:
         """The less busy of two servers is chosen; idle servers are chosen by weight."""
         there = servers(1, 3)
-        counts = Counter(of_two(there, number / 1000, 0.5).name for number in range(1000))
+        counts = Counter(pick_best_of_two(there, number / 1000, 0.5).name for number in range(1000))
         self.assertEqual({"a": 250, "b": 750}, dict(counts))
         there[1].busy = 3
-        self.assertEqual("a", of_two(there, 0.9, 0.5).name)
+        self.assertEqual("a", pick_best_of_two(there, 0.9, 0.5).name)
         there[0].busy = 1  # equally busy relative to its weight
-        self.assertEqual("b", of_two(there, 0.9, 0.5).name)
+        self.assertEqual("b", pick_best_of_two(there, 0.9, 0.5).name)
 
     @given(st.lists(st.floats(0, 1), min_size=200, max_size=200))
     def test_of_two_spreads(self, chances: list[float]) -> None:
@@ -87,7 +93,7 @@ class BalanceTests(SynchronousTestCase):
         there = servers(1, 1, 1)
         for chance, second in zip(chances[::2], chances[1::2], strict=True):
             most = max(one.busy for one in there)
-            chosen = of_two(there, chance, second)
+            chosen = pick_best_of_two(there, chance, second)
             alone = sum(one.busy == most for one in there) == 1
             self.assertFalse(alone and chosen.busy == most, [one.busy for one in there])
             chosen.busy += 1
@@ -95,13 +101,13 @@ class BalanceTests(SynchronousTestCase):
     def test_removing_a_server_moves_only_its_own_keys(self) -> None:
         """Keys are distributed by weight, and removing a server moves only its own keys."""
         there = servers(1, 1, 2)
-        before = {number: by_key(there, b"%d" % number) for number in range(2000)}
+        before = {number: pick_by_hash(there, b"%d" % number) for number in range(2000)}
         counts = Counter(one.name for one in before.values())
         self.assertTrue(400 < counts["a"] < 600 and 900 < counts["c"] < 1100, counts)
         left = there[1:]
         for number, one in before.items():
             if one is not there[0]:
-                self.assertIs(one, by_key(left, b"%d" % number))
+                self.assertIs(one, pick_by_hash(left, b"%d" % number))
 
     def test_ipv6_clients_are_keyed_by_network(self) -> None:
         """IPv6 clients are keyed by network, and IPv4-mapped addresses by their IPv4 address."""

@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import MemoryReactor
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.interfaces import Backend, BackendConnection, Refused
+from ood.interfaces import Backend, BackendConnection, OnRefused
 from ood.model.document import App, Document
 from ood.net.stream import READ_BYTES_MAX, WRITE_HIGH_BYTES
 from ood.proxy import limits
@@ -127,7 +127,7 @@ class PoolTroubleTests(ProxyTestCase):
     async def test_a_pool_that_fails(self) -> None:
         """An exception in the pool closes only that connection; the listener keeps working."""
 
-        def broken(sock: socket.socket, refused: Refused) -> bool:
+        def broken(sock: socket.socket, refused: OnRefused) -> bool:
             raise RuntimeError("on purpose")
 
         self.app.sockets = broken

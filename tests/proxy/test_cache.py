@@ -83,7 +83,7 @@ class StoringTests(CacheTestCase):
         found = await self.shown(get())
         self.assertTrue(found.endswith(b"\r\n\r\none"))
         self.assertIn(b"Age: 2\r\nCache-Status: ood; hit; ttl=58\r\n", found)
-        use = self.proxy.context.cache.use("site")
+        use = self.proxy.context.cache.stats_of("site")
         self.assertEqual((1, 1, 1), (use.hits, use.misses, use.entries))
         self.advance(60)
         self.assertIn(b"two", await self.fetched(get(), answer("two", MINUTE)))
@@ -306,7 +306,7 @@ class RepeatedTests(CacheTestCase):
         return first
 
     def hits(self) -> int:
-        return self.proxy.context.cache.use("site").hits
+        return self.proxy.context.cache.stats_of("site").hits
 
     async def test_replays_are_counted_and_not_used_when_outdated_or_personal(self) -> None:
         """Replays are counted later, and not used once outdated or for a request with a cookie."""
@@ -368,7 +368,7 @@ class Http2Tests(CacheTestCase, Http2TestCase):
                 self.assertEqual((found.status, len(found.body)), (200, len(body)))
                 self.assertIn(b"hit", found.fields[b"cache-status"])
         self.advance(1)
-        self.assertEqual(100, self.proxy.context.cache.use("site").hits)
+        self.assertEqual(100, self.proxy.context.cache.stats_of("site").hits)
 
     async def stalled_replay(self) -> tuple[Client, int]:
         """Return a client that has stopped reading in the middle of a replay, and its stream."""

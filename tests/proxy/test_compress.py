@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.model.document import App, Document
-from ood.proxy.core.compress import BYTES_MIN, CompressedBody, Compression, coders
+from ood.proxy.core.compress import BYTES_MIN, CompressedBody, Compression, stream_encoders
 from ood.proxy.core.framing import CHUNKED
 from ood.proxy.core.heads import Request, Response, parse_request, parse_response
 from tests.proxy.support import ProxyTestCase
@@ -115,23 +115,23 @@ class BodyTests(SynchronousTestCase):
     @given(st.lists(st.binary(min_size=1, max_size=3000), max_size=6), st.booleans())
     def test_body_round_trips_through_every_coding(self, parts: list[bytes], at_once: bool) -> None:
         """A body in several parts round-trips through every available coding."""
-        for coding, coder in coders().items():
+        for coding, coder in stream_encoders().items():
             body = CompressedBody(coder(), at_once=at_once)
             out = b"".join(map(body.feed, parts)) + body.end()
             self.assertEqual(decoded(coding, out), b"".join(parts))
 
     def test_each_streamed_part_can_be_decompressed_at_once(self) -> None:
         """In streaming mode, each part can be decompressed as soon as it arrives."""
-        body = CompressedBody(coders()["gzip"](), at_once=True)
+        body = CompressedBody(stream_encoders()["gzip"](), at_once=True)
         reader = zlib.decompressobj(31)
         for part in (b"data: one\n\n", b"data: two\n\n"):
             self.assertEqual(reader.decompress(body.feed(part)), part)
 
     def test_brotli_and_zstd(self) -> None:
         """Brotli and zstd are preferred to gzip when their packages are installed."""
-        if len(coders()) < 3:
+        if len(stream_encoders()) < 3:
             raise SkipTest("brotli or zstandard is not installed")
-        self.assertEqual(list(coders()), ["br", "zstd", "gzip"])
+        self.assertEqual(list(stream_encoders()), ["br", "zstd", "gzip"])
 
 
 def decoded(coding: str, data: bytes) -> bytes:

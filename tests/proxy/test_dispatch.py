@@ -5,7 +5,7 @@ import socket
 
 from twisted.internet.defer import Deferred
 
-from ood.interfaces import Refused
+from ood.interfaces import OnRefused
 from ood.model.document import App, Document
 from ood.proxy import limits
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Wire
@@ -20,11 +20,11 @@ class Workers:
     """Accepts client sockets in place of a pool's workers."""
 
     def __init__(self) -> None:
-        self.taken: list[tuple[socket.socket, Refused]] = []
+        self.taken: list[tuple[socket.socket, OnRefused]] = []
         self.willing = True
         self.came: Deferred[None] = Deferred()
 
-    def __call__(self, sock: socket.socket, refused: Refused) -> bool:
+    def __call__(self, sock: socket.socket, refused: OnRefused) -> bool:
         if self.willing:
             self.taken.append((sock, refused))
             came, self.came = self.came, Deferred()

@@ -13,8 +13,8 @@ from ood.proxy.core.framing import (
     TRAILER_BYTES_MAX,
     Body,
     ChunkedBody,
-    CloseBody,
-    LengthBody,
+    CloseDelimitedBody,
+    FixedLengthBody,
     encode_chunk,
     encode_end,
 )
@@ -45,12 +45,12 @@ class LengthTests(SynchronousTestCase):
     ) -> None:
         """However the input is split, the body is exactly the given number of bytes."""
         data = payload + after
-        body = LengthBody(len(payload))
+        body = FixedLengthBody(len(payload))
         self.assertEqual((payload, after), read(body, data, [min(c, len(data)) for c in cuts]))
         self.assertTrue(body.done)
 
     def test_close_delimited_body_consumes_all_input(self) -> None:
-        body = CloseBody()
+        body = CloseDelimitedBody()
         self.assertEqual((b"abc", b""), body.feed(b"abc"))
         self.assertFalse(body.done)
 

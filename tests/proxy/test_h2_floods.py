@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.bufferbudget import BufferBudget
 from ood.proxy.core import minrate
-from ood.proxy.core.minrate import FRAMING_BYTES_MAX, FRAMING_BYTES_PER_SECOND, FrameFlood
+from ood.proxy.core.minrate import FRAMING_BYTES_MAX, FRAMING_BYTES_PER_SECOND, FrameFloodLimit
 from ood.proxy.http2 import connection
 from ood.proxy.http2.connection import Http2Connection
 from ood.proxy.http2.session import Http2Session
@@ -31,18 +31,18 @@ SECONDS = 60
 class FramingTests(SynchronousTestCase):
     def test_what_is_asked_for_counts_for_it(self) -> None:
         """Frames don't count as a flood as long as they carry requests or bodies."""
-        framing = FrameFlood(0)
+        framing = FrameFloodLimit(0)
         for _ in range(1000):
             framing.credit += 1000
-            self.assertFalse(framing.flood(1000, 0))
-        self.assertFalse(framing.flood(FRAMING_BYTES_MAX, 0))
-        self.assertTrue(framing.flood(1, 0))
+            self.assertFalse(framing.is_exceeded_by(1000, 0))
+        self.assertFalse(framing.is_exceeded_by(FRAMING_BYTES_MAX, 0))
+        self.assertTrue(framing.is_exceeded_by(1, 0))
 
     def test_low_rate_of_frames_is_allowed_indefinitely(self) -> None:
         """A low rate of frames, such as occasional pings, is allowed indefinitely."""
-        framing = FrameFlood(0)
+        framing = FrameFloodLimit(0)
         for second in range(100_000):
-            self.assertFalse(framing.flood(FRAMING_BYTES_PER_SECOND, second))
+            self.assertFalse(framing.is_exceeded_by(FRAMING_BYTES_PER_SECOND, second))
 
 
 class Holding:

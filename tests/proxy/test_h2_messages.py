@@ -13,10 +13,10 @@ from ood.proxy.core.grammar import HEAD_BYTES_CEILING, MalformedError
 from ood.proxy.core.h2 import (
     Field,
     StreamError,
-    field_list,
     read_request,
-    trailer_lines,
-    trailer_list,
+    response_to_h2,
+    trailers_to_h2,
+    trailers_to_http1,
 )
 
 GET: list[Field] = [
@@ -164,7 +164,7 @@ class ResponseTests(SynchronousTestCase):
 
     def test_names_are_lowercased_and_values_stripped(self) -> None:
         """Field names are lowercased and values are stripped of whitespace."""
-        fields = field_list(404, b"Content-Type: text/html\r\nSet-Cookie:a=1:2 \r\n")
+        fields = response_to_h2(404, b"Content-Type: text/html\r\nSet-Cookie:a=1:2 \r\n")
         self.assertEqual(
             fields,
             [(b":status", b"404"), (b"content-type", b"text/html"), (b"set-cookie", b"a=1:2")],
@@ -172,8 +172,8 @@ class ResponseTests(SynchronousTestCase):
 
     def test_trailers_are_translated_and_cannot_inject_a_line(self) -> None:
         """Trailers are translated in both directions, and those that could inject a line fail."""
-        self.assertEqual(trailer_list(b"X-Sum: 1\r\n"), [(b"x-sum", b"1")])
-        self.assertEqual(trailer_lines([(b"x-sum", b"1")]), b"x-sum: 1\r\n")
+        self.assertEqual(trailers_to_h2(b"X-Sum: 1\r\n"), [(b"x-sum", b"1")])
+        self.assertEqual(trailers_to_http1([(b"x-sum", b"1")]), b"x-sum: 1\r\n")
         for bad in ([(b"x", b"1\r\ny: 2")], [(b"x:y", b"1")], [(b":status", b"1")]):
             with self.assertRaises(StreamError):
-                trailer_lines(bad)
+                trailers_to_http1(bad)

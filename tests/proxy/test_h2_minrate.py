@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.core.minrate import DIGESTING_SECONDS_MAX, WINDOW_SECONDS, ReadDeadline
 from ood.proxy.http2.connection import Http2Connection
-from ood.proxy.http2.fast import FastSession
+from ood.proxy.http2.fast import ServerSession
 from ood.proxy.http2.session import Http2Session
 from ood.proxy.listener import EntryPoint, UnreadConnection
 from tests.proxy.h2client import GET
@@ -30,7 +30,7 @@ class AppetiteTests(SynchronousTestCase):
     def test_occasional_byte_barely_extends_the_deadline(self) -> None:
         read_rate = ReadDeadline(0)
         for second in range(int(WINDOW_SECONDS)):
-            read_rate.took(1, second)
+            read_rate.record_read(1, second)
         self.assertLess(read_rate.until, WINDOW_SECONDS + 2)
 
     def test_a_steady_one(self) -> None:
@@ -38,14 +38,14 @@ class AppetiteTests(SynchronousTestCase):
         read_rate = ReadDeadline(0)
         for second in range(0, 100_000, 40):
             self.assertGreater(read_rate.until, second)
-            read_rate.took(40 * 101, second)
+            read_rate.record_read(40 * 101, second)
 
     def test_much_at_once(self) -> None:
         """A large read extends the deadline by minutes, up to a maximum."""
         read_rate = ReadDeadline(0)
-        read_rate.took(5_000_000, 0)
+        read_rate.record_read(5_000_000, 0)
         self.assertGreater(read_rate.until, 240)
-        read_rate.took(10**9, 0)
+        read_rate.record_read(10**9, 0)
         self.assertEqual(read_rate.until, DIGESTING_SECONDS_MAX)
 
 
@@ -123,7 +123,7 @@ class Reader:
 class PaceTestCase(ProxyTestCase):
     def session(self) -> Http2Session:
         """Return the session implementation under test."""
-        return FastSession()
+        return ServerSession()
 
     def reader(self, window: int = WINDOW_MAX, connection_window: int = WINDOW_MAX) -> Reader:
         """Return a connected client with the given window sizes."""

@@ -22,17 +22,17 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.core.h2 import Field
 from ood.proxy.http2 import session as limits
-from ood.proxy.http2.fast import FastSession
+from ood.proxy.http2.fast import ServerSession
 from ood.proxy.http2.session import (
-    Closed,
-    Data,
-    Ended,
-    Head,
+    ConnectionEnded,
+    HeadReceived,
     Http2Error,
     Http2Session,
     SessionEvent,
-    Trailers,
+    StreamClosed,
 )
+from ood.proxy.http2.session import DataReceived as Data
+from ood.proxy.http2.session import TrailersReceived as Trailers
 from tests.proxy.h2client import GET, POST
 from tests.proxy.hypersession import HyperSession
 
@@ -90,7 +90,7 @@ class SessionTests:
         for kind in (InformationalResponseReceived, ResponseReceived, TrailersReceived):
             self.assertIn(kind, kinds)
         self.assertEqual([one.data for one in told if isinstance(one, DataReceived)], [b"hello"])
-        self.assertIn(Closed(stream, 0, by_peer=False), self.heard)
+        self.assertIn(StreamClosed(stream, 0, by_peer=False), self.heard)
 
     def test_a_head_alone(self) -> None:
         """A response without a body ends with its head."""
@@ -158,7 +158,7 @@ class SessionTests:
         self.pump()
         self.client.reset_stream(stream, CANCEL)
         self.pump()
-        self.assertEqual(self.heard[-1], Closed(stream, CANCEL, by_peer=True))
+        self.assertEqual(self.heard[-1], StreamClosed(stream, CANCEL, by_peer=True))
         self.server.respond(stream, OK, ended=False)
         self.server.send(stream, b"x", ended=False)
         self.server.end(stream, ())
@@ -174,7 +174,7 @@ class SessionTests:
         self.server.reset(stream, CANCEL)
         told = self.pump()
         self.assertEqual([one.error_code for one in told if isinstance(one, StreamReset)], [CANCEL])
-        self.assertEqual(self.heard[-1], Closed(stream, CANCEL, by_peer=False))
+        self.assertEqual(self.heard[-1], StreamClosed(stream, CANCEL, by_peer=False))
 
     def test_too_many_streams(self) -> None:
         """Streams beyond the concurrency limit are not accepted."""
@@ -186,7 +186,7 @@ class SessionTests:
             self.pump()
         except Http2Error:
             pass
-        heads = [one for one in self.heard if isinstance(one, Head)]
+        heads = [one for one in self.heard if isinstance(one, HeadReceived)]
         self.assertLessEqual(len(heads), limits.STREAMS_MAX)
 
     def test_a_broken_frame_ends_the_connection(self) -> None:
@@ -197,7 +197,9 @@ class SessionTests:
         except Http2Error:
             ended = True
         down, came = self.server.take()
-        self.assertTrue(ended or any(isinstance(one, Ended) for one in [*self.heard, *came]))
+        self.assertTrue(
+            ended or any(isinstance(one, ConnectionEnded) for one in [*self.heard, *came])
+        )
         if down:
             told = self.client.receive_data(down)
             self.assertIn(ConnectionTerminated, [type(one) for one in told])
@@ -209,9 +211,9 @@ class SessionTests:
         with self.assertRaises(Http2Error):
             self.server.receive(frame)
             for _ in range(10_000):
-                if any(isinstance(one, Ended) for one in self.server.receive(more)):
+                if any(isinstance(one, ConnectionEnded) for one in self.server.receive(more)):
                     raise Http2Error
-                if any(isinstance(one, Ended) for one in self.server.take()[1]):
+                if any(isinstance(one, ConnectionEnded) for one in self.server.take()[1]):
                     raise Http2Error
 
     def test_a_compressed_bomb_ends_the_connection(self) -> None:
@@ -221,7 +223,7 @@ class SessionTests:
             for _ in range(3):
                 self.request([*bomb, *([(b"x", b"y" * 4000)] * 50)])
                 self.pump()
-                if any(isinstance(one, Ended) for one in self.heard):
+                if any(isinstance(one, ConnectionEnded) for one in self.heard):
                     raise Http2Error
 
     def test_finish_sends_goaway(self) -> None:
@@ -238,7 +240,7 @@ class FastSessionTests(SessionTests, SynchronousTestCase):
     """Sessions on ngh2."""
 
     def session(self) -> Http2Session:
-        return FastSession()
+        return ServerSession()
 
     def test_rapid_reset_ends_the_connection(self) -> None:
         """A client that keeps opening and resetting streams is cut off (CVE-2023-44487)."""
@@ -246,14 +248,14 @@ class FastSessionTests(SessionTests, SynchronousTestCase):
             for _ in range(2 * limits.RESET_BURST):
                 self.client.reset_stream(self.request(GET), CANCEL)
                 self.pump()
-                if any(isinstance(one, Ended) for one in self.heard):
+                if any(isinstance(one, ConnectionEnded) for one in self.heard):
                     raise Http2Error
 
     def test_what_began_before_the_end_is_served(self) -> None:
         """After ``announce_end`` the client can't open streams, but still gets its response."""
         client = ngh2.Connection(ngh2.Role.CLIENT)
         client.initiate_connection()
-        server = FastSession()
+        server = ServerSession()
         stream = client.send_request(GET, end_stream=True)
         server.receive(client.data_to_send())
         server.announce_end()

@@ -11,8 +11,8 @@ from twisted.internet.defer import ensureDeferred
 from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
 
 from ood.proxy.core.h2 import Field
-from ood.proxy.http2.fast import FastSession
-from ood.proxy.http2.session import Closed, Data, Head, Trailers
+from ood.proxy.http2.fast import ServerSession
+from ood.proxy.http2.session import DataReceived, HeadReceived, StreamClosed, TrailersReceived
 from tests.proxy.external import RemoteTestCase
 from tests.proxy.h2client import GET, POST, Client, Http2TestCase
 from tests.proxy.support import LOOPBACK, Server, Wire
@@ -36,7 +36,7 @@ class App2(Wire):
 
     def __init__(self) -> None:
         super().__init__()
-        self.session = FastSession()
+        self.session = ServerSession()
         self.heads: dict[int, dict[bytes, bytes]] = {}
         self.bodies: dict[int, bytes] = {}
         self.ended: dict[int, Sequence[Field]] = {}
@@ -44,15 +44,15 @@ class App2(Wire):
 
     def dataReceived(self, data: bytes) -> None:
         for event in self.session.receive(data):
-            if isinstance(event, Head):
+            if isinstance(event, HeadReceived):
                 self.heads[event.stream] = dict(event.fields)
                 self.bodies[event.stream] = b""
-            elif isinstance(event, Data):
+            elif isinstance(event, DataReceived):
                 self.bodies[event.stream] += event.data
                 self.session.consumed(event.stream, len(event.data))
-            elif isinstance(event, Trailers):
+            elif isinstance(event, TrailersReceived):
                 self.ended[event.stream] = event.fields
-            elif isinstance(event, Closed):
+            elif isinstance(event, StreamClosed):
                 self.lost.append(event.stream)
             if getattr(event, "ended", False):
                 self.ended[event.stream] = ()

@@ -13,7 +13,7 @@ from ood.proxy.connections import TICK_SECONDS, ConnectionRegistry
 from ood.proxy.core import forward
 from ood.proxy.core.forward import CACHED_BYTES_MAX, CACHED_MAX, HeadCache
 from ood.proxy.core.grammar import MalformedError
-from ood.proxy.core.h2 import Field, StreamError, field_list, read_request
+from ood.proxy.core.h2 import Field, StreamError, read_request, response_to_h2
 from ood.proxy.core.heads import parse_request, parse_response
 
 REQUESTS = [
@@ -151,7 +151,7 @@ class HeadsTests(SynchronousTestCase):
         for data in sent:
             found = parse_response(data, to_head=False)
             assert found is not None
-            expected = field_list(found.status, forward.response_fields(found))
+            expected = response_to_h2(found.status, forward.response_fields(found))
             self.assertEqual(expected, heads.field_list(found))
 
     def test_identical_bytes_are_parsed_only_once(self) -> None:

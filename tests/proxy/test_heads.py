@@ -353,10 +353,14 @@ class PageTests(SynchronousTestCase):
             ("127.0.0.1", b"A: b\r\nCF-Connecting-IP: 192.0.2.1\r\n", False),
         ):
             for accept in (b"text/html", b"application/json", b""):
-                _, body = localreply.parts(localreply.explained(page, address, fields), accept)
+                _, body = localreply.fields_and_body(
+                    localreply.reveal_reason_if_local(page, address, fields), accept
+                )
                 self.assertIs(shown, b"a is stopped." in body)
                 self.assertIs(shown, b"ood start a" in body)
 
     def test_accept_field_is_found_in_any_case(self) -> None:
-        self.assertEqual(b"text/html", localreply.accepted(request("aCCept:  Text/HTML").fields))
-        self.assertEqual(b"", localreply.accepted(request("Accept-Encoding: gzip").fields))
+        self.assertEqual(
+            b"text/html", localreply.accept_field(request("aCCept:  Text/HTML").fields)
+        )
+        self.assertEqual(b"", localreply.accept_field(request("Accept-Encoding: gzip").fields))

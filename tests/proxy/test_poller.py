@@ -65,7 +65,7 @@ class Asking(Watched):
         self._writers = writers
 
     def doRead(self) -> None:
-        self.answers += [self._poller.soon(one) for one in self._writers]
+        self.answers += [self._poller.write_after_batch(one) for one in self._writers]
 
 
 class Echo(Watched):
@@ -175,7 +175,7 @@ class PollerTests(SynchronousTestCase):
 
     def test_scheduled_write_runs_after_the_current_batch(self) -> None:
         """A write scheduled with ``soon`` runs after the current batch of events."""
-        self.assertFalse(self.poller.soon(self.watched))
+        self.assertFalse(self.poller.write_after_batch(self.watched))
         other = Asking(self.theirs, self.poller, self.watched)
         for one in (other, self.watched):
             self.poller.addReader(one)
@@ -183,7 +183,7 @@ class PollerTests(SynchronousTestCase):
         self.theirs.send(b"x")
         self.assertEqual(["read", "write"], self.turn())
         self.assertEqual([True], other.answers)
-        self.assertFalse(self.poller.soon(self.watched))
+        self.assertFalse(self.poller.write_after_batch(self.watched))
         self.ours.recv(1)
         self.theirs.recv(1)
         self.assertEqual([], self.turn())

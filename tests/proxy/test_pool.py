@@ -20,8 +20,13 @@ from ood.net.handoff import BLOCKED, REST_SECONDS
 from ood.net.ktls import as_ktls
 from ood.net.returned import ReturnedSocket
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.state import Availability, EdgeState, Update, WorkerState
-from ood.proxy.ipc.workers import REFUSED_RETRY_SECONDS, SETTLE_SECONDS_MAX, Worker, WorkerPools
+from ood.proxy.ipc.state import Availability, ProxyState, Update, WorkerState
+from ood.proxy.ipc.workers import (
+    REFUSED_RETRY_SECONDS,
+    SETTLE_SECONDS_MAX,
+    WorkerBackend,
+    WorkerPools,
+)
 from tests.procmon.machine import Machine
 
 
@@ -63,7 +68,7 @@ class PoolTestCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.machine: Any = Machine()
         self.clock = Clock()
-        self.told: list[m.FromEdge] = []
+        self.told: list[m.FromProxy] = []
         self.pools = WorkerPools(self.machine, self.clock, self.told.append, dict)
         self.pools.keep({"site"})
         self.pool: Any = self.pools.backends("site")
@@ -72,7 +77,7 @@ class PoolTestCase(SynchronousTestCase):
         self.addCleanup(self.listener.close)
 
     def update(self, **sections: Any) -> None:
-        self.pools.update(Update(EdgeState(**sections)))
+        self.pools.update(Update(ProxyState(**sections)))
 
     def forget(self, number: int) -> None:
         self.pools.update(Update(removed={"workers": (number,)}))
@@ -91,7 +96,7 @@ class PoolTestCase(SynchronousTestCase):
             self.pools.open(number, here)
         return processes
 
-    def worker(self, number: int) -> Worker:
+    def worker(self, number: int) -> WorkerBackend:
         found = self.pools.worker(number)
         assert found is not None
         return found

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.core.framing import CHUNKED
 from ood.proxy.core.grammar import FIELDS_MAX, HEAD_BYTES_MAX, MalformedError
-from ood.proxy.core.heads import Preface, Request, classify, parse_request
+from ood.proxy.core.heads import Preface, Request, classify_first_bytes, parse_request
 
 CORPUS = Path(__file__).with_name("requests.txt")
 PREFACES = {"incomplete": Preface.INCOMPLETE, "tls": Preface.TLS, "http2": Preface.HTTP2}
@@ -37,7 +37,7 @@ def read_corpus() -> list[Case]:
 
 def look(data: bytes) -> Request | Preface | MalformedError:
     try:
-        return classify(data)
+        return classify_first_bytes(data)
     except MalformedError as error:
         return error
 

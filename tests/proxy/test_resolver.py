@@ -11,9 +11,9 @@ from twisted.trial.unittest import TestCase
 
 from ood.errors import UnavailableError, WorkerError
 from ood.model.http.upstreams import parse_address
-from ood.model.monitoring.health import Health
+from ood.model.monitoring.health import HealthState
 from ood.proxy.external import backend
-from ood.proxy.external.resolver import Address, resolve_name
+from ood.proxy.external.resolver import SocketAddress, resolve_name
 from tests.proxy.external import GET, OK, RemoteTestCase
 
 
@@ -22,11 +22,11 @@ class Resolver:
 
     def __init__(self) -> None:
         self.asked: list[str] = []
-        self.answers: list[Deferred[tuple[Address, ...]]] = []
+        self.answers: list[Deferred[tuple[SocketAddress, ...]]] = []
 
-    def resolve_name(self, _: object, place: Any) -> Deferred[tuple[Address, ...]]:
+    def resolve_name(self, _: object, place: Any) -> Deferred[tuple[SocketAddress, ...]]:
         self.asked.append(place.host)
-        answer: Deferred[tuple[Address, ...]] = Deferred()
+        answer: Deferred[tuple[SocketAddress, ...]] = Deferred()
         self.answers.append(answer)
         return answer
 
@@ -37,9 +37,9 @@ class NameTests(RemoteTestCase):
         self.resolver = Resolver()
         self.patch(backend, "resolve_name", self.resolver.resolve_name)
 
-    def found(self, address: str) -> tuple[Address, ...]:
+    def found(self, address: str) -> tuple[SocketAddress, ...]:
         host, _, port = address.rpartition(":")
-        return (Address(socket.AF_INET, (host, int(port))),)
+        return (SocketAddress(socket.AF_INET, (host, int(port))),)
 
     async def test_requests_follow_lookups_and_ignore_failed_ones(self) -> None:
         """Requests wait for the first lookup, follow later ones, and ignore failed ones."""
@@ -109,7 +109,9 @@ class NameTests(RemoteTestCase):
         """The result of another edge's checks still counts once the name is resolved here."""
         self.external_apps.checks = False
         self.upstreams("api.example:80", health_interval=1000)
-        self.external.update_health("api.example:80", Health(False, reason="it responds with 500"))
+        self.external.update_health(
+            "api.example:80", HealthState(False, reason="it responds with 500")
+        )
         self.resolver.answers.pop().callback(self.found(self.nobody()))
         self.assertEqual([], self.external.workers())
 

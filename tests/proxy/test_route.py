@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.document import App
-from ood.proxy.core.route import REMEMBERED_HOSTS_MAX, Table, normalise
+from ood.proxy.core.route import REMEMBERED_HOSTS_MAX, HostTable, normalise_host
 
 
 def app(*domains: str, default: bool = False) -> App:
@@ -15,21 +15,21 @@ def app(*domains: str, default: bool = False) -> App:
 class NormaliseTests(SynchronousTestCase):
     def test_case_port_and_trailing_dot_are_ignored(self) -> None:
         for host in (b"example.com", b"EXAMPLE.com:8080", b"example.com.", b"Example.Com.:80"):
-            self.assertEqual("example.com", normalise(host))
+            self.assertEqual("example.com", normalise_host(host))
 
     def test_ipv6_address_keeps_its_brackets(self) -> None:
-        self.assertEqual("[::1]", normalise(b"[::1]:80"))
-        self.assertEqual("[::1]", normalise(b"[::1]"))
+        self.assertEqual("[::1]", normalise_host(b"[::1]:80"))
+        self.assertEqual("[::1]", normalise_host(b"[::1]"))
 
     @given(st.binary(max_size=300))
     def test_arbitrary_bytes_never_raise(self, host: bytes) -> None:
-        normalise(host)
-        Table({"a": app(), "b": app()})[host]
+        normalise_host(host)
+        HostTable({"a": app(), "b": app()})[host]
 
 
 class TableTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.table = Table(
+        self.table = HostTable(
             {
                 "example.com": app("www.example.com"),
                 "wild": app("*.example.com"),
@@ -43,7 +43,7 @@ class TableTests(SynchronousTestCase):
         self.assertEqual(name, self.table[host], "remembered")
 
     def test_only_app_stays_the_default_beside_its_clone(self) -> None:
-        self.assertEqual(Table({"b": App(port=2, clone_of="a"), "a": app()})[b"x.test"], "a")
+        self.assertEqual(HostTable({"b": App(port=2, clone_of="a"), "a": app()})[b"x.test"], "a")
 
     def test_app_named_like_a_host_gets_that_host_and_its_domains(self) -> None:
         self.check(b"example.com", "example.com")
@@ -68,17 +68,17 @@ class TableTests(SynchronousTestCase):
         self.assertIsNone(self.table[None])
 
     def test_default_app_gets_unknown_and_missing_hosts(self) -> None:
-        table = Table({"a": app(), "b": app(default=True)})
+        table = HostTable({"a": app(), "b": app(default=True)})
         self.assertEqual("b", table[b"other.org"])
         self.assertEqual("b", table[None])
         self.assertEqual("a", table[b"a.localhost"])
 
     def test_the_only_app(self) -> None:
         """A single app is the default implicitly."""
-        self.assertEqual("a", Table({"a": app()})[b"203.0.113.9"])
+        self.assertEqual("a", HostTable({"a": app()})[b"203.0.113.9"])
 
     def test_empty_table_matches_nothing(self) -> None:
-        self.assertIsNone(Table({})[b"a"])
+        self.assertIsNone(HostTable({})[b"a"])
 
     def test_memory_is_bounded(self) -> None:
         """The lookup cache stays bounded when clients invent host names."""

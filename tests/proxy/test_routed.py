@@ -61,7 +61,7 @@ class RoutedTestCase(ProxyTestCase):
                 return page or RoutedRequest(app, request, peer, changes, body_bytes_max)
 
         context = self.proxy.context
-        self.patch(context, "sites", Rules(self.clock, context.background))
+        self.patch(context, "rules", Rules(self.clock, context.background))
         self.patch(context, "direct", frozenset())  # apps listed here skip the rules
 
 

@@ -19,7 +19,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.background import Background
 from ood.edgesupervisor import sitefiles
-from ood.edgesupervisor.sitefiles import SiteFilesWatch, read_pages
+from ood.edgesupervisor.sitefiles import RuleFilesWatch, read_error_pages
 from ood.model.document import App, Document, Settings
 from ood.model.http import passwords
 from ood.model.http.passwords import make_hash
@@ -121,7 +121,7 @@ class HoldTests(SitesTestCase):
         client = await self.client()
         client.send(GET)
         await self.settle()
-        sites = self.proxy.context.sites
+        sites = self.proxy.context.rules
         (waiting,) = sites._holding["site"]
         waiting.callback(None)
         self.assertIn(b" 503 ", await client.until(b"soon."))
@@ -178,7 +178,7 @@ class PasswordTests(SitesTestCase):
         self.calls = 0
         self.error: Exception | None = None
         context = self.proxy.context
-        context.sites = RuleEngine(self.clock, context.background, self.in_thread)
+        context.rules = RuleEngine(self.clock, context.background, self.in_thread)
         self.rules(basic_auth={"ann": make_hash(b"secret", b"0123456789abcdef")})
 
     def in_thread(self, function: Any) -> Deferred[bool]:
@@ -398,7 +398,7 @@ class RedirectsFileTests(SitesTestCase):
         rules = RuleEngine(Clock(), background, maybeDeferred)
         document = Document(apps={"site": app})
         rules.converge(document)
-        SiteFilesWatch(Clock(), background, rules.use_files, maybeDeferred).converge(document)
+        RuleFilesWatch(Clock(), background, rules.use_files, maybeDeferred).converge(document)
         request = parse_request(GET.replace(b"/ H", b"/old H"))
         assert request is not None
         page = rules.decide("site", request, Peer("192.0.2.1", 1, b"http", 80))
@@ -445,7 +445,7 @@ class ErrorPageTests(SynchronousTestCase):
         self.write("a.html")
         paths = {"502": "a.html", "503": str(self.directory / "a.html")}
         self.assertEqual(
-            ({"502": b"<h1>", "503": b"<h1>"}, []), read_pages(str(self.directory), paths)
+            ({"502": b"<h1>", "503": b"<h1>"}, []), read_error_pages(str(self.directory), paths)
         )
 
     def test_symlink_cannot_expose_a_private_directory(self) -> None:
@@ -456,7 +456,7 @@ class ErrorPageTests(SynchronousTestCase):
         vault.mkdir(mode=0o700)
         self.write("vault/key.html", "secret")
         (self.directory / "404.html").symlink_to(vault / "key.html")
-        pages, troubles = read_pages(str(self.directory), {"404": "404.html"})
+        pages, troubles = read_error_pages(str(self.directory), {"404": "404.html"})
         self.assertEqual({}, pages)
         self.assertIn("a symbolic link leads", troubles[0])
 
@@ -469,7 +469,7 @@ class ErrorPageTests(SynchronousTestCase):
         os.mkfifo(self.directory / "pipe", 0o644)
         paths = {"400": "a.html", "401": "private.html", "403": "long.html", "404": "pipe",
                  "413": "none.html", "429": "."}  # fmt: skip
-        pages, troubles = read_pages(str(self.directory), paths)
+        pages, troubles = read_error_pages(str(self.directory), paths)
         self.assertEqual({"400": b"<h1>"}, pages)
         expected = ("errorPages.401", "longer than", "not a file", "No such file", "directory")
         for trouble, words in zip(troubles, expected, strict=True):

@@ -15,7 +15,7 @@ from ood.proxy.core import cookie
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Request, parse_request, parse_response
 from ood.proxy.core.routed import RoutedRequest
-from ood.proxy.upstream.sticky import Stickiness
+from ood.proxy.upstream.sticky import SessionAffinity
 from ood.testing.workerpool import FakeBackend, FakeWorkerPool
 from tests.proxy.support import ProxyTestCase, Server, Wire
 from tests.support.ports import free_port
@@ -34,7 +34,7 @@ class CookieTests(SynchronousTestCase):
         text = "".join(f"{line}\r\n" for line in ("GET / HTTP/1.1", "Host: a", *lines, ""))
         request = parse_request(text.encode())
         assert request is not None
-        return cookie.sent(request.fields)
+        return cookie.read_value(request.fields)
 
     def test_cookie_is_found_in_any_position(self) -> None:
         """The cookie is found in any position, and lookalikes are ignored."""
@@ -64,17 +64,17 @@ class CookieTests(SynchronousTestCase):
     def test_cookie_maps_to_its_worker_or_the_successor(self) -> None:
         """A cookie maps to its worker, then to that worker's successor, never to another app."""
         old, new, other = Backend("site", 0), Backend("site", 0), Backend("site", 1)
-        value = cookie.value(SECRET, old)
+        value = cookie.make_value(SECRET, old)
         old.accepting = False
-        self.assertIs(old, cookie.find(SECRET, [new, other, old], value))
-        self.assertIs(new, cookie.find(SECRET, [other, new], value))
-        self.assertIsNone(cookie.find(SECRET, [other], value))
-        self.assertIsNone(cookie.find(SECRET, [Backend("blog", 0)], value))
-        self.assertIsNone(cookie.find(b"t" * 32, [old, new], value))
+        self.assertIs(old, cookie.find_worker(SECRET, [new, other, old], value))
+        self.assertIs(new, cookie.find_worker(SECRET, [other, new], value))
+        self.assertIsNone(cookie.find_worker(SECRET, [other], value))
+        self.assertIsNone(cookie.find_worker(SECRET, [Backend("blog", 0)], value))
+        self.assertIsNone(cookie.find_worker(b"t" * 32, [old, new], value))
 
     def test_nothing_is_told(self) -> None:
         """Two workers' cookie values differ in both halves."""
-        first, second = (cookie.value(SECRET, Backend("site", number)) for number in (0, 1))
+        first, second = (cookie.make_value(SECRET, Backend("site", number)) for number in (0, 1))
         self.assertNotEqual(first[:12], second[:12])
         self.assertNotEqual(first[12:], second[12:])
 
@@ -97,7 +97,7 @@ class CookieTests(SynchronousTestCase):
 
     def cookie_for(self, request: Request, scheme: bytes) -> str:
         """Return the fields of a response to a client that has no cookie yet."""
-        sticky = Stickiness(SECRET)
+        sticky = SessionAffinity(SECRET)
         sticky.converge({"site": App(cwd="/", sticky="cookie")})
         affinity = sticky.affinity(RoutedRequest("site", request, Peer("::1", 1, scheme, 443)))
         response = parse_response(OK, to_head=False)

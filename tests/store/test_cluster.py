@@ -9,13 +9,13 @@ import msgspec
 from twisted.internet.defer import gatherResults, maybeDeferred
 from twisted.trial.unittest import TestCase
 
-from ood.cluster.etcd.gateway import url
-from ood.cluster.etcd.writer import CHANGE_SECONDS, NoMajorityError
+from ood.cluster.etcd.gateway import endpoint_url
+from ood.cluster.etcd.writer import CHANGE_SECONDS, NoQuorumError
 from ood.cluster.store.document import DOCUMENT, ClusterStore
 from ood.errors import StoreError, UnavailableError
 from ood.model.document import App, Document
 from ood.model.schema.checks import read_document
-from ood.store.file import FileStore, RealFiles, encode
+from ood.store.file import FileOperations, FileStore, encode
 from tests.store.conformance import StoreTests, refuse, unchanged, with_email, with_settings
 from tests.support.etcd import ADDRESS, MISSING, Etcds, clock, run, until
 from tests.support.gate import Gate
@@ -33,7 +33,7 @@ def one_more(document):
     return document.with_app(f"app{number}", App(cwd="/srv", port=3000 + number))
 
 
-class FullDisk(RealFiles):
+class FullDisk(FileOperations):
     """A disk whose writes fail with ENOSPC while ``full`` is set."""
 
     full = False
@@ -145,7 +145,7 @@ class TwoMachines(TestCase):
         await self.two.update(unchanged)
         self.assertEqual((self.in_file("two"), self.two.unsaved), (self.two.document, False))
         await self.etcds.members["etcd"].process.stopService()
-        await self.assertFailure(self.one.update(unchanged), NoMajorityError)
+        await self.assertFailure(self.one.update(unchanged), NoQuorumError)
         self.assertEqual((self.in_file("one"), self.one.unsaved), (self.one.document, False))
         self.disk.full = True
         await self.assertFailure(self.two.update(with_settings(http_port=8081)), StoreError)
@@ -195,7 +195,7 @@ class TwoMachines(TestCase):
         began = clock.seconds()
         changes = [self.one.update(with_email(f"{name}@a.example")) for name in "abc"]
         for change in changes:
-            error = await self.assertFailure(change, NoMajorityError)
+            error = await self.assertFailure(change, NoQuorumError)
             self.assertIn("the cluster has no quorum", error.message)
             self.assertTrue(error.hint)
         self.assertLess(clock.seconds() - began, 2 * CHANGE_SECONDS)
@@ -213,7 +213,7 @@ class TwoMachines(TestCase):
         self.two = self.open("two")
         self.assertEqual([*self.two.document.apps], ["x"])
         await self.two.update(with_settings(http_port=8081))
-        await self.assertFailure(self.two.update(with_app("z")), NoMajorityError)
+        await self.assertFailure(self.two.update(with_app("z")), NoQuorumError)
         process.startService()
         await until(lambda: "y" in self.two.document.apps)
         self.assertEqual(self.two.document.settings.http_port, 8081)
@@ -223,7 +223,7 @@ class TwoMachines(TestCase):
         gate = Gate(self.etcds.members["etcd"].options.clients_port)
         self.addCleanup(gate.stop)
         values = self.etcds.values_of("one")
-        values.client.endpoints = (url(ADDRESS, gate.port),)
+        values.client.endpoints = (endpoint_url(ADDRESS, gate.port),)
         for pieces in range(5):
             gate.let(pieces)
             change = self.one.update(one_more)

@@ -19,10 +19,10 @@ from zope.interface import implementer
 
 from ood.analyzer.service import Analyzer
 from ood.cluster.features.apps import connect
-from ood.cluster.features.parts import Cluster, Parts
-from ood.control.apps.registry import Apps
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.control.apps.registry import AppRegistry
 from ood.control.controller import Controller
-from ood.data.appdata.store import rescue
+from ood.data.appdata.store import rescue_written_files
 from ood.data.databases import Databases
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.store import ReleaseStore
@@ -31,7 +31,7 @@ from ood.events import EventBus
 from ood.interfaces import IApp
 from ood.model.apps.types import PROGRAMS, PROXY
 from ood.model.death import DeathList
-from ood.model.deployment.release import Order
+from ood.model.deployment.release import DeployOrder
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
 from ood.model.status import AppStatus
@@ -149,9 +149,9 @@ class AppMachine:
         home.mkdir(parents=True, exist_ok=True)
         clock = member.clock
         self.programs = Programs()
-        self.apps = Apps(dict.fromkeys((*PROGRAMS, PROXY), self.programs))
+        self.apps = AppRegistry(dict.fromkeys((*PROGRAMS, PROXY), self.programs))
         self.files = ReleaseFiles(home / "apps")
-        self.releases = ReleaseStore(reactor, clock, home / "apps", rescue)
+        self.releases = ReleaseStore(reactor, clock, home / "apps", rescue_written_files)
         self.data = MemoryAppData()
         self.logs = Logs(home / "logs", clock, maybeDeferred)
         self.nodes = MemoryNodeVersions()
@@ -186,10 +186,13 @@ class AppMachine:
             logs=self.logs,
             api=member.api,
             events=EventBus(),
-            edges=SimpleNamespace(caches=self.caches),
+            proxies=SimpleNamespace(caches=self.caches),
         )
         channel = member.channel
-        connect(Cluster(channel.members, shared, channel.routes), cast(Parts, parts))
+        connect(
+            ClusterContext(channel.members, shared, channel.routes),
+            cast(FeatureDependencies, parts),
+        )
         self._unsubscribe = store.subscribe(self._converge)
         self._converge(store.document)
 
@@ -235,7 +238,7 @@ class AppsCase(ChannelCase):
 
     async def shop(self, machine: AppMachine, **values: Any) -> str:
         """Create and start the app ``shop``; return its release."""
-        order = Order(source=str(self.site))
+        order = DeployOrder(source=str(self.site))
         wanted = {"script": "server.js", "user": getuser(), **values}
         await machine.controller.init_from("shop", order, wanted, lambda _: None)
         await machine.controller.start("shop")
@@ -247,7 +250,7 @@ class AppsCase(ChannelCase):
 
     def deploy(self, machine: AppMachine, text: str = "// 2") -> Deferred[AppStatus]:
         self.write(text)
-        return machine.controller.deploy("shop", Order(), lambda _: None)
+        return machine.controller.deploy("shop", DeployOrder(), lambda _: None)
 
     def write(self, text: str) -> None:
         (self.site / "server.js").write_text(text)

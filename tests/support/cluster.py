@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
 from ood.errors import UnavailableError
-from ood.interfaces import IMembers, IShared
+from ood.interfaces import IMembers, IReplicatedStore
 from ood.model.cluster.members import Machine
 
 Changed = Callable[[Mapping[str, "bytes | None"]], None]
@@ -37,11 +37,11 @@ class _Lease:
             self._values.released(self._what)
 
 
-@implementer(IShared)
+@implementer(IReplicatedStore)
 class SharedValues:
     """Cluster-wide values; pass the same instance to every machine of a test.
 
-    :ivar majority: set it to False to simulate a lost quorum, in which reads and writes fail.
+    :ivar quorum: set it to False to simulate a lost quorum, in which reads and writes fail.
     """
 
     def __init__(self) -> None:
@@ -53,11 +53,11 @@ class SharedValues:
         self._waiting: dict[str, list[Deferred[Any]]] = {}
 
     @property
-    def majority(self) -> bool:
+    def quorum(self) -> bool:
         return self._majority
 
-    @majority.setter
-    def majority(self, there: bool) -> None:
+    @quorum.setter
+    def quorum(self, there: bool) -> None:
         self._majority = there
         for changed in [*self._subscribers]:
             changed()
@@ -67,7 +67,7 @@ class SharedValues:
         return lambda: self._subscribers.remove(changed)
 
     def read(self, prefix: str) -> Deferred[Mapping[str, bytes]]:
-        if not self.majority:
+        if not self.quorum:
             return fail(_no_majority())
         return succeed({key: one for key, one in self.values.items() if key.startswith(prefix)})
 
@@ -78,7 +78,7 @@ class SharedValues:
         return lambda: self._watching.remove(entry)
 
     def put(self, values: Mapping[str, bytes | None]) -> Deferred[None]:
-        if not self.majority:
+        if not self.quorum:
             return fail(_no_majority())
         self._set(values)
         return succeed(None)
@@ -98,7 +98,7 @@ class SharedValues:
             if concerned:
                 changed(concerned)
 
-    def alone(self, what: str, seconds: int | None = None) -> Deferred[Any]:
+    def acquire_lease(self, what: str, seconds: int | None = None) -> Deferred[Any]:
         waiting: Deferred[Any] = Deferred(
             lambda one: one in self._waiting.get(what, []) and self._waiting[what].remove(one)
         )

@@ -11,43 +11,43 @@ from typing import Any
 from twisted.internet.defer import maybeDeferred, succeed
 from twisted.internet.task import Clock
 
-from ood.control.dependencies import Parts
-from ood.control.records.builds import Builds
-from ood.control.records.interruptions import Interruptions
-from ood.control.verification.first_start import FirstStart
-from ood.control.verification.history import HomePages
-from ood.data.contents.guard.watch import Watch
+from ood.control.dependencies import Dependencies
+from ood.control.records.builds import BuildRecorder
+from ood.control.records.interruptions import InterruptedDeployments
+from ood.control.verification.first_start import FirstStartCheck
+from ood.control.verification.history import HomePageHistory
+from ood.data.contents.guard.watch import LossWatch
 from ood.data.databases import Databases
 from ood.detect.facts import Facts
 from ood.events import EventBus
 from ood.interfaces import IApp, IStore
-from ood.model.deployment.pushes import derived_secret
+from ood.model.deployment.pushes import derive_push_secret
 from ood.model.document import App
-from ood.model.security.sandbox import ConfinementStatus
+from ood.model.security.sandbox import SandboxStatus
 from ood.procmon.logs import Logs
-from ood.procmon.verification.visiting import Answer, Visit, Visitor
+from ood.procmon.verification.visiting import PageResponse, PageVisit, PageVisitor
 from ood.testing.appdata import MemoryAppData
 from ood.testing.monitor import MemoryMonitor
 from ood.testing.nodes import MemoryNodeVersions
 from ood.testing.releases import MemoryReleases
 from tests.support.caches import MemoryCaches
 from tests.support.idle_commands import IdleCommands
-from tests.support.memory_snapshots import MemoryCopies
+from tests.support.memory_snapshots import MemorySnapshots
 
-WORKING_PAGE = Visit((Answer(200),))
+WORKING_PAGE = PageVisit((PageResponse(200),))
 
 
-class SuccessfulVisitor(Visitor):
+class SuccessfulVisitor(PageVisitor):
     """Gets every page, without a connection."""
 
-    async def visit(self, path: str, seconds: float, **_: bool) -> Visit:
+    async def visit(self, path: str, seconds: float, **_: bool) -> PageVisit:
         return WORKING_PAGE
 
 
-class InstantFirstStart(FirstStart):
+class InstantFirstStart(FirstStartCheck):
     """Doesn't wait to see whether an app stays up."""
 
-    async def watch(self, name: str, app: IApp, placed: App) -> Visit:
+    async def watch(self, name: str, app: IApp, placed: App) -> PageVisit:
         return WORKING_PAGE
 
 
@@ -58,16 +58,16 @@ class Unused:
         raise AssertionError(f"pass make_dependencies() the dependency that has {name}()")
 
 
-def make_dependencies(home: Path, store: IStore, **changes: Any) -> Parts:
+def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies:
     """Return dependencies that need no processes, and keep their records in ``home``."""
     clock, events = changes.get("clock", Clock()), changes.get("events", EventBus())
     logs = changes.get("logs", Logs(home / "logs", clock, maybeDeferred))
-    snapshots = changes.get("sites", MemoryCopies(store))
-    defaults = Parts(
+    snapshots = changes.get("snapshots", MemorySnapshots(store))
+    defaults = Dependencies(
         store=store,
         apps=MemoryMonitor(),
         logs=logs,
-        access=logs,
+        access_logs=logs,
         releases=MemoryReleases(home / "apps"),
         nodes=MemoryNodeVersions(),
         data=MemoryAppData(),
@@ -84,19 +84,19 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Parts:
             events,
             logs,
             partial(SuccessfulVisitor, None, clock),
-            HomePages(home / "home-pages.json"),
+            HomePageHistory(home / "home-pages.json"),
             logins=lambda _: {},
             latest_facts=lambda *_: None,
         ),
-        builds=Builds(home / "builds", lambda name: name in store.document.apps),
+        builds=BuildRecorder(home / "builds", lambda name: name in store.document.apps),
         databases=Databases(home / "databases.json", home / "servers", dict),
         certificate=lambda _: None,
         caches=MemoryCaches(),
-        push_secret=partial(derived_secret, b""),
-        renew=lambda: succeed(None),
-        confinement=ConfinementStatus,
+        push_secret=partial(derive_push_secret, b""),
+        upgrade=lambda: succeed(None),
+        sandbox_status=SandboxStatus,
         isolation_fault=str,
-        sites=snapshots,
+        snapshots=snapshots,
         commands=IdleCommands(),
         run_job=lambda *_: succeed(None),
         store_evidence=lambda _: "",
@@ -105,8 +105,10 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Parts:
         findings=(),
         problems=lambda _: (),
         facts=lambda *_: succeed(Facts()),
-        watch=lambda *_: succeed(Watch()),
-        interruptions=Interruptions(home / "deployments.json", store, snapshots.copies),
+        watch_tables=lambda *_: succeed(LossWatch()),
+        interruptions=InterruptedDeployments(
+            home / "deployments.json", store, snapshots.list_snapshots
+        ),
         building=lambda *_: nullcontext(),
     )
     return replace(defaults, **changes)

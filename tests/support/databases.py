@@ -18,13 +18,13 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
 from ood.common.clock import MonotonicClock
-from ood.data.clients import Clients, unprivileged
+from ood.data.clients import ClientRunner, unprivileged_user
 from ood.data.engines import redis as redis_module
 from ood.data.engines.mariadb_server import ManagedMariadb
 from ood.data.engines.postgres import PROGRAMS, ManagedPostgres, PostgresEngine, SystemPostgres
 from ood.data.engines.redis import RedisEngine
 from ood.data.engines.shared import ManagedServer
-from ood.data.serverprocess import make_data
+from ood.data.serverprocess import create_server_directory
 from ood.model.logins import Login
 from tests.support.ports import free_port
 
@@ -65,7 +65,7 @@ def _empty_postgres() -> Path:
     directory.chmod(0o755)
     atexit.register(shutil.rmtree, directory)
     model = SmallPostgres(reactor, clock, directory, server_user())
-    make_data(directory, model.user)
+    create_server_directory(directory, model.user)
     subprocess.check_output([*model.init_command(), "--no-sync"], user=server_user(), cwd=directory)
     return model.data
 
@@ -111,14 +111,14 @@ def managed(case: TestCase, kind: type[S]) -> S:
 
 
 def postgres(case: TestCase) -> PostgresEngine:
-    return PostgresEngine(Clients(reactor), managed(case, CopiedPostgres))
+    return PostgresEngine(ClientRunner(reactor), managed(case, CopiedPostgres))
 
 
 def as_debian(server: ManagedPostgres) -> PostgresEngine:
     """Return an engine that treats a test's server as the system server from Debian's package."""
     administrator = {"user": server.user, "role": server.role}
     system = type("Server", (SystemPostgres,), {"sockets": server.sockets, **administrator})
-    return PostgresEngine(Clients(reactor), system())
+    return PostgresEngine(ClientRunner(reactor), system())
 
 
 def redis(case: TestCase, directory: Path | None = None) -> RedisEngine:
@@ -133,11 +133,11 @@ def redis(case: TestCase, directory: Path | None = None) -> RedisEngine:
 
 async def redis_cli(engine: RedisEngine, login: Login, text: str) -> list[str]:
     """Run ``text`` in redis-cli with a site's login; return the output lines."""
-    return await Clients(reactor).query(engine.shell(login), text, unprivileged())
+    return await ClientRunner(reactor).query(engine.shell(login), text, unprivileged_user())
 
 
 async def psql(login: Login, text: str) -> str:
     """Run ``text`` in psql with a site's login; return the output."""
     shell = PostgresEngine.shell(cast(PostgresEngine, None), login)
     arguments = (*shell.arguments, "-XqAt", "--set=ON_ERROR_STOP=1")
-    return await Clients(reactor).run(structs.replace(shell, arguments=arguments), text=text)
+    return await ClientRunner(reactor).run(structs.replace(shell, arguments=arguments), text=text)

@@ -7,7 +7,7 @@ import pickle
 from collections.abc import Callable
 from typing import Any
 
-from ood.proxy.process.privileges import edge_user, give_up_privileges
+from ood.proxy.process.privileges import drop_privileges, proxy_user
 
 
 def forked(work: Callable[[], None]) -> int:
@@ -21,12 +21,12 @@ def forked(work: Callable[[], None]) -> int:
     return pid
 
 
-def as_edge(ask: Callable[..., Any], *arguments: Any) -> Any:
+def as_proxy_process(ask: Callable[..., Any], *arguments: Any) -> Any:
     """Call ``ask(*arguments)`` without privileges; return its result or its ``OSError``."""
     reader, writer = os.pipe()
 
     def work() -> None:
-        give_up_privileges(edge_user())
+        drop_privileges(proxy_user())
         try:
             found = ask(*arguments)
         except OSError as error:

@@ -12,11 +12,11 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
-from ood.cluster.etcd.client import Client
-from ood.cluster.etcd.gateway import Credentials, url
-from ood.cluster.etcd.process import EtcdProcess, Options
-from ood.cluster.membership.identity import Authority, Identity
-from ood.cluster.store.values import Values, Vault
+from ood.cluster.etcd.client import EtcdClient
+from ood.cluster.etcd.gateway import MemberCredentials, endpoint_url
+from ood.cluster.etcd.process import EtcdOptions, EtcdProcess
+from ood.cluster.membership.identity import CertificateAuthority, MemberIdentity
+from ood.cluster.store.values import EncryptedValues, ValueCipher
 from ood.common.clock import MonotonicClock
 from ood.common.daemons import PID_FILE
 from ood.errors import OodError
@@ -44,17 +44,17 @@ clock = MonotonicClock(reactor)  # type: ignore[arg-type]
 class Etcd:
     """One etcd member; ``directory`` holds its machine's cluster files."""
 
-    def __init__(self, directory: Path, name: str, authority: Authority | None) -> None:
+    def __init__(self, directory: Path, name: str, authority: CertificateAuthority | None) -> None:
         self.directory = directory
         self.name = name
-        self.identity = Identity.establish(directory, name, ADDRESS, authority=authority)
-        self.options = Options(name, ADDRESS, free_port(), free_port())
-        self.url = url(ADDRESS, self.options.clients_port)
+        self.identity = MemberIdentity.establish(directory, name, ADDRESS, authority=authority)
+        self.options = EtcdOptions(name, ADDRESS, free_port(), free_port())
+        self.url = endpoint_url(ADDRESS, self.options.clients_port)
         self.process = self.new_process()
 
     def new_process(self, **members: str) -> EtcdProcess:
         """Return a new process for this member, as a restarted service would create."""
-        options = Options(
+        options = EtcdOptions(
             self.name, ADDRESS, self.options.clients_port, self.options.peers_port, members
         )
         return EtcdProcess(reactor, clock, self.directory, self.directory / "etcd", options)
@@ -71,8 +71,8 @@ class Etcd:
             os.truncate(file, min(size, NEW_LOG_BYTES_MAX))
             os.truncate(file, size)
 
-    def credentials(self) -> Credentials:
-        return Credentials(self.identity.authority_file, self.identity.machine_file)
+    def credentials(self) -> MemberCredentials:
+        return MemberCredentials(self.identity.authority_file, self.identity.machine_file)
 
 
 class Etcds:
@@ -87,8 +87,8 @@ class Etcds:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.members: dict[str, Etcd] = {}
-        self._clients: list[Client] = []
-        self._values: dict[str, Values] = {}
+        self._clients: list[EtcdClient] = []
+        self._values: dict[str, EncryptedValues] = {}
 
     @classmethod
     async def start(cls, directory: Path, *names: str) -> Etcds:
@@ -117,21 +117,21 @@ class Etcds:
             new.release_preallocated()
         return new
 
-    def client(self, *names: str) -> Client:
+    def client(self, *names: str) -> EtcdClient:
         """Return a client that asks the named members, in this order; all if none is named."""
         asked = [self.members[name] for name in names or self.members]
-        client = Client(reactor, clock, [one.url for one in asked], asked[0].credentials())
+        client = EtcdClient(reactor, clock, [one.url for one in asked], asked[0].credentials())
         self._clients.append(client)
         return client
 
-    def values(self, machine: str, *names: str) -> Values:
+    def values(self, machine: str, *names: str) -> EncryptedValues:
         """Start and return the shared values of ``machine``."""
-        values = Values(self.client(*names), clock, Vault(SECRET), "/ood/", machine)
+        values = EncryptedValues(self.client(*names), clock, ValueCipher(SECRET), "/ood/", machine)
         values.startService()
         self._values[machine] = values
         return values
 
-    def values_of(self, machine: str) -> Values:
+    def values_of(self, machine: str) -> EncryptedValues:
         return self._values[machine]
 
     async def stop_values(self, machine: str) -> None:

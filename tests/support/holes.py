@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from tests.support.registry import Registry
 
 REACT2SHELL = "GHSA-9qr9-h5gf-34mp"
@@ -49,7 +49,7 @@ def publish_first_versions(registry: Registry) -> None:
 
 def publish_holes(registry: Registry) -> None:
     """Publish critical advisories for ``web`` and ``parser``, and newer versions of both."""
-    registry.time = stamp(wall_time())
+    registry.time = to_rfc3339(wall_time())
     publish(registry, "web", "15.1.8", "15.1.9", "15.1.10", "15.2.0", "15.2.6", "16.0.7")
     publish(registry, "parser", "1.2.5", "1.2.6", "1.2.8", "2.0.1")
     registry.advise("web", REACT2SHELL, "critical", *REACT2SHELL_RANGES, **REMOTE_CODE)

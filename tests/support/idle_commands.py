@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
-from ood.interfaces import ICommands
+from ood.interfaces import IRunningCommands
 
 
-@implementer(ICommands)
+@implementer(IRunningCommands)
 class IdleCommands:
     """Reports that no command is running."""
 

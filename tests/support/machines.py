@@ -33,7 +33,7 @@ from typing import Any
 
 import psutil
 
-from ood.problems.sources.looking import SHARED
+from ood.problems.sources.looking import SHARED_MACHINE
 from tests.support import forks
 from tests.support.disks import Disk
 from tests.support.formed import copy_formed
@@ -132,7 +132,7 @@ class Machine(RunningOod):
         disk.format()
         self.environment["OOD_HOME"] = str(disk.path / "home")
         # When ood frees a disk depends on timing, and a test has to run the same way each time.
-        self.environment[SHARED] += f":{disk.path}"
+        self.environment[SHARED_MACHINE] += f":{disk.path}"
         self.home = self.reach(disk.path / "home")
         self.boot()
 

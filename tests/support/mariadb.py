@@ -18,11 +18,11 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from ood.data.clients import Clients, DatabaseError
+from ood.data.clients import ClientRunner, DatabaseError
 from ood.data.engines.mariadb import MariadbEngine
-from ood.data.engines.mariadb_dumps import Session
-from ood.data.engines.mariadb_server import Administrator, SystemMariadb
-from ood.data.serverprocess import make_data
+from ood.data.engines.mariadb_dumps import MariadbSession
+from ood.data.engines.mariadb_server import AdminSession, SystemMariadb
+from ood.data.serverprocess import create_server_directory
 from ood.errors import OodError
 from ood.model.logins import Login
 from tests.support.databases import (
@@ -44,7 +44,7 @@ def system_server() -> SystemMariadb:
     directory.chmod(0o755)
     atexit.register(shutil.rmtree, directory)
     model = SmallMariadb(reactor, clock, directory, server_user())
-    make_data(directory, model.user)
+    create_server_directory(directory, model.user)
     (directory / "port").write_text(str(free_port()))
     quiet: dict[str, Any] = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
     quiet |= {"user": server_user(), "cwd": directory}
@@ -74,12 +74,12 @@ class MariadbTestCase(TestCase):
 
     async def setUp(self) -> None:  # type: ignore[override]
         self.home = server_directory(self)
-        self.clients = Clients(reactor)
-        self.admin = Administrator(self.clients, system_server())
+        self.clients = ClientRunner(reactor)
+        self.admin = AdminSession(self.clients, system_server())
         self.engine = self.new_engine()
         self.site = await self.new_database("shop")
 
-    def new_engine(self, clients: Clients | None = None) -> MariadbEngine:
+    def new_engine(self, clients: ClientRunner | None = None) -> MariadbEngine:
         """Return an engine as the next run of ood has it."""
         engine = MariadbEngine(clients or self.clients, system_server(), self.home, clock)
         self.addCleanup(lambda: Deferred.fromCoroutine(engine.leave()))
@@ -93,7 +93,7 @@ class MariadbTestCase(TestCase):
 
     async def sql(self, text: str, login: Login | None = None) -> list[str]:
         """Run statements as a site; return the lines of their results."""
-        return list(await Session(self.clients, login or self.site).query(text))
+        return list(await MariadbSession(self.clients, login or self.site).query(text))
 
     def directory_with(self, dump: bytes | str | None = None) -> Path:
         directory = Path(tempfile.mkdtemp(dir=self.home))

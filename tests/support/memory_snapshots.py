@@ -14,13 +14,13 @@ from ood.errors import (
     UnavailableError,
 )
 from ood.interfaces import IStore
-from ood.interfaces.data import ISiteCopies
-from ood.model.copies import REPLACED, Gap, KeptCopy, Occasion, Replaced
+from ood.interfaces.data import IAppSnapshots
+from ood.model.copies import REPLACED, DataGap, ReplacementResult, Snapshot, SnapshotOccasion
 from ood.model.document import App
 
 
-@implementer(ISiteCopies)
-class MemoryCopies:
+@implementer(IAppSnapshots)
+class MemorySnapshots:
     """A fake copy store that records only names.
 
     :ivar full: whether there is no room for more copies.
@@ -35,51 +35,57 @@ class MemoryCopies:
         self._names = map(str, count(1))
         self.full = False
         self.waits: list[bool] = []
-        self.gaps: tuple[Gap, ...] = ()
+        self.gaps: tuple[DataGap, ...] = ()
         self._doubted: set[str] = set()
         self.inside: list[str] = []
-        self.kept: defaultdict[str, list[KeptCopy]] = defaultdict(list)
+        self.kept: defaultdict[str, list[Snapshot]] = defaultdict(list)
         self.taken_back: list[tuple[str, str]] = []
 
-    def occasion(self, reason, *, apps=(), kind=REPLACED) -> Occasion:
-        return Occasion(name=next(self._names), reason=reason, kind=kind)
+    def occasion(self, reason, *, apps=(), kind=REPLACED) -> SnapshotOccasion:
+        return SnapshotOccasion(name=next(self._names), reason=reason, kind=kind)
 
-    def keep(
-        self, app: str, occasion: Occasion, deleted: App | None = None, *, whole=True, wait=True
-    ) -> Deferred[KeptCopy]:
+    def take(
+        self,
+        app: str,
+        occasion: SnapshotOccasion,
+        deleted: App | None = None,
+        *,
+        whole=True,
+        wait=True,
+    ) -> Deferred[Snapshot]:
         self.waits.append(wait)
         if self.full:
             raise UnavailableError("there is no room")
         name, release = occasion.name, (deleted or self._store.document.app(app)).release or ""
-        copy = KeptCopy(name=name, order=name, time="", release=release, size=1, apps=(app,))
+        copy = Snapshot(name=name, order=name, time="", release=release, size=1, apps=(app,))
         copy = replace(copy, gaps=self.gaps, failures=self.gaps, doubtful=app in self._doubted)
         self._doubted.discard(app)
         self.kept[app].insert(0, copy)
         _ = self.conclude(app, occasion)
         return succeed(copy)
 
-    def conclude(self, app: str, occasion: Occasion) -> Deferred[None]:
+    def conclude(self, app: str, occasion: SnapshotOccasion) -> Deferred[None]:
         self.kept[app][0] = replace(self.kept[app][0], kind=occasion.kind, reason=occasion.reason)
         return succeed(None)
 
     def copying_ahead(self, app: str):
         return nullcontext()
 
-    def dumped(self, app: str) -> Deferred[None]:
+    def wait_for_dumps(self, app: str) -> Deferred[None]:
         return succeed(None)
 
-    def doubt_next(self, app: str) -> None:
+    def mark_next_doubtful(self, app: str) -> None:
         self._doubted.add(app)
 
-    def copies(self, app: str) -> list[KeptCopy]:
+    def list_snapshots(self, app: str) -> list[Snapshot]:
         return list(self.kept[app])
 
-    def take_back(self, site, copies, *, overwrite=False) -> Deferred[Replaced]:
-        self.taken_back += copies
+    def roll_back(self, name, snapshots, *, overwrite=False) -> Deferred[ReplacementResult]:
+        self.taken_back += snapshots
         occasion = self.occasion("the rollback")
-        for app, _ in copies:
-            _ = self.keep(app, occasion)
-        return succeed(Replaced(copy=occasion.name))
+        for app, _ in snapshots:
+            _ = self.take(app, occasion)
+        return succeed(ReplacementResult(copy=occasion.name))
 
     def forget(self, app: str, name: str) -> Deferred[None]:
         self.kept[app] = [snapshot for snapshot in self.kept[app] if snapshot.name != name]
@@ -103,7 +109,7 @@ class MemoryCopies:
     def trouble(self, app: str) -> tuple[str, ...]:
         return ()
 
-    def former(self, name: str) -> App | None:
+    def former_settings(self, name: str) -> App | None:
         return None
 
     def has_traces(self, app: str) -> bool:
@@ -118,7 +124,7 @@ class MemoryCopies:
     def users(self, name: str) -> Deferred[dict[str, str]]:
         return succeed({})
 
-    def remember(self, name: str, app: App) -> None:
+    def record_settings(self, name: str, app: App) -> None:
         """Do nothing: no site is restored here."""
 
     def purge(self, app: str) -> Deferred[None]:

@@ -18,8 +18,8 @@ from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.upgrade import InheritedWorkers
 from ood.system.command import NodeRuntime
-from ood.system.confinement.confiner import Confiner
-from ood.system.memoryguard import MemoryGuard
+from ood.system.confinement.confiner import Sandboxer
+from ood.system.memoryguard import OomKiller
 from ood.traffic.traffic import Traffic
 
 
@@ -46,9 +46,9 @@ def make_context(
         "store": NoStore(),
         "traffic": Traffic(clock),
         "runtime": runtime or NodeRuntime(),
-        "memory": MemoryGuard(clock),
+        "memory": OomKiller(clock),
         "events": EventBus(),
-        "confiner": Confiner(Path(os.devnull)),
+        "confiner": Sandboxer(Path(os.devnull)),
         "inherited_workers": InheritedWorkers(),
         "logins": lambda _: {},
         "analyzer": NoAnalysis(),

@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 
 from ood.control.deploying.pipeline import Pipeline
 from ood.control.deploying.progress import DeploymentProgress
-from ood.data.contents.guard.watch import Watch
+from ood.data.contents.guard.watch import LossWatch
 from ood.model.deployment.release import NothingNewError
 from ood.model.deployment.verification import Verification
 
@@ -29,7 +29,7 @@ class Target:
         pass
 
     def migrating(self, stage, risk):
-        return nullcontext(Watch())
+        return nullcontext(LossWatch())
 
     async def copy_ahead(self, risk):
         pass

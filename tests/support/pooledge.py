@@ -9,7 +9,7 @@ from typing import Any
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.edgesupervisor.sync import EdgeSync
+from ood.edgesupervisor.sync import ProxyStateSync
 from ood.edgesupervisor.workers import WorkerSync
 from ood.model.document import App
 from ood.procmon.endpoints.pool import EndpointPool
@@ -18,7 +18,7 @@ from ood.proxy.ipc.state import Update
 from ood.proxy.ipc.workers import WorkerPools
 
 
-class PoolEdge:
+class ProxyPool:
     """An edge reduced to its worker pool."""
 
     number = 1
@@ -31,7 +31,7 @@ class PoolEdge:
         *apps: str,
         wake: Callable[[str], None] = lambda _: None,
     ) -> None:
-        sync = EdgeSync(lambda: [self])
+        sync = ProxyStateSync(lambda: [self])
         sync.state.sites = {app: App() for app in apps}
         self._sync = WorkerSync(reactor, clock, endpoints, sync)
         self.wake = wake
@@ -40,7 +40,7 @@ class PoolEdge:
         self.backends = self._pools.backends
         self.worker = self._pools.worker
 
-    def send(self, message: m.ToEdge, descriptor: int = -1) -> None:
+    def send(self, message: m.ToProxy, descriptor: int = -1) -> None:
         assert isinstance(message, Update)
         self._pools.update(message)
         for number in message.changed.workers if descriptor >= 0 else ():

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 
 from ood.common.background import Background
 from ood.edgesupervisor.ports import AppPorts
-from ood.edgesupervisor.sitefiles import SiteFilesWatch
+from ood.edgesupervisor.sitefiles import RuleFilesWatch
 from ood.interfaces import ICertificates
 from ood.model.document import Document
 from ood.proxy.context import ProxyContext
@@ -44,7 +44,7 @@ class ProxyAlone(ReverseProxy):
             for sock in sockets:
                 self.listen(sock, None, scheme)
         self._reading = Background()
-        self.files = SiteFilesWatch(clock, self._reading, self.context.sites.use_files)
+        self.files = RuleFilesWatch(clock, self._reading, self.context.rules.use_files)
         self.ports = AppPorts(
             clock,
             lambda sock, app: self.listen(sock.dup(), app),

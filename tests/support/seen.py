@@ -23,16 +23,16 @@ from ood.api.members import MemberRoutes
 from ood.api.metrics import MetricsResource
 from ood.api.site import Api
 from ood.cli.connection.access import ApiError
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.cluster.features.view.api import connect
 from ood.cluster.features.view.machines import RECONNECT_SECONDS
 from ood.errors import UnavailableError
 from ood.events import EventBus
-from ood.interfaces import IHistory, IMembers, Metric
+from ood.interfaces import IMembers, IStatsHistory, Metric
 from ood.model.monitoring.problems import Trouble
-from ood.model.monitoring.traffic import SiteTraffic, Tally
-from ood.model.status import History, Point
-from ood.problems.service import Problems
+from ood.model.monitoring.traffic import AppTraffic, RequestTotals
+from ood.model.status import HistoryPoint, StatsHistory
+from ood.problems.service import ProblemService
 from ood.testing.controller import MemoryController
 from tests.support.caches import MemoryCaches
 from tests.support.cluster import Members, SharedValues
@@ -42,17 +42,17 @@ BASE = "http://127.0.0.1:2016"
 HEADERS = {"Authorization": f"Bearer {TOKEN}"}
 
 
-@implementer(IHistory)
+@implementer(IStatsHistory)
 class _History:
     """A history that reports the rates in ``requests``, by time, for every app."""
 
     def __init__(self) -> None:
         self.requests: dict[int, float] = {}
 
-    def history(self, _app: str, _hours: int) -> Deferred[History]:
-        done: Deferred[History] = Deferred()
+    def history(self, _app: str, _hours: int) -> Deferred[StatsHistory]:
+        done: Deferred[StatsHistory] = Deferred()
         points = tuple(
-            Point(
+            HistoryPoint(
                 time=time,
                 requests_per_second=rate,
                 errors_per_second=0.0,
@@ -63,12 +63,12 @@ class _History:
             )
             for time, rate in self.requests.items()
         )
-        done.callback(History(step_seconds=60, points=points))
+        done.callback(StatsHistory(step_seconds=60, points=points))
         return done
 
-    def traffic(self, app: str | None) -> Deferred[list[SiteTraffic]]:
-        tally = Tally(round(sum(self.requests.values())))
-        return succeed([SiteTraffic(app=app or "shop", today=tally, week=tally)])
+    def traffic(self, app: str | None) -> Deferred[list[AppTraffic]]:
+        tally = RequestTotals(round(sum(self.requests.values())))
+        return succeed([AppTraffic(app=app or "shop", today=tally, week=tally)])
 
 
 class SeenMachine:
@@ -92,7 +92,9 @@ class SeenMachine:
         self._directory = TemporaryDirectory(prefix="ood-seen-")
         self.actions = ActionLog(Path(self._directory.name) / "actions.sqlite")
         self.troubles: list[Trouble] = []
-        self.problems = Problems(Path(self._directory.name) / "problems.json", clock, self.events)
+        self.problems = ProblemService(
+            Path(self._directory.name) / "problems.json", clock, self.events
+        )
         self.problems.add("the test", lambda: self.troubles)
         self.clock = clock
         metrics = Mount(MetricsResource(self._metrics, clock))
@@ -127,10 +129,10 @@ class SeenMachine:
             problems=self.problems,
             home=SimpleNamespace(path=self.home),
             reactor=self.clock,
-            edges=SimpleNamespace(caches=MemoryCaches()),
+            proxies=SimpleNamespace(caches=MemoryCaches()),
             store=self.controller,
         )
-        connect(Cluster(members, shared, self.routes), cast(Parts, parts))
+        connect(ClusterContext(members, shared, self.routes), cast(FeatureDependencies, parts))
         self.service.startService()
 
 

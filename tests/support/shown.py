@@ -5,20 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import datetime
 
-from ood.certs.part import CertificatesPart
+from ood.certs.part import CertificateService
 from ood.common.clock import wall_time
-from ood.edgesupervisor.edges import served
+from ood.edgesupervisor.edges import certificate_sections
 from ood.interfaces import Certificate
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.certificates import EdgeCertificates
-from ood.proxy.ipc.state import EdgeState
+from ood.proxy.ipc.certificates import ProxyCertificates
+from ood.proxy.ipc.state import ProxyState
 
 
-def told(part: CertificatesPart, now: Callable[[], datetime] = wall_time) -> EdgeCertificates:
+def told(part: CertificateService, now: Callable[[], datetime] = wall_time) -> ProxyCertificates:
     """Return the certificate state of a newly started edge."""
     tokens, challenges = part.validations()
-    state = EdgeState(**served(part), tokens=dict(tokens), challenges=dict(challenges))  # type: ignore[arg-type]
-    known = EdgeCertificates(
+    state = ProxyState(
+        **certificate_sections(part), tokens=dict(tokens), challenges=dict(challenges)
+    )  # type: ignore[arg-type]
+    known = ProxyCertificates(
         state, lambda asked: known.on_signed(m.Signed(asked.name, part.sign(asked.name))), now
     )
     known.changed()
@@ -26,7 +28,7 @@ def told(part: CertificatesPart, now: Callable[[], datetime] = wall_time) -> Edg
 
 
 def shown(
-    part: CertificatesPart, name: str, now: Callable[[], datetime] = wall_time
+    part: CertificateService, name: str, now: Callable[[], datetime] = wall_time
 ) -> Certificate | None:
     """Return the certificate presented to clients of ``name``."""
     known = told(part, now)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from twisted.internet.defer import maybeDeferred
 
-from ood.procmon.verification.visiting import Visitor
+from ood.procmon.verification.visiting import PageVisitor
 
 
 def visitors(clock, answer):
     """Return a factory of visitors; ``answer(address, cookies, seconds)`` may return a Deferred."""
 
-    class Scripted(Visitor):
+    class Scripted(PageVisitor):
         async def _ask(self, address, cookies, deadline, with_html):
             return await maybeDeferred(answer, address, cookies, deadline - clock.seconds())
 

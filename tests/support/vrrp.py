@@ -9,7 +9,7 @@ import threading
 from contextlib import suppress
 
 from ood.cluster.address import check
-from ood.cluster.address.configuration import Binding, Instance, configuration
+from ood.cluster.address.configuration import InterfaceBinding, VrrpInstance, render_configuration
 from ood.model.cluster.addresses import FloatingAddress
 from tests.support.machines import Machine, Machines
 
@@ -30,10 +30,10 @@ class FloatingName:
         for rank, machine in enumerate(machines.values()):
             self._serve(machine)
             peers = [one.address for one in machines.values() if one is not machine]
-            place = Binding("eth0", machine.address, 24)
-            instance = Instance(FloatingAddress(address=ADDRESS), 1, place, peers, rank)
+            place = InterfaceBinding("eth0", machine.address, 24)
+            instance = VrrpInstance(FloatingAddress(address=ADDRESS), 1, place, peers, rank)
             program = f"{sys.executable} -I -S {check.__file__}"
-            text = configuration(machine.name, [instance], program, [], secure=False)
+            text = render_configuration(machine.name, [instance], program, [], secure=False)
             path = machine.directory / "keepalived.conf"
             path.write_text(text.replace(*edit))
             files = (f"--{kind}={path}.{kind}" for kind in ("pid", "vrrp_pid"))

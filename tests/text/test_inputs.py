@@ -14,18 +14,18 @@ import click
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.requests import json_body
-from ood.balancer.requests import body
+from ood.balancer.requests import read_json_body
 from ood.certs.account import account_binding
 from ood.cli.console.input import read_line, read_text
 from ood.cli.console.prompts import read_password
 from ood.cli.lb.options import read_json
 from ood.cli.pm2 import files as pm2file
 from ood.deploy.nodes.requirements import read_requirements
-from ood.detect.directory import Directory
+from ood.detect.directory import DiskFiles
 from ood.model.document import Settings
 from ood.model.schema.checks import read_document
-from ood.model.sitefile import read_site_file
-from ood.system.command import package
+from ood.model.sitefile import read_project_config
+from ood.system.command import read_manifest
 
 ENCODINGS = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "windows-1252")
 LINE_ENDS = {"Linux": "\n", "Windows": "\r\n", "an old Mac": "\r"}
@@ -46,7 +46,7 @@ def _secret(path: Path) -> object:
 
 
 def _ecosystem(path: Path) -> object:
-    return pm2file.load(path, shutil.which("node"))
+    return pm2file.load_pm2_file(path, shutil.which("node"))
 
 
 INPUTS: dict[str, tuple[str, Callable[[Path], object]]] = {
@@ -56,12 +56,12 @@ INPUTS: dict[str, tuple[str, Callable[[Path], object]]] = {
     ),
     "ood.json": (
         '{\n  "env": {"GREETING": "Grüße"}\n}\n',
-        lambda path: read_site_file("a.test", Directory(path.parent).text),
+        lambda path: read_project_config("a.test", DiskFiles(path.parent).text),
     ),
-    "package.json": ('{\n  "name": "käse"\n}\n', lambda path: package(str(path.parent))),
+    "package.json": ('{\n  "name": "käse"\n}\n', lambda path: read_manifest(str(path.parent))),
     ".nvmrc": ("22.1.0\n", lambda path: read_requirements(str(path.parent))),
     "app of the API": (APP, lambda path: json_body(_request(path))),
-    "service of the API": (APP, lambda path: body(_request(path))),
+    "service of the API": (APP, lambda path: read_json_body(_request(path))),
     "ood lb -j": (
         APP,
         lambda path: read_json(click.Context(click.Command("x")), click.Option(["-j"]), f"@{path}"),

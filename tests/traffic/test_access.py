@@ -121,6 +121,6 @@ class AccessLogTests(SynchronousTestCase):
         """Lost lines are exported as a Prometheus metric."""
         traffic = Traffic(self.clock, self.logs.of)
         traffic.converge(Document(apps={"a": App(cwd="/", port=1, access_log="json")}))
-        traffic.of("a").lose(2)
+        traffic.of("a").count_lost_lines(2)
         lost = [one for one in traffic_metrics(traffic) if one.name == "ood_access_log_lost"]
         self.assertEqual([(one.value, one.labels) for one in lost], [(2, {"app": "a"})])

@@ -16,8 +16,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.common.sqlitefile import BROKEN_SUFFIX
 from ood.errors import UnavailableError
 from ood.model.document import Document
-from ood.model.status import HOURS_MAX, STEPS_SECONDS, History
-from ood.traffic.history import APPS_A_TURN, HistoryKeeper
+from ood.model.status import HOURS_MAX, STEPS_SECONDS, StatsHistory
+from ood.traffic.history import APPS_A_TURN, TrafficHistory
 from ood.traffic.traffic import Traffic
 
 NOON = 1_800_000_000 // 86_400 * 86_400 + 43_200
@@ -38,7 +38,7 @@ class HistoryTests(SynchronousTestCase):
         self.begin()
 
     def begin(self, **options: Any) -> None:
-        self.keeper = HistoryKeeper(
+        self.keeper = TrafficHistory(
             self.path,
             self.clock,
             self.traffic,
@@ -56,7 +56,7 @@ class HistoryTests(SynchronousTestCase):
             tally.count(self.clock.seconds(), status, seconds, 0)
         self.clock.pump([60, *[0] * 5])
 
-    def history(self, hours: int = 1, app: str = "shop") -> History:
+    def history(self, hours: int = 1, app: str = "shop") -> StatsHistory:
         return self.successResultOf(self.keeper.history(app, hours))
 
     def test_each_point_covers_only_its_own_minute(self) -> None:

@@ -45,7 +45,7 @@ class FormatTests(SynchronousTestCase):
     def test_combined_format_is_the_standard_one(self) -> None:
         """The combined format is the standard one that log analysers read."""
         self.assertEqual(
-            records.combined(record()),
+            records.format_combined(record()),
             b'10.0.0.1 - - [10/Oct/2000:20:55:36 +0000] "GET /a?b=c HTTP/1.1" 200 2326 '
             b'"http://r/" "Mozilla/4.08 [en]"\n',
         )
@@ -53,7 +53,7 @@ class FormatTests(SynchronousTestCase):
     def test_common_format_omits_referer_and_user_agent(self) -> None:
         """The common format omits referer and user agent, and writes zero bytes as a dash."""
         self.assertEqual(
-            records.common(record(size=0, status=304)),
+            records.format_common(record(size=0, status=304)),
             b'10.0.0.1 - - [10/Oct/2000:20:55:36 +0000] "GET /a?b=c HTTP/1.1" 304 -\n',
         )
 
@@ -61,12 +61,12 @@ class FormatTests(SynchronousTestCase):
         """The authenticated user appears, escaped, in the common and combined formats."""
         for user, shown in (("ann", b"ann"), ('a b"\n', b"a\\x20b\\x22\\x0A")):
             start = b"10.0.0.1 - %b [10/Oct/2000:" % shown
-            for write in (records.common, records.combined):
+            for write in (records.format_common, records.format_combined):
                 self.assertTrue(write(record(user=user)).startswith(start))
 
     def test_json_format_includes_every_field(self) -> None:
         self.assertEqual(
-            json.loads(records.as_json(record())),
+            json.loads(records.format_json(record())),
             {
                 "time": "2000-10-10T20:55:36.250Z",
                 "client": "10.0.0.1",
@@ -104,7 +104,7 @@ class InjectionTests(SynchronousTestCase):
     ) -> None:
         """A record is always one line of printable ASCII with intact quoting."""
         one = record(target=target, referer=referer, agent=agent, client="x" + client, user=user)
-        self.assertRegex(records.combined(one), COMBINED)
+        self.assertRegex(records.format_combined(one), COMBINED)
         for write in records.WRITERS.values():
             line = write(one) if not _lone(target + referer + agent + client + user) else b"\n"
             self.assertRegex(line, rb"\A[ -~]*\n\Z")
@@ -112,7 +112,7 @@ class InjectionTests(SynchronousTestCase):
     @given(st.text(st.characters(blacklist_categories=["Cs"])))
     def test_json_is_faithful(self, text: str) -> None:
         """JSON round-trips any text."""
-        self.assertEqual(json.loads(records.as_json(record(agent=text)))["userAgent"], text)
+        self.assertEqual(json.loads(records.format_json(record(agent=text)))["userAgent"], text)
 
     def test_bytes_are_escaped_as_nginx_does(self) -> None:
         self.assertEqual(records.escape('a"b\\c\n\x1b\xe9 d'), "a\\x22b\\x5Cc\\x0A\\x1B\\xE9 d")

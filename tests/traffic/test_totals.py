@@ -14,9 +14,9 @@ from twisted.internet.defer import execute
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.monitoring.traffic import PATHS_SHOWN, SiteTraffic, Tally, added_traffic
+from ood.model.monitoring.traffic import PATHS_SHOWN, AppTraffic, RequestTotals, sum_traffic
 from ood.traffic.failures import PATH_LENGTH_MAX, PATHS_KEPT, FailingPaths, path_of
-from ood.traffic.history import HistoryKeeper
+from ood.traffic.history import TrafficHistory
 from ood.traffic.historyfile import FAILING_KEPT, TABLE
 from ood.traffic.traffic import Traffic
 
@@ -39,7 +39,7 @@ class TotalsTests(SynchronousTestCase):
     def start(self) -> None:
         self.traffic = Traffic(self.clock)
         self.entry = self.traffic.of("shop")
-        self.keeper = HistoryKeeper(
+        self.keeper = TrafficHistory(
             self.path,
             self.clock,
             self.traffic,
@@ -64,7 +64,7 @@ class TotalsTests(SynchronousTestCase):
             if status >= 500:
                 self.entry.failing.count(path.encode(), status)
 
-    def totals(self) -> SiteTraffic:
+    def totals(self) -> AppTraffic:
         return self.successResultOf(self.keeper.traffic("shop"))[0]
 
     def failing(self) -> list[tuple[str, int, int]]:
@@ -75,9 +75,9 @@ class TotalsTests(SynchronousTestCase):
         for minute in range(1, 40):
             self.answer(200)
             self.answer(500)
-            self.assertEqual(self.totals().today, Tally(2 * minute, minute))
+            self.assertEqual(self.totals().today, RequestTotals(2 * minute, minute))
             self.clock.advance(60)
-            self.assertEqual(self.totals().today, Tally(2 * minute, minute))
+            self.assertEqual(self.totals().today, RequestTotals(2 * minute, minute))
         self.assertEqual(sum(self.totals().hours), 78)
         self.assertEqual(self.failing(), [("/", 39, 39)])
 
@@ -87,23 +87,27 @@ class TotalsTests(SynchronousTestCase):
         self.clock.advance(60)
         self.answer(500, "/early")
         self.clock.pump([60] * 20)
-        self.assertEqual((self.totals().today, self.totals().week), (Tally(1, 1), Tally(4, 4)))
+        self.assertEqual(
+            (self.totals().today, self.totals().week), (RequestTotals(1, 1), RequestTotals(4, 4))
+        )
         self.assertEqual(self.failing(), [("/early", 1, 1), ("/late", 0, 3)])
         self.be_away(24 * HOUR)  # this day has 25 hours
-        self.assertEqual((self.totals().today, sum(self.totals().hours)), (Tally(1, 1), 0))
+        self.assertEqual((self.totals().today, sum(self.totals().hours)), (RequestTotals(1, 1), 0))
 
     def test_week_has_seven_days(self) -> None:
         self.answer(500)
         self.be_away(6 * DAY)
-        self.assertEqual((self.totals().week, self.failing()), (Tally(1, 1), [("/", 0, 1)]))
+        self.assertEqual((self.totals().week, self.failing()), (RequestTotals(1, 1), [("/", 0, 1)]))
         self.be_away(2 * HOUR)
-        self.assertEqual((self.totals().week, self.failing()), (Tally(), []))
+        self.assertEqual((self.totals().week, self.failing()), (RequestTotals(), []))
 
     def test_restarts_within_a_minute_lose_nothing(self) -> None:
         for _ in range(3):
             self.answer(502, "/cart")
             self.be_away(5)
-        self.assertEqual((self.totals().today, self.failing()), (Tally(3, 3), [("/cart", 3, 3)]))
+        self.assertEqual(
+            (self.totals().today, self.failing()), (RequestTotals(3, 3), [("/cart", 3, 3)])
+        )
 
     def test_released_file_is_read_and_stays_readable_for_that_version(self) -> None:
         with closing(sqlite3.connect(self.path)) as database, database:
@@ -113,7 +117,7 @@ class TotalsTests(SynchronousTestCase):
             database.execute("INSERT INTO past VALUES ('shop', 900, ?, 70, 7, 1, 1, 1, 1)", [begin])
         self.answer(500)
         self.be_away(0)
-        self.assertEqual(self.totals().week, Tally(71, 8))
+        self.assertEqual(self.totals().week, RequestTotals(71, 8))
         with closing(sqlite3.connect(self.path)) as database:
             self.assertEqual(database.execute("PRAGMA user_version").fetchone(), (1,))
 
@@ -139,8 +143,8 @@ class TotalsTests(SynchronousTestCase):
 
     def test_machines_are_added_up(self) -> None:
         self.answer(500, "/cart")
-        [both] = added_traffic([self.totals(), self.totals()])
-        self.assertEqual((both.today, both.hours[-1]), (Tally(2, 2), 2))
+        [both] = sum_traffic([self.totals(), self.totals()])
+        self.assertEqual((both.today, both.hours[-1]), (RequestTotals(2, 2), 2))
         self.assertEqual([(row.path, row.week) for row in both.failing_paths], [("/cart", 2)])
 
 

@@ -6,40 +6,40 @@ import secrets
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from shlex import quote
 
-from ood.api.operation import available
+from ood.api.operation import require_subsystem
 from ood.common.system import USER_PREFIX
 from ood.errors import ConflictError
 from ood.interfaces import IController, IStore
 from ood.model.access.grants import covered_apps, grant_of, granted_apps, with_grant
 from ood.model.document import Document
-from ood.model.security.sandbox import PENDING, ConfinementStatus
+from ood.model.security.sandbox import PENDING, SandboxStatus
 
 GRANT_BYTES = 12
 """Random bytes of a grant, which is unique but no secret."""
 
 
-class Grants:
+class AppGrants:
     """:ivar other_sandboxes: in a cluster, asks the other machines."""
 
     def __init__(self, controller: IController, store: IStore | None) -> None:
         self._controller = controller
         self._store = store
-        self.other_sandboxes: Callable[[], Awaitable[list[ConfinementStatus]]] | None = None
+        self.other_sandboxes: Callable[[], Awaitable[list[SandboxStatus]]] | None = None
 
     @property
     def store(self) -> IStore:
-        return available(self._store, "can't limit access to apps")
+        return require_subsystem(self._store, "can't limit access to apps")
 
-    def names(self, grants: Collection[str]) -> tuple[str, ...]:
+    def app_names(self, grants: Collection[str]) -> tuple[str, ...]:
         return granted_apps(self.store.document, grants)
 
-    def covered(self, grants: Collection[str]) -> frozenset[str]:
+    def accessible_apps(self, grants: Collection[str]) -> frozenset[str]:
         """Return the granted apps with their previews, and the parts of both."""
-        document, names = self.store.document, self.names(grants)
+        document, names = self.store.document, self.app_names(grants)
         previews = (name for name, app in document.apps.items() if app.preview_of in names)
         return covered_apps(document, [*names, *previews])
 
-    async def give(self, names: Sequence[str], *, read_only: bool) -> tuple[str, ...]:
+    async def issue(self, names: Sequence[str], *, read_only: bool) -> tuple[str, ...]:
         """Return the grants for some apps.
 
         :raises OodError: one doesn't exist, or a developer could get out of it.
@@ -47,10 +47,10 @@ class Grants:
         apps = covered_apps(self.store.document, names)
         if not read_only:
             await self.check_sandboxes(apps, apps)
-        document = await self.mark(apps)
+        document = await self.ensure_grants(apps)
         return tuple(filter(None, (grant_of(name, document.app(name)) for name in names)))
 
-    async def mark(self, names: Collection[str]) -> Document:
+    async def ensure_grants(self, names: Collection[str]) -> Document:
         """Give each app a grant, unless it has one. That also restricts its releases."""
 
         def change(document: Document) -> Document:
@@ -76,7 +76,7 @@ class Grants:
 
 
 def _gap(
-    document: Document, name: str, allowed: Collection[str], machines: Sequence[ConfinementStatus]
+    document: Document, name: str, allowed: Collection[str], machines: Sequence[SandboxStatus]
 ) -> tuple[str, str] | None:
     """Return what an app's sandbox lacks, and the remedy."""
     app, ask = document.app(name), "as the administrator, run: ood"

@@ -12,9 +12,9 @@ from shlex import quote
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.follow import cut_off
+from ood.api.follow import abort_response
 from ood.api.problems import WebRequest
-from ood.api.sessions import SECRET_BYTES, Grantee, digest_of
+from ood.api.sessions import SECRET_BYTES, LimitedCaller, digest_of
 from ood.common.atomic import replace_file
 from ood.common.clock import wall_time
 from ood.errors import ConflictError, NotFoundError, StartupError
@@ -36,7 +36,7 @@ class StoredToken(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     expires: datetime | None
 
 
-class Tokens:
+class TokenStore:
     """:param path: None disables persistence.
     :ivar stored: by name, including those that have expired.
     :raises StartupError: the file can't be read.
@@ -84,7 +84,7 @@ class Tokens:
             raise NotFoundError(f"there is no token {name}", "see: ood token list")
         self._save({other: token for other, token in self.stored.items() if other != name})
         for request in [request for request, used in self._requests.items() if used == name]:
-            cut_off(request)
+            abort_response(request)
 
     def _save(self, tokens: Mapping[str, StoredToken]) -> None:
         if self._path is not None:
@@ -94,21 +94,21 @@ class Tokens:
     def has_expired(self, token: StoredToken) -> bool:
         return token.expires is not None and token.expires <= self._now()
 
-    def authenticate(self, secret: str) -> Grantee | None:
+    def authenticate(self, secret: str) -> LimitedCaller | None:
         """Return a token's holder; None if it is wrong, revoked or expired."""
         digest = digest_of(secret)
         for name, token in self.stored.items():
             if token.digest == digest and not self.has_expired(token):
-                return Grantee(name=name, read_only=token.read_only, grants=token.grants)
+                return LimitedCaller(name=name, read_only=token.read_only, grants=token.grants)
         return None
 
-    def admit(self, name: str, request: WebRequest) -> None:
+    def track_request(self, name: str, request: WebRequest) -> None:
         """Tie a request to its token, so that it doesn't outlast that."""
         self._requests[request] = name
         _ = request.notifyFinish().addBoth(lambda _: self._requests.pop(request))
         if expires := self.stored[name].expires:
             left = max((expires - self._now()).total_seconds(), 0)
-            expiry = self._clock.callLater(left, cut_off, request)
+            expiry = self._clock.callLater(left, abort_response, request)
             _ = request.notifyFinish().addBoth(
                 lambda _: expiry.cancel() if expiry.active() else None
             )

@@ -12,7 +12,7 @@ import msgspec
 from ood.api.operation import Operation, Scope
 from ood.api.problems import WebRequest
 from ood.api.snapshot import Plain
-from ood.errors import without_logins
+from ood.errors import mask_credentials
 from ood.interfaces import IStore
 from ood.model.schema import APP_KEYS
 
@@ -33,7 +33,7 @@ _WORD = re.compile(r"\w(?:[\w.-]*\w)?")
 
 
 @dataclass(frozen=True, eq=False)
-class View:
+class RestrictedView:
     """:ivar apps: the caller's."""
 
     apps: frozenset[str]
@@ -56,7 +56,7 @@ class View:
             if declared is None:
                 yield key, self._masked(value, key)
             elif key == "source":
-                yield key, value and without_logins(value)
+                yield key, value and mask_credentials(value)
             elif key == "origins":
                 yield key, {name: value[name] for name in value if name.startswith("env.")}
             elif (
@@ -99,7 +99,7 @@ def _apps_of(entry: Any) -> list[str]:
     return list(entry["apps"]) if "apps" in entry else [entry.get("app", entry.get("name"))]
 
 
-def view_of(request: WebRequest) -> View | None:
+def view_of(request: WebRequest) -> RestrictedView | None:
     """Return the view of a request's caller; None if the caller sees all apps."""
-    view: View | None = getattr(request, "view", None)
+    view: RestrictedView | None = getattr(request, "view", None)
     return view

@@ -10,15 +10,15 @@ from typing import Any
 
 import ood
 from ood.api.jsonschema import Schema, reference
-from ood.api.openapi.answers import answers
+from ood.api.openapi.answers import response_schemas
 from ood.api.openapi.balancer import layer4_paths, layer4_schemas, layer4_security
-from ood.api.openapi.configuration import configurations
+from ood.api.openapi.configuration import settings_schemas
 from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
-from ood.api.openapi.machines import with_machines
-from ood.api.openapi.values import values
+from ood.api.openapi.machines import with_cluster_schemas
+from ood.api.openapi.values import struct_schemas
 from ood.api.operation import STEPS, Operation, Role
 from ood.api.operations import OPERATIONS
-from ood.api.requests import Body
+from ood.api.requests import RequestBody
 from ood.api.types import JSON_TYPE, LINES_TYPE
 
 
@@ -68,7 +68,7 @@ def _operation(operation: Operation) -> Schema:
         "responses": _responses(operation),
     }
     if operation.body:
-        name = operation.body.name if isinstance(operation.body, Body) else operation.body
+        name = operation.body.name if isinstance(operation.body, RequestBody) else operation.body
         content = {JSON_TYPE: {"schema": reference(name)}}
         described["requestBody"] = {"required": True, "content": content}
     if operation.role == Role.ANYBODY:
@@ -98,8 +98,10 @@ def openapi_document() -> dict[str, Any]:
     paths: dict[str, Schema] = {}
     for operation in (*OPERATIONS, *CLUSTER_OPERATIONS):
         paths.setdefault(operation.path, {})[operation.method.lower()] = _operation(operation)
-    bodies = {one.body.name: one.body.schema() for one in OPERATIONS if isinstance(one.body, Body)}
-    schemas = {**values(), **configurations(), **bodies, **answers()}
+    bodies = {
+        one.body.name: one.body.schema() for one in OPERATIONS if isinstance(one.body, RequestBody)
+    }
+    schemas = {**struct_schemas(), **settings_schemas(), **bodies, **response_schemas()}
     return {
         "openapi": "3.1.0",
         "info": {
@@ -111,7 +113,7 @@ def openapi_document() -> dict[str, Any]:
         },
         "paths": {**paths, **_metrics_paths(), **layer4_paths()},
         "components": {
-            "schemas": {**with_machines(schemas), **layer4_schemas()},
+            "schemas": {**with_cluster_schemas(schemas), **layer4_schemas()},
             "securitySchemes": {
                 "token": {"type": "http", "scheme": "bearer"},
                 **layer4_security(),

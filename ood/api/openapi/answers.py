@@ -8,10 +8,10 @@ from ood.api.jsonschema import (
     WARNINGS,
     Schema,
     array_of,
-    described,
     object_of,
     reference,
-    text,
+    schema_of,
+    string_schema,
 )
 from ood.api.types import JSON_TYPE, STATUS_EVENT
 from ood.events import KINDS
@@ -53,7 +53,7 @@ LISTS = {
 """Objects that wrap a single list: the list's key, and the schema of its items."""
 
 
-def answers() -> Schema:
+def response_schemas() -> Schema:
     restarts = "Whether this ood restarts itself in a moment; otherwise the user has to restart it."
     return {
         **{name: object_of({key: array_of(reference(of))}) for name, (key, of) in LISTS.items()},
@@ -81,56 +81,62 @@ def answers() -> Schema:
             {"changed": CHANGED, "atNextStart": array_of(TEXT), "warnings": WARNINGS},
             ["changed", "atNextStart"],
         ),
-        "Terms": object_of({"url": text("Empty if the CA doesn't specify it.")}),
+        "Terms": object_of({"url": string_schema("Empty if the CA doesn't specify it.")}),
         "Version": object_of({"ood": TEXT, "python": TEXT, "twisted": TEXT}),
-        "MembershipChange": object_of({"renewed": described("boolean", restarts)}),
+        "MembershipChange": object_of({"renewed": schema_of("boolean", restarts)}),
         "NewAddress": object_of(
-            {"address": text("Such as 203.0.113.10, or with /24.")}, additionalProperties=False
+            {"address": string_schema("Such as 203.0.113.10, or with /24.")},
+            additionalProperties=False,
         ),
         "Restoration": {
             "allOf": [reference("Newcomer"), object_of({"backup": reference("Backup")})]
         },
         "PushHook": object_of(
             {
-                "url": text("URL of the webhook."),
-                "secret": text("Secret for signing it."),
-                "branch": text("Branch whose pushes are deployed; empty for the default branch."),
+                "url": string_schema("URL of the webhook."),
+                "secret": string_schema("Secret for signing it."),
+                "branch": string_schema(
+                    "Branch whose pushes are deployed; empty for the default branch."
+                ),
             }
         ),
         "UserInvitation": object_of(
             {
                 "user": reference("User"),
-                "url": text("The link, which works once."),
-                "seconds": described("integer", "Lifetime of the link in seconds."),
+                "url": string_schema("The link, which works once."),
+                "seconds": schema_of("integer", "Lifetime of the link in seconds."),
             }
         ),
         "LoginCode": object_of(
             {
                 "code": TEXT,
-                "path": text("URL path for the login."),
-                "seconds": described("integer", "Lifetime of the code in seconds."),
+                "path": string_schema("URL path for the login."),
+                "seconds": schema_of("integer", "Lifetime of the code in seconds."),
             }
         ),
         "PasswordHash": object_of({"hash": TEXT}),
         "Upload": object_of(
-            {"upload": TEXT, "path": text("Path of the uploaded file, for use as a source.")}
+            {
+                "upload": TEXT,
+                "path": string_schema("Path of the uploaded file, for use as a source."),
+            }
         ),
-        "DatabaseSize": object_of({"bytes": described("integer", "For Redis, its memory.")}),
+        "DatabaseSize": object_of({"bytes": schema_of("integer", "For Redis, its memory.")}),
         "Download": object_of(
             {
-                "path": text("URL path of the file; it needs no token."),
-                "name": text("A name under which to save it."),
-                "size": described("integer", "Its size in bytes."),
+                "path": string_schema("URL path of the file; it needs no token."),
+                "name": string_schema("A name under which to save it."),
+                "size": schema_of("integer", "Its size in bytes."),
                 "gaps": array_of(
                     TEXT, description="Descriptions of anything missing from the dump."
                 ),
             }
         ),
         "UploadProgress": object_of(
-            {"received": described("integer", "Number of received bytes.")}
+            {"received": schema_of("integer", "Number of received bytes.")}
         ),
         "Health": object_of({"status": {"const": "ok"}}),
-        "OpenApi": described("object", "An OpenAPI 3.1 document."),
+        "OpenApi": schema_of("object", "An OpenAPI 3.1 document."),
         "Error": _error(),
         **_events(),
     }
@@ -155,19 +161,21 @@ def _error() -> Schema:
     packages = "Debian packages, one of which has to be installed first."
     choices = "With code question: suggested answers, the best one first."
     fields = {
-        "code": text("A stable, machine-readable identifier."),
-        "message": text("The cause."),
+        "code": string_schema("A stable, machine-readable identifier."),
+        "message": string_schema("The cause."),
         "details": array_of(TEXT, description="Further facts."),
         "remedies": array_of(
             reference("Remedy"), description="What to do about it, the likeliest first."
         ),
-        "hint": text("Details and remedies in one line; may be empty."),
+        "hint": string_schema("Details and remedies in one line; may be empty."),
         "faults": array_of(fault, description="With code invalid: all errors."),
         "log": array_of(TEXT, description="With code worker: the app's last log lines."),
-        "invalidKey": text("`smtp` if a new notification channel has an invalid mail server."),
-        "dataReplaced": text("The app whose data a rollback replaced before it failed."),
+        "invalidKey": string_schema(
+            "`smtp` if a new notification channel has an invalid mail server."
+        ),
+        "dataReplaced": string_schema("The app whose data a rollback replaced before it failed."),
         "packages": array_of(TEXT, description=packages),
-        "option": text("With code question: name of the option for the answer."),
+        "option": string_schema("With code question: name of the option for the answer."),
         "choices": array_of(object_of({"value": TEXT, "text": TEXT}), description=choices),
     }
     return object_of({"error": object_of(fields, ["code", "message", "hint"])})
@@ -175,13 +183,13 @@ def _error() -> Schema:
 
 def _events() -> Schema:
     change = {
-        "full": described("boolean", "Whether this is the complete state."),
+        "full": schema_of("boolean", "Whether this is the complete state."),
         "apps": _APPS,
         "removed": array_of(TEXT),
         "problems": array_of(
             reference("Problem"), description="All open problems; absent if nothing has changed."
         ),
-        "actions": described("integer", "Changes whenever the history changes."),
+        "actions": schema_of("integer", "Changes whenever the history changes."),
         "builds": array_of(
             reference("Build"),
             description="Running builds, and failed ones of apps that don't exist yet; absent if "
@@ -193,15 +201,15 @@ def _events() -> Schema:
         "StatusChange": object_of(
             change, ["full", "apps", "removed"], description="The data of the event status."
         ),
-        "EventStream": described(
+        "EventStream": schema_of(
             "object",
             "Server-sent events, each with these fields. The data of status is a StatusChange, "
             "that of other events an Event; reset means that events were missed.",
             properties={
                 "event": {**TEXT, "enum": [*KINDS, STATUS_EVENT, "reset"]},
-                "id": text("For Last-Event-ID."),
+                "id": string_schema("For Last-Event-ID."),
                 "data": {**TEXT, **data},
-                "retry": described("integer", "Delay before reconnecting, in milliseconds."),
+                "retry": schema_of("integer", "Delay before reconnecting, in milliseconds."),
             },
         ),
     }

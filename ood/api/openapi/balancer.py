@@ -10,7 +10,7 @@ from http import HTTPStatus
 
 import msgspec
 
-from ood.api.jsonschema import TEXT, Schema, array_of, object_of, reference, text
+from ood.api.jsonschema import TEXT, Schema, array_of, object_of, reference, string_schema
 from ood.api.types import JSON_TYPE
 from ood.model.services import CHECK_TYPES, FORWARDERS, SCHEDULERS, TYPES, Service
 
@@ -124,7 +124,7 @@ def _statistics(*, of_server: bool) -> Schema:
     fields |= {total + rate: number for rate in ("", "_per_second") for total in totals}
     if of_server:
         fields |= dict.fromkeys(("weight_in_use", "active", "inactive", "persistent"), number)
-        fields |= {"up": flag, "check": text("Result of the last health check.")}
+        fields |= {"up": flag, "check": string_schema("Result of the last health check.")}
     return object_of(fields, (), readOnly=True)
 
 
@@ -145,7 +145,7 @@ def layer4_schemas() -> Schema:
         properties["id"] = {"type": "string", "readOnly": True}
         properties["statistics"] = _statistics(of_server=name == "L4Server")
     interface = "Instead of host: a network interface, whose IPv4 address is used."
-    schemas["L4Service"]["properties"]["interface"] = text(interface, writeOnly=True)
+    schemas["L4Service"]["properties"]["interface"] = string_schema(interface, writeOnly=True)
     # a firewall mark has neither host nor port
     schemas["L4Service"]["required"] = []
     number = {"type": "integer"}

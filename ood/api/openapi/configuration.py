@@ -9,7 +9,7 @@ from ood.model.apps import program
 from ood.model.document import App, Settings
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
 from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
-from ood.model.schema.key import every_key
+from ood.model.schema.key import values_with_defaults
 from ood.model.values.names import APP_NAME_ALLOWED
 
 TEXT_LIKE = ("string", "number")
@@ -18,7 +18,7 @@ TEXT_LIKE = ("string", "number")
 """
 
 
-def configurations() -> Schema:
+def settings_schemas() -> Schema:
     return {
         "App": _configuration(APP_KEYS, App),
         "NewApp": _new_app(),
@@ -52,7 +52,7 @@ def _public(table: Mapping[str, Key]) -> dict[str, Key]:
 def _configuration(table: Mapping[str, Key], kind: type[App | Settings]) -> Schema:
     """Return the schema of a configuration in a response."""
     properties = {}
-    for name, default in every_key(kind(), table).items():
+    for name, default in values_with_defaults(kind(), table).items():
         schema = dict(table[name].kind.json_schema)
         schema = nullable(schema) if default is None else {**schema, "default": default}
         properties[name] = _described(schema, table[name])

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from ood.api.jsonschema import TEXT, Schema, array_of, described, object_of, reference, text
-from ood.api.operation import Operation, Place, Role, Scope
-from ood.api.requests import ANY_TEXT, Parameter
+from ood.api.jsonschema import (
+    TEXT,
+    Schema,
+    array_of,
+    object_of,
+    reference,
+    schema_of,
+    string_schema,
+)
+from ood.api.operation import Operation, Role, RunsOn, Scope
+from ood.api.requests import ANY_TEXT, QueryParameter
 from ood.api.types import EFFECT_HEADER
 
-EFFECT_QUERY = (Parameter("app", ANY_TEXT, "Omit results that concern only other apps."),)
+EFFECT_QUERY = (QueryParameter("app", ANY_TEXT, "Omit results that concern only other apps."),)
 EFFECT = Operation(
     "get_effect",
     "GET /cluster/effect",
@@ -18,7 +26,7 @@ EFFECT = Operation(
     "Effect",
     role=Role.DEVELOPER,
     scope=Scope.CALLER,
-    place=Place.ALL,
+    place=RunsOn.ALL,
     query=EFFECT_QUERY,
     errors=(404,),
 )
@@ -30,7 +38,7 @@ OPERATIONS = (
         "The cluster members with their clocks, certificates and addresses; there is no such "
         "route on a standalone server.",
         "MachineList",
-        place=Place.ALL,
+        place=RunsOn.ALL,
         role=Role.VIEWER,
         errors=(404,),
     ),
@@ -41,10 +49,10 @@ def _list_of(items: Schema, text: str) -> Schema:
     return array_of(items, description=f"In a cluster: {text}")
 
 
-_MACHINE: Schema = text("In a cluster: the name of the server.")
+_MACHINE: Schema = string_schema("In a cluster: the name of the server.")
 _CLUSTER: Schema = {
     "machines": _list_of(reference("ClusterMachine"), "its members, by name."),
-    "majority": described(
+    "majority": schema_of(
         "boolean",
         "In a cluster: whether it has quorum. Without quorum, nothing can be changed.",
     ),
@@ -52,9 +60,11 @@ _CLUSTER: Schema = {
 _APP_ON_MACHINE = object_of(
     {
         "name": TEXT,
-        "state": text("State of the app on this server; unknown if the server doesn't respond."),
-        "online": described("integer", "Number of workers that are online."),
-        "wanted": described("integer", "Desired number of workers."),
+        "state": string_schema(
+            "State of the app on this server; unknown if the server doesn't respond."
+        ),
+        "online": schema_of("integer", "Number of workers that are online."),
+        "wanted": schema_of("integer", "Desired number of workers."),
     }
 )
 
@@ -73,17 +83,17 @@ FIELDS: Mapping[str, Schema] = {
 
 _KNOWN: Schema = {
     "name": TEXT,
-    "address": text("Address at which the other members reach it."),
-    "witness": described("boolean", "Whether it only votes, and runs no apps."),
-    "version": text("Version of ood."),
-    "answers": described("boolean", "Whether it is known to respond."),
-    "here": described("boolean", "Whether it is the server that handled this request."),
+    "address": string_schema("Address at which the other members reach it."),
+    "witness": schema_of("boolean", "Whether it only votes, and runs no apps."),
+    "version": string_schema("Version of ood."),
+    "answers": schema_of("boolean", "Whether it is known to respond."),
+    "here": schema_of("boolean", "Whether it is the server that handled this request."),
     "troubles": array_of(TEXT, description="Problems of the server, except those of apps."),
 }
 _REPORTED: Schema = {
-    "time": text("Time of its clock, RFC 3339 in UTC."),
-    "clockAheadMs": described("integer", "Difference from this server's clock in milliseconds."),
-    "certificateNotAfter": text("Expiry of its cluster certificate, RFC 3339 in UTC."),
+    "time": string_schema("Time of its clock, RFC 3339 in UTC."),
+    "clockAheadMs": schema_of("integer", "Difference from this server's clock in milliseconds."),
+    "certificateNotAfter": string_schema("Expiry of its cluster certificate, RFC 3339 in UTC."),
     "addresses": array_of(TEXT, description="Its IP addresses."),
 }
 _CHECKED = object_of(
@@ -93,7 +103,7 @@ _CHECKED = object_of(
 )
 
 
-def with_machines(schemas: Schema) -> Schema:
+def with_cluster_schemas(schemas: Schema) -> Schema:
     """Add the cluster's properties to the API's schemas."""
     more = {
         name: {**schemas[name], "properties": {**schemas[name]["properties"], **fields}}

@@ -7,42 +7,43 @@ import re
 import msgspec
 
 from ood.api.jsonschema import Schema, reference
+from ood.api.openapi.schema_names import with_released_names
 from ood.api.operations.tokens import Token
-from ood.api.sessions import Who
+from ood.api.sessions import Caller
 from ood.events import KINDS, Event
 from ood.model.cluster.addresses import AddressStatus
 from ood.model.cluster.members import (
-    Backup,
+    ClusterBackup,
     ClusterStatus,
     Invitation,
+    JoiningMachine,
     NewCluster,
-    Newcomer,
     NewMember,
 )
-from ood.model.copies import Gap, KeptCopy, Replaced
+from ood.model.copies import DataGap, ReplacementResult, Snapshot
 from ood.model.data.backups import (
     BACKUP_STATES,
-    BackupPlace,
+    BackupRepository,
     BackupSet,
     BackupStatus,
-    Restored,
     RestoreOrder,
     RestorePlan,
+    RestoreResult,
 )
 from ood.model.data.moves import MoveOrder, MoveState, MoveStep
 from ood.model.data.storage import AppStorage
 from ood.model.death import DeathList
-from ood.model.deployment.clones import Cloned, CloneOrder, Rehearsal
-from ood.model.deployment.release import BUILD_STATES, Build, Order, Release, Step
-from ood.model.deployment.renames import Renamed
-from ood.model.logins import ClientProgram, Connections, Database
+from ood.model.deployment.clones import CloneOrder, CloneResult, RehearsalResult
+from ood.model.deployment.release import BUILD_STATES, Build, DeployOrder, Release, Step
+from ood.model.deployment.renames import RenameResult
+from ood.model.logins import ClientProgram, ConnectionUsage, Database
 from ood.model.monitoring.actions import CHANNELS, OUTCOMES, Action
 from ood.model.monitoring.notify import TargetStatus
 from ood.model.monitoring.problems import ProblemList
 from ood.model.monitoring.resources import MachineUsage
-from ood.model.monitoring.traffic import SiteTraffic
-from ood.model.security.incidents import Dismissed, Renewal
-from ood.model.security.sandbox import ConfinementStatus
+from ood.model.monitoring.traffic import AppTraffic
+from ood.model.security.incidents import DismissedAlerts, RotationResult
+from ood.model.security.sandbox import SandboxStatus
 from ood.model.security.vulnerabilities import AuditReport
 from ood.model.status import (
     APP_CERTIFICATE_STATES,
@@ -50,13 +51,13 @@ from ood.model.status import (
     WORKER_STATES,
     AppStatus,
     CertificateStatus,
-    History,
     LogLine,
+    StatsHistory,
 )
 from ood.model.values.node_versions import NodeUpdate, NodeUse
 
 
-def values() -> Schema:
+def struct_schemas() -> Schema:
     _, models = msgspec.json.schema_components(
         [
             Action,
@@ -64,25 +65,25 @@ def values() -> Schema:
             AppStatus,
             AppStorage,
             AuditReport,
-            Backup,
-            BackupPlace,
+            ClusterBackup,
+            BackupRepository,
             BackupSet,
             BackupStatus,
             Build,
             CertificateStatus,
             ClientProgram,
-            Cloned,
+            CloneResult,
             CloneOrder,
             ClusterStatus,
-            ConfinementStatus,
-            Connections,
+            SandboxStatus,
+            ConnectionUsage,
             Database,
             DeathList,
-            Dismissed,
+            DismissedAlerts,
             Event,
-            Gap,
-            History,
-            KeptCopy,
+            DataGap,
+            StatsHistory,
+            Snapshot,
             Invitation,
             LogLine,
             MoveOrder,
@@ -92,27 +93,27 @@ def values() -> Schema:
             NewMember,
             NodeUpdate,
             NodeUse,
-            Order,
-            Newcomer,
+            DeployOrder,
+            JoiningMachine,
             MachineUsage,
             ProblemList,
-            Rehearsal,
+            RehearsalResult,
             Release,
-            Renamed,
-            Renewal,
-            Replaced,
+            RenameResult,
+            RotationResult,
+            ReplacementResult,
             TargetStatus,
-            Restored,
+            RestoreResult,
             RestoreOrder,
             RestorePlan,
-            SiteTraffic,
+            AppTraffic,
             Step,
             Token,
-            Who,
+            Caller,
         ],
         ref_template="#/components/schemas/{name}",
     )
-    found = {name: _tidy(schema) for name, schema in models.items()}
+    found = {name: _tidy(schema) for name, schema in with_released_names(models).items()}
     found["WorkerStatus"]["properties"]["state"]["enum"] = list(WORKER_STATES)
     found["Action"]["properties"]["outcome"]["enum"] = list(OUTCOMES)
     found["Actor"]["properties"]["via"]["enum"] = list(CHANNELS)

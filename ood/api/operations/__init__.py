@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from ood.api.operations.apps import AppHandlers
 from ood.api.operations.backups import BackupHandlers, MoveHandlers
-from ood.api.operations.breakins import BreakInHandlers
+from ood.api.operations.breakins import IncidentHandlers
 from ood.api.operations.certificates import CertificateHandlers
 from ood.api.operations.clones import CloneHandlers
-from ood.api.operations.cluster import AddressHandlers, ClusterHandlers
+from ood.api.operations.cluster import ClusterHandlers, FloatingIpHandlers
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.monitoring import MonitoringHandlers
-from ood.api.operations.page import PageHandlers
+from ood.api.operations.page import WebInterfaceHandlers
 from ood.api.operations.plans import PlanHandlers
 from ood.api.operations.problems import ProblemHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
@@ -30,13 +30,13 @@ GROUPS = (
     CloneHandlers,
     RenameHandlers,
     ServiceHandlers,
-    PageHandlers,
+    WebInterfaceHandlers,
     TokenHandlers,
     CertificateHandlers,
     DatabaseHandlers,
-    BreakInHandlers,
+    IncidentHandlers,
     ClusterHandlers,
-    AddressHandlers,
+    FloatingIpHandlers,
     BackupHandlers,
     MoveHandlers,
 )

@@ -11,10 +11,10 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.api import outcomes
-from ood.api.jsonschema import TEXT, described, text
-from ood.api.operation import ActionTemplate, Handlers, Place, Role, Scope, operation
+from ood.api.jsonschema import TEXT, schema_of, string_schema
+from ood.api.operation import ActionTemplate, OperationGroup, Role, RunsOn, Scope, operation
 from ood.api.problems import WebRequest
-from ood.api.requests import FLAG, Body, Parameter, json_body, read_query, typed
+from ood.api.requests import FLAG, QueryParameter, RequestBody, json_body, json_type, read_query
 from ood.api.types import PREFIX
 from ood.errors import Fault, InvalidError, NotFoundError
 from ood.interfaces import IController
@@ -27,7 +27,7 @@ from ood.model.values.kinds import ValueType
 from ood.model.values.names import parse_app_name
 
 PURGE_QUERY = (
-    Parameter(
+    QueryParameter(
         "purge",
         FLAG,
         "Also delete the app's releases, its data and the user that was created for it.",
@@ -35,13 +35,17 @@ PURGE_QUERY = (
     ),
 )
 VERIFY_QUERY = (
-    Parameter(
+    QueryParameter(
         "verify", FLAG, "If false, switch to new workers even if their home page fails.", True
     ),
 )
 
-_PATH = typed(TEXT, "a path such as /news", "does not begin with /", lambda path: path[:1] in "/")
-PATH_QUERY = (Parameter("path", _PATH, "Only responses to this path, and to all below it.", ""),)
+_PATH = json_type(
+    TEXT, "a path such as /news", "does not begin with /", lambda path: path[:1] in "/"
+)
+PATH_QUERY = (
+    QueryParameter("path", _PATH, "Only responses to this path, and to all below it.", ""),
+)
 
 _NO_NUMBER = "is missing or not a number"
 _INSTANCES = {
@@ -51,18 +55,20 @@ _INSTANCES = {
     "maximum": INSTANCES_MAX,
     "description": "N, +N, -N, max or a range such as 0-4.",
 }
-SCALE = Body(
+SCALE = RequestBody(
     "Scale",
-    {"instances": typed(_INSTANCES, "N, +N, -N, max or a range such as 0-4", _NO_NUMBER)},
+    {"instances": json_type(_INSTANCES, "N, +N, -N, max or a range such as 0-4", _NO_NUMBER)},
     ("instances",),
     _NO_NUMBER,
 )
 
-SIGNAL = Body("Signal", {"signal": USER_SIGNAL}, ("signal",))
+SIGNAL = RequestBody("Signal", {"signal": USER_SIGNAL}, ("signal",))
 
 _NO_BOOLEAN = "is missing or not a boolean"
-_ON = described("boolean", "Whether to start or end maintenance.")
-_MESSAGE = text("Message for visitors; a default if empty or absent.", maxLength=MESSAGE_LENGTH_MAX)
+_ON = schema_of("boolean", "Whether to start or end maintenance.")
+_MESSAGE = string_schema(
+    "Message for visitors; a default if empty or absent.", maxLength=MESSAGE_LENGTH_MAX
+)
 _HOLD = {
     "type": ["integer", "string"],
     "minimum": 0,
@@ -70,10 +76,10 @@ _HOLD = {
     "description": "How long a request waits for the end of maintenance: milliseconds, "
     "or a string such as 30s.",
 }
-MAINTAIN = Body(
+MAINTAIN = RequestBody(
     "Maintain",
     {
-        "on": typed(_ON, "true, false", _NO_BOOLEAN),
+        "on": json_type(_ON, "true, false", _NO_BOOLEAN),
         # The setting's type validates these two together.
         "message": ValueType(lambda value: value, "", _MESSAGE),
         "hold": ValueType(lambda value: value, "", _HOLD),
@@ -87,7 +93,7 @@ def _if_files_matter(app: str, changes: Mapping[str, Any]) -> list[str]:
     return [app] if NEEDS_FILES & changes.keys() else []
 
 
-class AppCommands(Handlers):
+class AppChangeHandlers(OperationGroup):
     """Base class for operations that report whether they changed an app."""
 
     def __init__(self, controller: IController) -> None:
@@ -113,14 +119,14 @@ class AppCommands(Handlers):
         return {**msgspec.to_builtins(await self._run(begin)), "changed": changed()}
 
 
-class AppHandlers(AppCommands):
+class AppHandlers(AppChangeHandlers):
     @operation(
         "POST /apps",
         "App",
         status=201,
         body="NewApp",
         errors=(409,),
-        place=Place.NEW_SITE,
+        place=RunsOn.NEW_APP,
         action=ActionTemplate("Add {name}", outcomes.done_if_changed, app_key="name"),
     )
     async def init_app(self, request: WebRequest) -> object:
@@ -142,8 +148,8 @@ class AppHandlers(AppCommands):
         errors=(409,),
         role=Role.DEVELOPER,
         scope=Scope.APP,
-        place=Place.SITE,
-        sites=_if_files_matter,
+        place=RunsOn.APP,
+        apps=_if_files_matter,
         action=ActionTemplate("Change settings of {app}: {keys}", outcomes.done_if_changed),
     )
     async def change_app(self, request: WebRequest, app: str) -> object:
@@ -156,7 +162,7 @@ class AppHandlers(AppCommands):
         status=204,
         query=PURGE_QUERY,
         errors=(409, 502),
-        place=Place.DATA_OR_ANY,
+        place=RunsOn.DATA_OR_ANY,
         action=ActionTemplate("Delete {app}{purged}"),
     )
     async def delete_app(self, request: WebRequest, app: str) -> None:
@@ -167,7 +173,7 @@ class AppHandlers(AppCommands):
         await self._run(lambda: self._controller.delete(app, purge=purge))
 
     @operation(
-        "GET /apps/{app}/config", "App", role=Role.DEVELOPER, scope=Scope.APP, place=Place.ANY
+        "GET /apps/{app}/config", "App", role=Role.DEVELOPER, scope=Scope.APP, place=RunsOn.ANY
     )
     async def get_app_config(self, _request: WebRequest, app: str) -> object:
         """An app's configuration, including defaults."""
@@ -177,7 +183,7 @@ class AppHandlers(AppCommands):
         "POST /apps/{app}/start",
         "ChangedStatus",
         errors=(409, 502),
-        place=Place.SITE,
+        place=RunsOn.APP,
         action=ActionTemplate("Start {app}"),
     )
     async def start_app(self, _request: WebRequest, app: str) -> object:
@@ -188,7 +194,7 @@ class AppHandlers(AppCommands):
         "POST /apps/{app}/stop",
         "ChangedStatus",
         errors=(409, 502),
-        place=Place.SITE,
+        place=RunsOn.APP,
         action=ActionTemplate("Stop {app}"),
     )
     async def stop_app(self, _request: WebRequest, app: str) -> object:
@@ -202,7 +208,7 @@ class AppHandlers(AppCommands):
         errors=(409, 502),
         role=Role.DEVELOPER,
         scope=Scope.APP,
-        place=Place.SITE,
+        place=RunsOn.APP,
         action=ActionTemplate("Restart {app}"),
     )
     async def restart_app(self, request: WebRequest, app: str) -> object:
@@ -216,7 +222,7 @@ class AppHandlers(AppCommands):
         "ChangedStatus",
         body=SIGNAL,
         errors=(409, 502),
-        place=Place.SITE,
+        place=RunsOn.APP,
         action=ActionTemplate("Send {signal} to {app}"),
     )
     async def signal_app(self, request: WebRequest, app: str) -> object:
@@ -230,7 +236,7 @@ class AppHandlers(AppCommands):
         "ChangedStatus",
         body=SCALE,
         errors=(409, 502),
-        place=Place.SITE,
+        place=RunsOn.APP,
         action=ActionTemplate("Change the number of workers of {app}: {instances}"),
     )
     async def scale_app(self, request: WebRequest, app: str) -> object:
@@ -243,7 +249,7 @@ class AppHandlers(AppCommands):
         "ChangedStatus",
         body=MAINTAIN,
         errors=(409,),
-        place=Place.ANY,
+        place=RunsOn.ANY,
         action=ActionTemplate("Turn maintenance mode {on} for {app}"),
     )
     async def maintain_app(self, request: WebRequest, app: str) -> object:
@@ -265,7 +271,7 @@ class AppHandlers(AppCommands):
         "AppStatus",
         query=PATH_QUERY,
         errors=(409, 502),
-        place=Place.ALL,
+        place=RunsOn.ALL,
         action=ActionTemplate("Clear the cache of {app}"),
     )
     async def clear_cache(self, request: WebRequest, app: str) -> object:
@@ -279,7 +285,7 @@ class AppHandlers(AppCommands):
         role=Role.DEVELOPER,
         scope=Scope.APP,
         errors=(409, 502),
-        place=Place.SITE,
+        place=RunsOn.APP,
         action=ActionTemplate("Run the cron job {job} of {app}"),
     )
     async def run_job(self, _request: WebRequest, app: str, job: str) -> object:

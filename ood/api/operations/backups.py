@@ -11,38 +11,46 @@ from twisted.python.failure import Failure
 
 from ood.api import outcomes
 from ood.api.follow import ProgressStream
-from ood.api.operation import ActionTemplate, Handlers, Place, Role, available, operation, stopping
+from ood.api.operation import (
+    ActionTemplate,
+    OperationGroup,
+    Role,
+    RunsOn,
+    operation,
+    require_subsystem,
+    stopping_error,
+)
 from ood.api.problems import WebRequest
-from ood.api.requests import json_body, parse_order
+from ood.api.requests import json_body, parse_struct
 from ood.errors import Fault, InvalidError
 from ood.interfaces.backups import IBackups, IMoves
-from ood.model.data.backups import PLACE, BackupPlace, RestoreOrder
+from ood.model.data.backups import REPOSITORY, BackupRepository, RestoreOrder
 from ood.model.data.moves import MoveOrder, MoveState, MoveStep
 from ood.model.deployment.release import OnStep
 
 T = TypeVar("T")
 
 
-def _replaced_sites(_app: str, order: Mapping[str, Any]) -> list[object]:
-    sites = order.get("sites")
-    return sites if isinstance(sites, list) and not order.get("directory") else []
+def _replaced_apps(_app: str, order: Mapping[str, Any]) -> list[object]:
+    apps = order.get("sites")
+    return apps if isinstance(apps, list) and not order.get("directory") else []
 
 
-class BackupHandlers(Handlers):
+class BackupHandlers(OperationGroup):
     def __init__(self, backups: IBackups | None) -> None:
         super().__init__()
-        self._part = backups
+        self._subsystem = backups
 
     @property
     def _backups(self) -> IBackups:
-        return available(self._part, "doesn't support backups")
+        return require_subsystem(self._subsystem, "doesn't support backups")
 
-    @operation("GET /backups", "BackupStatus", role=Role.VIEWER, errors=(503,), place=Place.THIS)
+    @operation("GET /backups", "BackupStatus", role=Role.VIEWER, errors=(503,), place=RunsOn.THIS)
     async def get_backups(self, _request: WebRequest) -> object:
         """State of the backups, and time of the next one."""
         return self._backups.status()
 
-    @operation("GET /backups/gaps", "GapList", errors=(503,), place=Place.THIS)
+    @operation("GET /backups/gaps", "GapList", errors=(503,), place=RunsOn.THIS)
     async def list_backup_gaps(self, _request: WebRequest) -> object:
         """Data that apps need, but that their backups don't contain."""
         return {"gaps": await self._backups.gaps()}
@@ -52,7 +60,7 @@ class BackupHandlers(Handlers):
         "BackupEvent",
         lines=True,
         errors=(404, 409, 415, 507),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         propagates=False,
         action=ActionTemplate("Create a backup", outcomes.of_backup),
     )
@@ -65,7 +73,7 @@ class BackupHandlers(Handlers):
         "BackupEvent",
         lines=True,
         errors=(404, 409, 415, 507),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         propagates=False,
         action=ActionTemplate("Test the last backup", loads_data=True),
     )
@@ -78,12 +86,12 @@ class BackupHandlers(Handlers):
         "BackupStatus",
         body="BackupPlace",
         errors=(404, 409, 507),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         action=ActionTemplate("Set the backup repository"),
     )
     async def set_backup_place(self, request: WebRequest) -> object:
         """Change the backup repository, which is initialized if necessary."""
-        order = _place_of(request)
+        order = _repository_of(request)
         return await self._backups.use(order.place, order.key)
 
     @operation(
@@ -91,7 +99,7 @@ class BackupHandlers(Handlers):
         "BackupList",
         role=Role.VIEWER,
         errors=(404, 409, 503),
-        place=Place.THIS,
+        place=RunsOn.THIS,
     )
     async def list_backups(self, _request: WebRequest) -> object:
         """This server's backups, newest first."""
@@ -102,12 +110,12 @@ class BackupHandlers(Handlers):
         "BackupList",
         body="BackupPlace",
         errors=(404, 409, 507),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         action=None,
     )
     async def find_backups(self, request: WebRequest) -> object:
         """The backups in another backup repository."""
-        order = _place_of(request)
+        order = _repository_of(request)
         return {"backups": await self._backups.saved(order.place, order.key)}
 
     @operation(
@@ -115,8 +123,8 @@ class BackupHandlers(Handlers):
         "RestorePlan",
         body="RestoreOrder",
         errors=(404, 409, 507),
-        place=Place.DATA_OR_ANY,
-        sites=_replaced_sites,
+        place=RunsOn.DATA_OR_ANY,
+        apps=_replaced_apps,
         action=None,
     )
     async def plan_restore(self, request: WebRequest) -> object:
@@ -129,11 +137,9 @@ class BackupHandlers(Handlers):
         body="RestoreOrder",
         lines=True,
         errors=(404, 409, 507),
-        place=Place.DATA_OR_ANY,
-        sites=_replaced_sites,
-        action=ActionTemplate(
-            "Restore {sites} from a backup", outcomes.of_restore, loads_data=True
-        ),
+        place=RunsOn.DATA_OR_ANY,
+        apps=_replaced_apps,
+        action=ActionTemplate("Restore {apps} from a backup", outcomes.of_restore, loads_data=True),
     )
     async def restore_backup(self, request: WebRequest) -> object:
         """Restore apps, after taking a snapshot of their current data; continues if the client
@@ -155,36 +161,36 @@ class BackupHandlers(Handlers):
 def explain_cancellation(failure: Failure) -> Failure:
     """Add the reason to a cancellation error: only service shutdown cancels this work."""
     if isinstance(failure.value, CancelledError):
-        raise stopping()
+        raise stopping_error()
     return failure
 
 
-def _place_of(request: WebRequest) -> BackupPlace:
-    order = parse_order(json_body(request), BackupPlace)
+def _repository_of(request: WebRequest) -> BackupRepository:
+    order = parse_struct(json_body(request), BackupRepository)
     return msgspec.structs.replace(order, place=_checked(order.place))
 
 
 def _restore_order(request: WebRequest) -> RestoreOrder:
-    order = parse_order(json_body(request), RestoreOrder)
+    order = parse_struct(json_body(request), RestoreOrder)
     return msgspec.structs.replace(order, place=_checked(order.place))
 
 
-def _checked(place: str) -> str:
+def _checked(repository: str) -> str:
     """:raises InvalidError: the place is invalid; an empty one means the current place."""
     try:
-        return str(PLACE.parse(place)) if place else ""
+        return str(REPOSITORY.parse(repository)) if repository else ""
     except ValueError as error:
-        raise InvalidError([Fault("place", str(error), PLACE.allowed)]) from None
+        raise InvalidError([Fault("place", str(error), REPOSITORY.allowed)]) from None
 
 
-class MoveHandlers(Handlers):
+class MoveHandlers(OperationGroup):
     def __init__(self, moves: IMoves | None) -> None:
         super().__init__()
-        self._part = moves
+        self._subsystem = moves
 
     @property
     def _moves(self) -> IMoves:
-        return available(self._part, "can't move apps")
+        return require_subsystem(self._subsystem, "can't move apps")
 
     @operation(
         "POST /apps/{app}/move",
@@ -192,12 +198,12 @@ class MoveHandlers(Handlers):
         body="MoveOrder",
         lines=True,
         errors=(409,),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         action=ActionTemplate("Move {app} between servers"),
     )
     async def move_app(self, request: WebRequest, app: str) -> bytes:
         """Start moving an app from or to this server; undone if the client disconnects."""
-        moves, order = self._moves, parse_order(json_body(request), MoveOrder)
+        moves, order = self._moves, parse_struct(json_body(request), MoveOrder)
         stream: ProgressStream[MoveState] = ProgressStream(request)
         await stream.run(
             lambda report: moves.begin(app, order, report).addErrback(explain_cancellation),
@@ -210,12 +216,12 @@ class MoveHandlers(Handlers):
         "MoveState",
         body="MoveStep",
         errors=(409, 502, 507),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         action=None,
     )
     async def continue_move(self, request: WebRequest, app: str) -> object:
         """Execute the next step of an app's move, while the response to the first request is
         open.
         """
-        step = parse_order(json_body(request), MoveStep)
+        step = parse_struct(json_body(request), MoveStep)
         return await self._moves.take(app, step)

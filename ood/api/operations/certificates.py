@@ -6,10 +6,17 @@ from collections.abc import Iterable
 from typing import Any
 from urllib.parse import quote
 
-from ood.api.jsonschema import text
-from ood.api.operation import ActionTemplate, Handlers, Place, Role, available, operation
+from ood.api.jsonschema import string_schema
+from ood.api.operation import (
+    ActionTemplate,
+    OperationGroup,
+    Role,
+    RunsOn,
+    operation,
+    require_subsystem,
+)
 from ood.api.problems import WebRequest
-from ood.api.requests import Body
+from ood.api.requests import RequestBody
 from ood.api.types import PREFIX
 from ood.api.uploads import Uploads
 from ood.errors import OodError
@@ -27,10 +34,10 @@ def _file(description: str, *, required: bool = False) -> ValueType:
             raise ValueError(f"{value} is not an absolute path")
         return value or ""
 
-    return ValueType(parse, "an absolute path", text(description, pattern="^/"))
+    return ValueType(parse, "an absolute path", string_schema(description, pattern="^/"))
 
 
-NEW_CERTIFICATE = Body(
+NEW_CERTIFICATE = RequestBody(
     "NewCertificate",
     {
         "cert": _file(
@@ -45,7 +52,7 @@ NEW_CERTIFICATE = Body(
 )
 
 
-class CertificateHandlers(Handlers):
+class CertificateHandlers(OperationGroup):
     def __init__(self, certificates: ICertificateAdmin | None, uploads: Uploads) -> None:
         super().__init__()
         self._certificates = certificates
@@ -53,15 +60,15 @@ class CertificateHandlers(Handlers):
 
     @property
     def _admin(self) -> ICertificateAdmin:
-        return available(self._certificates, "doesn't manage certificates")
+        return require_subsystem(self._certificates, "doesn't manage certificates")
 
-    @operation("GET /certificates", "CertificateList", role=Role.VIEWER, place=Place.ANY)
+    @operation("GET /certificates", "CertificateList", role=Role.VIEWER, place=RunsOn.ANY)
     async def list_certificates(self, _request: WebRequest) -> object:
         """All certificates, including those not yet issued; without private keys."""
         return {"certificates": self._admin.certificates()}
 
     @operation(
-        "GET /certificates/{certificate}", "CertificateStatus", role=Role.VIEWER, place=Place.ANY
+        "GET /certificates/{certificate}", "CertificateStatus", role=Role.VIEWER, place=RunsOn.ANY
     )
     async def get_certificate(self, _request: WebRequest, certificate: str) -> object:
         """A certificate by its name, or by a host name for which it is valid."""
@@ -73,7 +80,7 @@ class CertificateHandlers(Handlers):
         status=201,
         body=NEW_CERTIFICATE,
         errors=(409,),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         action=ActionTemplate("Add a certificate"),
     )
     async def add_certificate(self, request: WebRequest) -> object:
@@ -97,7 +104,7 @@ class CertificateHandlers(Handlers):
         "POST /certificates/{certificate}/renew",
         "CertificateStatus",
         errors=(409, 502),
-        place=Place.ANY,
+        place=RunsOn.ANY,
         action=ActionTemplate("Renew the certificate of {certificate}"),
     )
     async def renew_certificate(self, _request: WebRequest, certificate: str) -> object:
@@ -109,7 +116,7 @@ class CertificateHandlers(Handlers):
         "POST /certificates/{certificate}/revoke",
         "CertificateStatus",
         errors=(409, 502),
-        place=Place.ANY,
+        place=RunsOn.ANY,
         action=ActionTemplate("Revoke the certificate of {certificate}"),
     )
     async def revoke_certificate(self, _request: WebRequest, certificate: str) -> object:
@@ -121,7 +128,7 @@ class CertificateHandlers(Handlers):
         "DELETE /certificates/{certificate}",
         status=204,
         errors=(409,),
-        place=Place.ANY,
+        place=RunsOn.ANY,
         action=ActionTemplate("Remove the certificate of {certificate}"),
     )
     async def remove_certificate(self, _request: WebRequest, certificate: str) -> None:
@@ -136,7 +143,7 @@ class CertificateHandlers(Handlers):
         used = {path for one in self._admin.certificates() for path in one.files}
         self._uploads.discard(set(files) - used)
 
-    @operation("GET /terms", "Terms", role=Role.VIEWER, costly=True, place=Place.ANY)
+    @operation("GET /terms", "Terms", role=Role.VIEWER, costly=True, place=RunsOn.ANY)
     async def get_terms(self, _request: WebRequest) -> object:
         """URL of the CA's terms that acmeAgreeTos accepts."""
         return {"url": await self._admin.terms()}

@@ -7,40 +7,40 @@ from functools import partial
 import msgspec
 
 from ood.api.follow import ProgressStream
-from ood.api.operation import ActionTemplate, Handlers, Place, available, operation
+from ood.api.operation import ActionTemplate, OperationGroup, RunsOn, operation, require_subsystem
 from ood.api.operations.releases import DETACHED_QUERY
 from ood.api.problems import WebRequest
-from ood.api.requests import Body, json_body, read_query, typed
+from ood.api.requests import RequestBody, json_body, json_type, read_query
 from ood.errors import Fault
 from ood.interfaces import IController
 from ood.interfaces.clones import IClones
 from ood.model.apps.program import REF
-from ood.model.deployment.clones import Cloned, CloneOrder, Rehearsal
-from ood.model.deployment.release import Order
+from ood.model.deployment.clones import CloneOrder, CloneResult, RehearsalResult
+from ood.model.deployment.release import DeployOrder
 from ood.model.values.names import APP
 
-_SWITCH = typed({"type": "boolean"}, "true or false")
-_CLONE = Body(
+_SWITCH = json_type({"type": "boolean"}, "true or false")
+_CLONE = RequestBody(
     "CloneOrder",
     {
         "name": APP,
         "ref": REF,
         **dict.fromkeys(("data", "secrets", "refresh", "unisolated", "start"), _SWITCH),
-        "config": typed({"type": "object"}, "an object of app settings"),
+        "config": json_type({"type": "object"}, "an object of app settings"),
     },
     required=("name",),
 )
 """Used for validation only; the schema is generated from :class:`CloneOrder`."""
 _FOR_NEW_CLONES = {"data": True, "start": True, "config": {}}
 """Keys that a refresh accepts only with their defaults."""
-REHEARSAL = Body("RehearsalOrder", {"ref": REF, "unisolated": _SWITCH})
+REHEARSAL = RequestBody("RehearsalOrder", {"ref": REF, "unisolated": _SWITCH})
 
 _streamed = partial(
-    operation, lines=True, query=DETACHED_QUERY, errors=(409, 502), place=Place.DATA
+    operation, lines=True, query=DETACHED_QUERY, errors=(409, 502), place=RunsOn.DATA
 )
 
 
-class CloneHandlers(Handlers):
+class CloneHandlers(OperationGroup):
     def __init__(self, controller: IController, clones: IClones | None) -> None:
         super().__init__()
         self._controller, self._clones = controller, clones
@@ -63,8 +63,8 @@ class CloneHandlers(Handlers):
             if body.get("refresh") and body.get(key, default) != default
         ]
         order = msgspec.convert(_CLONE.parse(body, faults), CloneOrder)
-        begin = partial(available(self._clones, "doesn't support clones").clone, app, order)
-        stream = ProgressStream[Cloned](request, **read_query(request, DETACHED_QUERY))
+        begin = partial(require_subsystem(self._clones, "doesn't support clones").clone, app, order)
+        stream = ProgressStream[CloneResult](request, **read_query(request, DETACHED_QUERY))
         with self._open(stream.follower):
             await stream.run(begin, lambda result: {"result": result})
         return b""
@@ -80,10 +80,13 @@ class CloneHandlers(Handlers):
         line, the last one with the result.
         """
         self._controller.status(app)  # raises if there is no such app
-        body, clones = REHEARSAL.read(request), available(self._clones, "doesn't support clones")
-        order, unisolated = Order(ref=body.get("ref")), body.get("unisolated", False)
+        body, clones = (
+            REHEARSAL.read(request),
+            require_subsystem(self._clones, "doesn't support clones"),
+        )
+        order, unisolated = DeployOrder(ref=body.get("ref")), body.get("unisolated", False)
         begin = partial(clones.rehearse, app, order, unisolated=unisolated)
-        stream = ProgressStream[Rehearsal](request, **read_query(request, DETACHED_QUERY))
+        stream = ProgressStream[RehearsalResult](request, **read_query(request, DETACHED_QUERY))
         with self._open(stream.follower):
             await stream.run(begin, lambda result: {"result": result})
         return b""

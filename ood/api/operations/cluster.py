@@ -7,15 +7,21 @@ from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred
 
-from ood.api.operation import ActionTemplate, Handlers, Place, Role, operation
+from ood.api.operation import ActionTemplate, OperationGroup, Role, RunsOn, operation
 from ood.api.problems import WebRequest
-from ood.api.requests import FLAG, Parameter, json_body, parse_order, read_query
+from ood.api.requests import FLAG, QueryParameter, json_body, parse_struct, read_query
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, Remedy, UnavailableError
 from ood.interfaces import IClusterAdmin, IClusterFounder, IFloatingAddresses
-from ood.model.cluster.members import Backup, ClusterStatus, NewCluster, Newcomer, NewMember
+from ood.model.cluster.members import (
+    ClusterBackup,
+    ClusterStatus,
+    JoiningMachine,
+    NewCluster,
+    NewMember,
+)
 
 FORCE_QUERY = (
-    Parameter(
+    QueryParameter(
         "force",
         FLAG,
         "Leave even without quorum; the other members then still count this server.",
@@ -42,7 +48,7 @@ async def _as_known(status: ClusterStatus) -> ClusterStatus:
     return status
 
 
-class ClusterHandlers(Handlers):
+class ClusterHandlers(OperationGroup):
     """:ivar refreshed: queries the other machines; returns the current state of the cluster."""
 
     def __init__(self, access: ClusterAccess) -> None:
@@ -71,7 +77,7 @@ class ClusterHandlers(Handlers):
             )
         return self._access.founder()
 
-    @operation("GET /cluster", "ClusterStatus", role=Role.VIEWER, errors=(404,), place=Place.ALL)
+    @operation("GET /cluster", "ClusterStatus", role=Role.VIEWER, errors=(404,), place=RunsOn.ALL)
     async def get_cluster(self, _request: WebRequest) -> object:
         """The members of this server's cluster."""
         return await self.refreshed(self._admin.status())
@@ -82,13 +88,13 @@ class ClusterHandlers(Handlers):
         status=201,
         body="NewCluster",
         errors=(409, 502),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         propagates=False,
         action=ActionTemplate("Create a cluster"),
     )
     async def create_cluster(self, request: WebRequest) -> object:
         """Create a cluster on this server, which others can join."""
-        founder, order = self._founder, parse_order(json_body(request), NewCluster)
+        founder, order = self._founder, parse_struct(json_body(request), NewCluster)
         return await self._change(lambda: founder.create(order))
 
     @operation(
@@ -96,13 +102,13 @@ class ClusterHandlers(Handlers):
         "MembershipChange",
         body="NewMember",
         errors=(409, 502),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         propagates=False,
         action=ActionTemplate("Join a cluster"),
     )
     async def join_cluster(self, request: WebRequest) -> object:
         """Join a cluster with an invitation."""
-        founder, order = self._founder, parse_order(json_body(request), NewMember)
+        founder, order = self._founder, parse_struct(json_body(request), NewMember)
         return await self._change(lambda: founder.join(order))
 
     @operation(
@@ -111,7 +117,7 @@ class ClusterHandlers(Handlers):
         status=201,
         body="Restoration",
         errors=(409, 502),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         propagates=False,
     )
     async def restore_cluster(self, request: WebRequest) -> object:
@@ -120,7 +126,7 @@ class ClusterHandlers(Handlers):
         backup = body.pop("backup", None)
         if not isinstance(backup, dict):
             raise InvalidError([Fault("backup", "is missing", "the output of ood cluster backup")])
-        order, content = parse_order(body, Newcomer), parse_order(backup, Backup)
+        order, content = parse_struct(body, JoiningMachine), parse_struct(backup, ClusterBackup)
         return await self._change(lambda: founder.restore(order, content))
 
     @operation(
@@ -128,7 +134,7 @@ class ClusterHandlers(Handlers):
         "MembershipChange",
         query=FORCE_QUERY,
         errors=(404, 409),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         propagates=False,
     )
     async def leave_cluster(self, request: WebRequest) -> object:
@@ -153,7 +159,7 @@ class ClusterHandlers(Handlers):
         "Invitation",
         status=201,
         errors=(404,),
-        place=Place.ANY,
+        place=RunsOn.ANY,
         propagates=False,
     )
     async def invite_machine(self, _request: WebRequest) -> object:
@@ -164,7 +170,7 @@ class ClusterHandlers(Handlers):
         "DELETE /cluster/machines/{machine}",
         status=204,
         errors=(409,),
-        place=Place.ANY,
+        place=RunsOn.ANY,
         propagates=False,
         action=ActionTemplate("Remove the cluster member {machine}"),
     )
@@ -172,13 +178,13 @@ class ClusterHandlers(Handlers):
         """Remove a cluster member that is permanently gone."""
         await self._admin.remove(machine)
 
-    @operation("GET /cluster/backup", "Backup", errors=(404, 503), place=Place.ANY)
+    @operation("GET /cluster/backup", "Backup", errors=(404, 503), place=RunsOn.ANY)
     async def get_cluster_backup(self, _request: WebRequest) -> object:
         """The cluster's shared state, including the private keys of certificates."""
         return await self._admin.backup()
 
 
-class AddressHandlers(Handlers):
+class FloatingIpHandlers(OperationGroup):
     """:ivar addresses: None outside a cluster."""
 
     def __init__(self) -> None:
@@ -194,7 +200,7 @@ class AddressHandlers(Handlers):
         return self.addresses
 
     @operation(
-        "GET /cluster/addresses", "AddressList", role=Role.VIEWER, errors=(404,), place=Place.ALL
+        "GET /cluster/addresses", "AddressList", role=Role.VIEWER, errors=(404,), place=RunsOn.ALL
     )
     async def list_addresses(self, _request: WebRequest) -> object:
         """The floating IPs, each of which is assigned to one server at a time."""
@@ -206,7 +212,7 @@ class AddressHandlers(Handlers):
         status=201,
         body="NewAddress",
         errors=(404, 409),
-        place=Place.ANY,
+        place=RunsOn.ANY,
         action=ActionTemplate("Add the floating IP {address}"),
     )
     async def add_address(self, request: WebRequest) -> object:
@@ -220,7 +226,7 @@ class AddressHandlers(Handlers):
     @operation(
         "DELETE /cluster/addresses/{address}",
         status=204,
-        place=Place.ANY,
+        place=RunsOn.ANY,
         action=ActionTemplate("Remove the floating IP {address}"),
     )
     async def remove_address(self, _request: WebRequest, address: str) -> None:

@@ -11,42 +11,54 @@ from twisted.internet.defer import Deferred
 
 from ood.api import outcomes
 from ood.api.downloads import Downloads
-from ood.api.jsonschema import text
-from ood.api.operation import ActionTemplate, Handlers, Place, Role, available, operation
+from ood.api.jsonschema import string_schema
+from ood.api.operation import (
+    ActionTemplate,
+    OperationGroup,
+    Role,
+    RunsOn,
+    operation,
+    require_subsystem,
+)
 from ood.api.problems import WebRequest
-from ood.api.requests import FLAG, Body, Parameter, read_query, typed
+from ood.api.requests import FLAG, QueryParameter, RequestBody, json_type, read_query
 from ood.interfaces import IController
 from ood.interfaces.data import IDatabaseAdmin
 
 T = TypeVar("T")
 
 DUMPS_QUERY = (
-    Parameter("dumps", FLAG, "The program that writes a dump to its standard output.", False),
+    QueryParameter("dumps", FLAG, "The program that writes a dump to its standard output.", False),
 )
 
 _NO_TEXT = "is not a string"
-NEW_DATABASE = Body(
+NEW_DATABASE = RequestBody(
     "NewDatabase",
     {
-        "engine": typed(text("The engine, such as postgres."), "", _NO_TEXT),
-        "url": typed(text("URL of an existing database, with its password."), "", _NO_TEXT),
+        "engine": json_type(string_schema("The engine, such as postgres."), "", _NO_TEXT),
+        "url": json_type(
+            string_schema("URL of an existing database, with its password."), "", _NO_TEXT
+        ),
     },
 )
 
 _NO_PATH = "is missing or relative"
-_PATH = text("A file on the server.", pattern="^/")
+_PATH = string_schema("A file on the server.", pattern="^/")
 _ANYWAY = "Continue even if the change can't be undone, instead of failing with the error unsafe."
-_OVERWRITE = typed({"type": "boolean", "description": _ANYWAY}, "", "is not true or false")
-DUMP = Body(
+_OVERWRITE = json_type({"type": "boolean", "description": _ANYWAY}, "", "is not true or false")
+DUMP = RequestBody(
     "Dump",
-    {"path": typed(_PATH, "an absolute path", _NO_PATH, os.path.isabs), "overwrite": _OVERWRITE},
+    {
+        "path": json_type(_PATH, "an absolute path", _NO_PATH, os.path.isabs),
+        "overwrite": _OVERWRITE,
+    },
     ("path",),
     _NO_PATH,
 )
-REMOVAL = Body("DatabaseRemoval", {"overwrite": _OVERWRITE})
+REMOVAL = RequestBody("DatabaseRemoval", {"overwrite": _OVERWRITE})
 
 
-class DatabaseHandlers(Handlers):
+class DatabaseHandlers(OperationGroup):
     def __init__(
         self, controller: IController, admin: IDatabaseAdmin | None, downloads: Downloads
     ) -> None:
@@ -57,7 +69,7 @@ class DatabaseHandlers(Handlers):
 
     @property
     def _admin(self) -> IDatabaseAdmin:
-        return available(self._given, "doesn't manage databases")
+        return require_subsystem(self._given, "doesn't manage databases")
 
     def _of(self, app: str) -> IDatabaseAdmin:
         """Return the database admin, provided that the app exists or has left a database behind."""
@@ -65,12 +77,12 @@ class DatabaseHandlers(Handlers):
             self._controller.status(app)  # raises if there is no such app
         return self._admin
 
-    @operation("GET /databases", "DatabaseList", role=Role.VIEWER, place=Place.ANY)
+    @operation("GET /databases", "DatabaseList", role=Role.VIEWER, place=RunsOn.ANY)
     async def list_databases(self, _request: WebRequest) -> object:
         """The databases of all apps, without passwords."""
         return {"databases": self._admin.databases()}
 
-    @operation("GET /databases/connections", "ConnectionsList", place=Place.THIS)
+    @operation("GET /databases/connections", "ConnectionsList", place=RunsOn.THIS)
     async def list_connections(self, _request: WebRequest) -> object:
         """Each app's number of connections to a shared database server, and its limit."""
         return {"connections": await self._admin.connections()}
@@ -81,7 +93,7 @@ class DatabaseHandlers(Handlers):
         status=201,
         body=NEW_DATABASE,
         errors=(409, 502),
-        place=Place.DATA,
+        place=RunsOn.DATA,
         action=ActionTemplate("Add a database to {app}"),
     )
     async def add_database(self, request: WebRequest, app: str) -> object:
@@ -95,7 +107,7 @@ class DatabaseHandlers(Handlers):
         "DELETE /apps/{app}/databases/{engine}",
         status=204,
         errors=(409, 502),
-        place=Place.DATABASE,
+        place=RunsOn.DATABASE,
         action=ActionTemplate("Remove the {engine} database of {app}"),
     )
     async def remove_database(self, _request: WebRequest, app: str, engine: str) -> None:
@@ -110,7 +122,7 @@ class DatabaseHandlers(Handlers):
         "Replaced",
         body=REMOVAL,
         errors=(409, 502),
-        place=Place.DATABASE,
+        place=RunsOn.DATABASE,
         action=ActionTemplate("Remove the {engine} database of {app}"),
     )
     async def remove_database_with_copy(self, request: WebRequest, app: str, engine: str) -> object:
@@ -131,7 +143,7 @@ class DatabaseHandlers(Handlers):
         "ClientProgram",
         query=DUMPS_QUERY,
         errors=(409,),
-        place=Place.THIS,
+        place=RunsOn.THIS,
     )
     async def get_database_program(self, request: WebRequest, app: str, engine: str) -> object:
         """The command of a database's interactive client, and its secret."""
@@ -141,7 +153,7 @@ class DatabaseHandlers(Handlers):
         "GET /apps/{app}/databases/{engine}/size",
         "DatabaseSize",
         errors=(409, 502),
-        place=Place.DATABASE,
+        place=RunsOn.DATABASE,
     )
     async def get_database_size(self, _request: WebRequest, app: str, engine: str) -> object:
         """The size of a database."""
@@ -151,7 +163,7 @@ class DatabaseHandlers(Handlers):
         "POST /apps/{app}/databases/{engine}/dump",
         "Download",
         errors=(409, 502),
-        place=Place.ANY,
+        place=RunsOn.ANY,
         propagates=False,
         action=ActionTemplate(
             "Download a dump of the {engine} database of {app}", outcomes.of_dump
@@ -167,7 +179,7 @@ class DatabaseHandlers(Handlers):
         status=204,
         body=DUMP,
         errors=(409, 502),
-        place=Place.DATABASE,
+        place=RunsOn.DATABASE,
         file="path",
         propagates=False,
         action=ActionTemplate("Load a dump into the {engine} database of {app}", loads_data=True),
@@ -181,7 +193,7 @@ class DatabaseHandlers(Handlers):
         "Replaced",
         body=DUMP,
         errors=(409, 502),
-        place=Place.DATABASE,
+        place=RunsOn.DATABASE,
         file="path",
         propagates=False,
         action=ActionTemplate(

@@ -14,11 +14,11 @@ from twisted.internet.interfaces import IReactorTime
 from ood.actionlog import ActionLog
 from ood.api.access.view import view_of
 from ood.api.eventstream import EventFilter, EventStreams
-from ood.api.follow import Follower
+from ood.api.follow import ResponseStream
 from ood.api.jsonschema import TEXT
-from ood.api.operation import Handlers, Place, Role, Scope, available, operation
+from ood.api.operation import OperationGroup, Role, RunsOn, Scope, operation, require_subsystem
 from ood.api.problems import WebRequest
-from ood.api.requests import ANY_TEXT, FLAG, WRONG, Parameter, one_of, read_query, whole_number
+from ood.api.requests import ANY_TEXT, FLAG, WRONG, QueryParameter, one_of, read_query, whole_number
 from ood.api.types import (
     EVENT_STREAM_TYPE,
     EVENTS_LAST_MAX,
@@ -30,13 +30,13 @@ from ood.api.types import (
     SEARCH_SECONDS_MAX,
     STATUS_EVENT,
 )
-from ood.common.background import in_slices
-from ood.common.clock import stamp, wall_time
+from ood.common.background import collect_in_slices
+from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import UnavailableError
 from ood.events import KINDS
-from ood.interfaces import IController, IHistory
+from ood.interfaces import IController, IStatsHistory
 from ood.model.monitoring.actions import FAILED, Action
-from ood.model.monitoring.traffic import SiteTraffic
+from ood.model.monitoring.traffic import AppTraffic
 from ood.model.status import HOURS_MAX, LogLine
 from ood.model.values.kinds import ValueType
 
@@ -46,34 +46,38 @@ FOLLOWERS_MAX = 128
 
 HOURS_DEFAULT = 24
 
-_LINES = Parameter(
+_LINES = QueryParameter(
     "lines",
     whole_number(0, LOG_LINES_MAX),
     f"Number of last lines; {LOG_LINES_DEFAULT} if absent.",
     LOG_LINES_DEFAULT,
 )
-_STREAM = Parameter("stream", one_of(*LOG_STREAMS), "Only lines of this stream.")
+_STREAM = QueryParameter("stream", one_of(*LOG_STREAMS), "Only lines of this stream.")
 LOG_QUERY = (
     _LINES,
     _STREAM,
-    Parameter("follow", FLAG, "Keep the response open and send new lines, one JSON object a line."),
+    QueryParameter(
+        "follow", FLAG, "Keep the response open and send new lines, one JSON object a line."
+    ),
 )
 
 SEARCH_QUERY = (
     _LINES,
     _STREAM,
-    Parameter("first", FLAG, "The first matching lines instead of the last."),
-    Parameter("since", ANY_TEXT, "Only lines since this time, RFC 3339 in UTC."),
-    Parameter("until", ANY_TEXT, "Only lines before this time."),
-    Parameter(
+    QueryParameter("first", FLAG, "The first matching lines instead of the last."),
+    QueryParameter("since", ANY_TEXT, "Only lines since this time, RFC 3339 in UTC."),
+    QueryParameter("until", ANY_TEXT, "Only lines before this time."),
+    QueryParameter(
         "worker",
         ValueType(int, "", {"type": "integer"}),
         "Only lines of the workers with this number.",
     ),
-    Parameter("grep", ANY_TEXT, "Only lines that match this regular expression, as in Python."),
-    Parameter("ignoreCase", FLAG, "Whether the expression ignores case."),
-    Parameter("invert", FLAG, "Only lines that don't match it."),
-    Parameter(
+    QueryParameter(
+        "grep", ANY_TEXT, "Only lines that match this regular expression, as in Python."
+    ),
+    QueryParameter("ignoreCase", FLAG, "Whether the expression ignores case."),
+    QueryParameter("invert", FLAG, "Only lines that don't match it."),
+    QueryParameter(
         "seconds",
         whole_number(1, SEARCH_SECONDS_MAX),
         f"How long the search may take; {SEARCH_SECONDS_MAX} if absent.",
@@ -81,7 +85,7 @@ SEARCH_QUERY = (
 )
 
 HISTORY_QUERY = (
-    Parameter(
+    QueryParameter(
         "hours",
         whole_number(1, HOURS_MAX),
         f"Number of past hours; {HOURS_DEFAULT} by default.",
@@ -92,14 +96,14 @@ HISTORY_QUERY = (
 ACTIONS_DEFAULT, ACTIONS_MAX = 100, 2000
 """Lines of the history in one response: at most about 1 MB."""
 ACTIONS_QUERY = (
-    Parameter(
+    QueryParameter(
         "limit",
         whole_number(1, ACTIONS_MAX),
         f"Number of lines; {ACTIONS_DEFAULT} by default.",
         ACTIONS_DEFAULT,
     ),
-    Parameter("app", ANY_TEXT, "Only lines about this app, which may have been deleted.", ""),
-    Parameter("search", ANY_TEXT, "Only lines that contain this text, in any case.", ""),
+    QueryParameter("app", ANY_TEXT, "Only lines about this app, which may have been deleted.", ""),
+    QueryParameter("search", ANY_TEXT, "Only lines that contain this text, in any case.", ""),
 )
 
 _KINDS = (*KINDS, STATUS_EVENT)
@@ -118,25 +122,25 @@ _SOME_KINDS = ValueType(
     {**TEXT, "pattern": "^({0})(,({0}))*$".format("|".join(_KINDS))},
 )
 EVENTS_QUERY = (
-    Parameter(
+    QueryParameter(
         "kinds",
         _SOME_KINDS,
         f"Only these kinds, separated by commas: {', '.join(_KINDS)}.",
         frozenset(),
     ),
-    Parameter("app", ANY_TEXT, "Only events about this app."),
-    Parameter(
+    QueryParameter("app", ANY_TEXT, "Only events about this app."),
+    QueryParameter(
         "last",
         whole_number(0, EVENTS_LAST_MAX),
         "Number of past events to start with; 0 by default.",
         0,
     ),
-    Parameter(
+    QueryParameter(
         "seconds",
         whole_number(0, EVENTS_SECONDS_MAX),
         "End the response after this number of seconds; endless by default.",
     ),
-    Parameter(KEY_QUERY, ANY_TEXT, "The key of the web interface's session."),
+    QueryParameter(KEY_QUERY, ANY_TEXT, "The key of the web interface's session."),
 )
 
 
@@ -144,18 +148,18 @@ SearchLog = Callable[[WebRequest, str], Awaitable[bytes]]
 """Responds to a request with matching lines of an app's log."""
 
 
-def hours_of(request: WebRequest) -> int:
+def requested_hours(request: WebRequest) -> int:
     return int(read_query(request, HISTORY_QUERY)["hours"])
 
 
-class MonitoringHandlers(Handlers):
+class MonitoringHandlers(OperationGroup):
     def __init__(
         self,
         controller: IController,
         streams: EventStreams,
         *,
         clock: IReactorTime,
-        history: IHistory | None = None,
+        history: IStatsHistory | None = None,
         search: SearchLog | None = None,
         actions: ActionLog | None = None,
     ) -> None:
@@ -171,18 +175,18 @@ class MonitoringHandlers(Handlers):
         self._streams.stop()
         super().stop()
 
-    @operation("GET /apps", "AppList", role=Role.VIEWER, scope=Scope.CALLER, place=Place.ALL)
+    @operation("GET /apps", "AppList", role=Role.VIEWER, scope=Scope.CALLER, place=RunsOn.ALL)
     async def list_apps(self, _request: WebRequest) -> object:
         """State of all apps."""
-        return {"apps": await in_slices(self._clock, self._controller.statuses())}
+        return {"apps": await collect_in_slices(self._clock, self._controller.statuses())}
 
-    @operation("GET /apps/{app}", "AppStatus", role=Role.VIEWER, scope=Scope.APP, place=Place.ALL)
+    @operation("GET /apps/{app}", "AppStatus", role=Role.VIEWER, scope=Scope.APP, place=RunsOn.ALL)
     async def get_app(self, _request: WebRequest, app: str) -> object:
         """Live state of an app."""
         return self._controller.status(app)[0]
 
     @operation(
-        "GET /apps/{app}/deaths", "DeathList", role=Role.VIEWER, scope=Scope.APP, place=Place.ALL
+        "GET /apps/{app}/deaths", "DeathList", role=Role.VIEWER, scope=Scope.APP, place=RunsOn.ALL
     )
     async def list_deaths(self, _request: WebRequest, app: str) -> object:
         """The latest crashes of an app's workers, newest first, with their causes."""
@@ -195,13 +199,13 @@ class MonitoringHandlers(Handlers):
         query=HISTORY_QUERY,
         errors=(503,),
         scope=Scope.APP,
-        place=Place.ALL,
+        place=RunsOn.ALL,
     )
     async def get_history(self, request: WebRequest, app: str) -> object:
         """Statistics of an app over hours and days: requests, errors, latency, memory."""
-        hours = hours_of(request)
+        hours = requested_hours(request)
         self._controller.status(app)  # raises if there is no such app
-        return await available(self._local_history, "keeps no history").history(app, hours)
+        return await require_subsystem(self._local_history, "keeps no history").history(app, hours)
 
     @operation(
         "GET /traffic",
@@ -210,7 +214,7 @@ class MonitoringHandlers(Handlers):
         costly=True,
         errors=(503,),
         scope=Scope.CALLER,
-        place=Place.ALL,
+        place=RunsOn.ALL,
     )
     async def list_traffic(self, _request: WebRequest) -> object:
         """Requests and errors of all apps, today and in the last seven days."""
@@ -222,7 +226,7 @@ class MonitoringHandlers(Handlers):
         role=Role.VIEWER,
         errors=(503,),
         scope=Scope.APP,
-        place=Place.ALL,
+        place=RunsOn.ALL,
     )
     async def get_traffic(self, _request: WebRequest, app: str) -> object:
         """Requests and errors of an app, today and in the last seven days, and the paths that fail
@@ -231,8 +235,8 @@ class MonitoringHandlers(Handlers):
         self._controller.status(app)  # raises if there is no such app
         return (await self.traffic(app))[0]
 
-    async def traffic(self, app: str | None) -> list[SiteTraffic]:
-        return await available(self._local_history, "keeps no history").traffic(app)
+    async def traffic(self, app: str | None) -> list[AppTraffic]:
+        return await require_subsystem(self._local_history, "keeps no history").traffic(app)
 
     @operation(
         "GET /actions",
@@ -241,7 +245,7 @@ class MonitoringHandlers(Handlers):
         query=ACTIONS_QUERY,
         errors=(503,),
         scope=Scope.CALLER,
-        place=Place.ALL,
+        place=RunsOn.ALL,
     )
     async def list_actions(self, request: WebRequest) -> object:
         """The history: what was done and by whom, newest first."""
@@ -264,7 +268,7 @@ class MonitoringHandlers(Handlers):
         return max((line.id for line in done), default=-1)
 
     async def actions(self, query: Mapping[str, Any]) -> list[Action]:
-        return await available(self._actions, "keeps no history").newest(**query)
+        return await require_subsystem(self._actions, "keeps no history").newest(**query)
 
     @operation(
         "GET /apps/{app}/log/search",
@@ -274,13 +278,13 @@ class MonitoringHandlers(Handlers):
         costly=True,
         errors=(503,),
         scope=Scope.APP,
-        place=Place.ALL,
+        place=RunsOn.ALL,
     )
     async def search_log(self, request: WebRequest, app: str) -> object:
         """The last matching lines of an app's log files, in a cluster on all servers."""
         if self._search is None:
             self._controller.status(app)
-        return await available(self._search, "doesn't support log search")(request, app)
+        return await require_subsystem(self._search, "doesn't support log search")(request, app)
 
     @operation(
         "GET /apps/{app}/log",
@@ -290,18 +294,19 @@ class MonitoringHandlers(Handlers):
         costly=True,
         errors=(503,),
         scope=Scope.APP,
-        place=Place.ALL,
+        place=RunsOn.ALL,
     )
     async def read_log(self, request: WebRequest, app: str) -> object:
         """An app's last log lines; with follow, also new ones."""
         lines, stream, follow = read_query(request, LOG_QUERY).values()
         if not follow or request.method == b"HEAD":
             return {"lines": await self.tail(app, lines, stream)}
-        if self._stopping or len(self._followers) >= FOLLOWERS_MAX:
+        if self._stopping or len(self._open_streams) >= FOLLOWERS_MAX:
             raise UnavailableError(
-                f"{len(self._followers)} logs are already being followed", "close one of them first"
+                f"{len(self._open_streams)} logs are already being followed",
+                "close one of them first",
             )
-        follower = Follower(request, placeholder=_missed)
+        follower = ResponseStream(request, placeholder=_missed)
         with self._open(follower):
             await self.show_log(app, lines, stream, follower)
         return b""
@@ -310,7 +315,9 @@ class MonitoringHandlers(Handlers):
         """Return the last lines of an app's log."""
         return await self._controller.tail(app, lines, stream)
 
-    async def show_log(self, app: str, lines: int, stream: str | None, follower: Follower) -> None:
+    async def show_log(
+        self, app: str, lines: int, stream: str | None, follower: ResponseStream
+    ) -> None:
         """Send the last lines of an app's log, and new ones until the client disconnects."""
         early: deque[LogLine] = deque(maxlen=LOG_LINES_MAX)
         take = early.append
@@ -336,7 +343,7 @@ class MonitoringHandlers(Handlers):
         query=EVENTS_QUERY,
         errors=(404, 503),
         scope=Scope.CALLER,
-        place=Place.ALL,
+        place=RunsOn.ALL,
     )
     async def watch_events(self, request: WebRequest) -> bytes:
         """Events and the state of all apps, as server-sent events: first the complete state, then
@@ -357,4 +364,4 @@ class MonitoringHandlers(Handlers):
 def _missed(count: int) -> LogLine:
     """Return a placeholder for the lines that a slow client missed."""
     text = f"{count} lines were skipped because the client was too slow; they are in the log file"
-    return LogLine(time=stamp(wall_time()), instance=-1, stream="ood", text=text)
+    return LogLine(time=to_rfc3339(wall_time()), instance=-1, stream="ood", text=text)

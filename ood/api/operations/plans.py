@@ -7,14 +7,14 @@ from functools import partial
 from typing import Any
 
 from ood.api.follow import ProgressStream
-from ood.api.operation import Place, Role, Scope, operation, stopping
-from ood.api.operations.apps import AppCommands
-from ood.api.operations.releases import DETACHED_QUERY, parse_first_order, parse_order_with_config
+from ood.api.operation import Role, RunsOn, Scope, operation, stopping_error
+from ood.api.operations.apps import AppChangeHandlers
+from ood.api.operations.releases import DETACHED_QUERY, parse_init_order, parse_order_with_config
 from ood.api.problems import WebRequest
 from ood.api.requests import json_body, read_query
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError
-from ood.model.deployment.plan_masking import masked
-from ood.model.deployment.release import Order
+from ood.model.deployment.plan_masking import mask_plan
+from ood.model.deployment.release import DeployOrder
 from ood.model.plan import Plan
 
 _dry_run = partial(
@@ -29,22 +29,22 @@ _dry_run = partial(
 
 
 def _result(plans: Mapping[str, Plan]) -> object:
-    return {"result": {"plans": {name: masked(plan) for name, plan in plans.items()}}}
+    return {"result": {"plans": {name: mask_plan(plan) for name, plan in plans.items()}}}
 
 
-class PlanHandlers(AppCommands):
+class PlanHandlers(AppChangeHandlers):
     @operation(
         "GET /apps/{app}/plan",
         "Plan",
         role=Role.DEVELOPER,
         scope=Scope.APP,
-        place=Place.DATA_OR_ANY,
+        place=RunsOn.DATA_OR_ANY,
     )
     async def get_plan(self, _request: WebRequest, app: str) -> object:
         """The plan of an app's current release; empty if it has no release."""
-        return masked(self._controller.plan(app))
+        return mask_plan(self._controller.plan(app))
 
-    @_dry_run("POST /apps/{app}/plan", place=Place.DATA, action=None)
+    @_dry_run("POST /apps/{app}/plan", place=RunsOn.DATA, action=None)
     async def plan_deployment(self, request: WebRequest, app: str) -> object:
         """Fetch an app's source and plan its next deployment. It changes nothing, and runs none of
         the project's code. One JSON object per line, the last one with the result.
@@ -53,23 +53,23 @@ class PlanHandlers(AppCommands):
         if order.security:
             raise InvalidError([Fault("security", "is not supported in a dry run", "false")])
         self._controller.configuration(app)  # raises if there is no such app
-        return await self._preview(request, app, order, config)
+        return await self._stream_plans(request, app, order, config)
 
-    @_dry_run("POST /apps/{app}/first-plan", place=Place.NEW_SITE, action=None)
+    @_dry_run("POST /apps/{app}/first-plan", place=RunsOn.NEW_APP, action=None)
     async def plan_new_app(self, request: WebRequest, app: str) -> object:
         """Plan the first deployment of an app that doesn't exist yet, as a dry run of init."""
-        order, config = parse_first_order(json_body(request))
+        order, config = parse_init_order(json_body(request))
         try:
             self._controller.configuration(app)
         except NotFoundError:
-            return await self._preview(request, app, order, config)
+            return await self._stream_plans(request, app, order, config)
         raise ConflictError(f"the app {app} already exists", "choose another name")
 
-    async def _preview(
-        self, request: WebRequest, app: str, order: Order, config: Mapping[str, Any]
+    async def _stream_plans(
+        self, request: WebRequest, app: str, order: DeployOrder, config: Mapping[str, Any]
     ) -> bytes:
         if self._stopping:
-            raise stopping()
+            raise stopping_error()
         stream = ProgressStream[dict[str, Plan]](request, **read_query(request, DETACHED_QUERY))
         with self._open(stream.follower):
             begin = partial(self._controller.preview, app, order, config)

@@ -7,22 +7,30 @@ from typing import Any
 
 import msgspec
 
-from ood.api.operation import ActionTemplate, Handlers, Place, Role, Scope, available, operation
+from ood.api.operation import (
+    ActionTemplate,
+    OperationGroup,
+    Role,
+    RunsOn,
+    Scope,
+    operation,
+    require_subsystem,
+)
 from ood.api.problems import WebRequest
-from ood.api.requests import Body, typed
+from ood.api.requests import RequestBody, json_type
 from ood.interfaces.problems import IProblems
 from ood.model.monitoring.problems import SILENCE_SECONDS_MAX, ProblemList
 from ood.model.monitoring.resources import MachineUsage
 
-_SECONDS = typed(
+_SECONDS = json_type(
     {"type": "integer", "minimum": 1, "maximum": SILENCE_SECONDS_MAX},
     f"a whole number from 1 to {SILENCE_SECONDS_MAX}",
     valid=lambda seconds: 1 <= seconds <= SILENCE_SECONDS_MAX,
 )
-SILENCE = Body("Silence", {"seconds": _SECONDS}, required=("seconds",))
+SILENCE = RequestBody("Silence", {"seconds": _SECONDS}, required=("seconds",))
 
 
-class ProblemHandlers(Handlers):
+class ProblemHandlers(OperationGroup):
     def __init__(
         self, problems: IProblems | None, usage: Callable[[], MachineUsage] | None = None
     ) -> None:
@@ -34,40 +42,42 @@ class ProblemHandlers(Handlers):
         """Return the problems for the event stream."""
         if self._problems is None:
             return {}
-        return {"problems": msgspec.to_builtins(self._problems.lasting())}
+        return {"problems": msgspec.to_builtins(self._problems.unresolved())}
 
     @operation(
-        "GET /problems", "ProblemList", role=Role.VIEWER, scope=Scope.CALLER, place=Place.ALL
+        "GET /problems", "ProblemList", role=Role.VIEWER, scope=Scope.CALLER, place=RunsOn.ALL
     )
     async def list_problems(self, _request: WebRequest) -> object:
         """Open problems, and recently resolved ones."""
-        return ProblemList() if self._problems is None else self._problems.look()
+        return ProblemList() if self._problems is None else self._problems.refresh()
 
-    @operation("GET /machine", "MachineUsage", role=Role.VIEWER, place=Place.THIS)
+    @operation("GET /machine", "MachineUsage", role=Role.VIEWER, place=RunsOn.THIS)
     async def show_machine(self, _request: WebRequest) -> object:
         """This server's name, and its CPU, memory and disk usage."""
-        return available(self._usage, "doesn't support monitoring")()
+        return require_subsystem(self._usage, "doesn't support monitoring")()
 
     @operation(
         "PUT /problems/{problem}/silence",
         "Problem",
         body=SILENCE,
-        place=Place.ALL,
+        place=RunsOn.ALL,
         propagates=False,
         action=ActionTemplate("Silence the problem {problem}"),
     )
     async def silence_problem(self, request: WebRequest, problem: str) -> object:
         """Silence a problem's notifications for a time, even if it is resolved and recurs."""
         seconds = SILENCE.read(request)["seconds"]
-        return available(self._problems, "doesn't support monitoring").silence(problem, seconds)
+        return require_subsystem(self._problems, "doesn't support monitoring").silence(
+            problem, seconds
+        )
 
     @operation(
         "DELETE /problems/{problem}/silence",
         "Problem",
-        place=Place.ALL,
+        place=RunsOn.ALL,
         propagates=False,
         action=ActionTemplate("Unsilence the problem {problem}"),
     )
     async def unsilence_problem(self, _request: WebRequest, problem: str) -> object:
         """Unsilence a problem."""
-        return available(self._problems, "doesn't support monitoring").silence(problem, 0)
+        return require_subsystem(self._problems, "doesn't support monitoring").silence(problem, 0)

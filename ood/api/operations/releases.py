@@ -10,26 +10,34 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.api import outcomes
-from ood.api.browser import requester
-from ood.api.follow import Follower, ProgressStream
+from ood.api.browser import caller_of
+from ood.api.follow import ProgressStream, ResponseStream
 from ood.api.jsonschema import TEXT, nullable
 from ood.api.operation import (
     ActionTemplate,
-    Handlers,
-    Place,
+    OperationGroup,
     Role,
+    RunsOn,
     Scope,
-    available,
     operation,
-    stopping,
+    require_subsystem,
+    stopping_error,
 )
-from ood.api.operations.apps import AppCommands
-from ood.api.problems import WebRequest, encode, problem
-from ood.api.requests import FLAG, WRONG, Body, Parameter, json_body, read_query, typed
+from ood.api.operations.apps import AppChangeHandlers
+from ood.api.problems import WebRequest, encode_json_line, error_body
+from ood.api.requests import (
+    FLAG,
+    WRONG,
+    QueryParameter,
+    RequestBody,
+    json_body,
+    json_type,
+    read_query,
+)
 from ood.api.snapshot import Plain
-from ood.errors import Fault, InvalidError, OodError, UnavailableError, without_logins
+from ood.errors import Fault, InvalidError, OodError, UnavailableError, mask_credentials
 from ood.interfaces import IBuilds, IController
-from ood.model.deployment.release import SNAPSHOT_CHOICES, OnStep, Order, Step
+from ood.model.deployment.release import SNAPSHOT_CHOICES, DeployOrder, OnStep, Step
 from ood.model.plan import Plan
 from ood.model.schema.changes import with_entries_nested
 from ood.model.status import AppStatus
@@ -38,12 +46,12 @@ FOLLOWERS_MAX = 64
 """Maximum number of followed builds: each keeps a connection and a backlog in memory."""
 
 
-Begin = Callable[[OnStep], "Deferred[AppStatus]"]
+StartDeployment = Callable[[OnStep], "Deferred[AppStatus]"]
 """``begin(report)`` starts a deployment."""
 
 
 DETACHED_QUERY = (
-    Parameter(
+    QueryParameter(
         "detached",
         FLAG,
         "Continue if the connection is closed, which cancels the operation by default.",
@@ -51,14 +59,14 @@ DETACHED_QUERY = (
     ),
 )
 
-_NAME = typed(nullable(TEXT), "a string", valid=lambda value: value != "")
-_SWITCH = typed({"type": "boolean"}, "true or false")
-_ANSWERS = typed(
+_NAME = json_type(nullable(TEXT), "a string", valid=lambda value: value != "")
+_SWITCH = json_type({"type": "boolean"}, "true or false")
+_ANSWERS = json_type(
     nullable({"type": "object"}),
     "an object with strings",
     valid=lambda answers: all(isinstance(one, str) for one in (answers or {}).values()),
 )
-_ORDER = Body(
+_ORDER = RequestBody(
     "Order",
     {
         "source": _NAME,
@@ -71,14 +79,14 @@ _ORDER = Body(
         "fresh": _SWITCH,
         "repeat": _SWITCH,
         "verify": _SWITCH,
-        "snapshot": typed(
+        "snapshot": json_type(
             nullable(TEXT),
             ", ".join(SNAPSHOT_CHOICES),
             valid=lambda value: value in {None, *SNAPSHOT_CHOICES},
         ),
     },
 )
-"""Used for validation only; the schema is generated from :class:`Order`."""
+"""Used for validation only; the schema is generated from :class:`DeployOrder`."""
 
 
 def _without_tokens(records: object) -> object:
@@ -92,12 +100,12 @@ def _without_tokens(records: object) -> object:
             }
         if isinstance(value, list | tuple):
             return [masked(item) for item in value]
-        return without_logins(value) if isinstance(value, str) else value
+        return mask_credentials(value) if isinstance(value, str) else value
 
     return masked(msgspec.to_builtins(records))
 
 
-def _order(body: Mapping[str, Any]) -> Order:
+def _order(body: Mapping[str, Any]) -> DeployOrder:
     others = (key for key in ("source", "ref", "build", "script") if body.get(key))
     same = next((key for key in ("security", "repeat") if body.get(key) is True), "")
     faults = [
@@ -105,10 +113,12 @@ def _order(body: Mapping[str, Any]) -> Order:
         for key in others
     ]
     values = _ORDER.parse(body, faults if same else [])
-    return msgspec.convert({key: one for key, one in values.items() if one is not None}, Order)
+    return msgspec.convert(
+        {key: one for key, one in values.items() if one is not None}, DeployOrder
+    )
 
 
-def parse_order_with_config(body: Mapping[str, Any]) -> tuple[Order, Mapping[str, Any]]:
+def parse_order_with_config(body: Mapping[str, Any]) -> tuple[DeployOrder, Mapping[str, Any]]:
     order = _order({key: value for key, value in body.items() if key != "config"})
     config = body.get("config", {})
     if not isinstance(config, dict):
@@ -116,7 +126,7 @@ def parse_order_with_config(body: Mapping[str, Any]) -> tuple[Order, Mapping[str
     return order, config
 
 
-def parse_first_order(body: Mapping[str, Any]) -> tuple[Order, Mapping[str, Any]]:
+def parse_init_order(body: Mapping[str, Any]) -> tuple[DeployOrder, Mapping[str, Any]]:
     """Return the order and the settings of a new app."""
     order, config = parse_order_with_config(body)
     if order.security:
@@ -124,8 +134,8 @@ def parse_first_order(body: Mapping[str, Any]) -> tuple[Order, Mapping[str, Any]
     return order, with_entries_nested(config)
 
 
-class ReleaseHandlers(AppCommands):
-    @operation("GET /apps/{app}/push-hook", "PushHook", errors=(409,), place=Place.ANY)
+class ReleaseHandlers(AppChangeHandlers):
+    @operation("GET /apps/{app}/push-hook", "PushHook", errors=(409,), place=RunsOn.ANY)
     async def get_push_hook(self, _request: WebRequest, app: str) -> object:
         """Configuration for the push webhook of GitHub, GitLab or Gitea, which deploys the app if
         its key onPush is true.
@@ -137,12 +147,12 @@ class ReleaseHandlers(AppCommands):
         "ReleaseList",
         role=Role.VIEWER,
         scope=Scope.APP,
-        place=Place.DATA_OR_ANY,
+        place=RunsOn.DATA_OR_ANY,
     )
     async def list_releases(self, request: WebRequest, app: str) -> object:
         """An app's releases, newest first."""
         releases = self._controller.releases(app)
-        if requester(request).read_only:  # a configuration may contain passwords
+        if caller_of(request).read_only:  # a configuration may contain passwords
             releases = [
                 msgspec.structs.replace(one, found={}, config={}, plan=Plan(), build_settings="")
                 for one in releases
@@ -156,7 +166,7 @@ class ReleaseHandlers(AppCommands):
         lines=True,
         query=DETACHED_QUERY,
         errors=(409, 502),
-        place=Place.NEW_SITE,
+        place=RunsOn.NEW_APP,
         file="source",
         action=ActionTemplate("Add {app}", outcomes.of_first_deployment),
     )
@@ -167,17 +177,17 @@ class ReleaseHandlers(AppCommands):
         """
         body = dict(json_body(request))
         start = body.pop("start", False)
-        order, config = parse_first_order(body)
+        order, config = parse_init_order(body)
         if not isinstance(start, bool):
             raise InvalidError([Fault("start", WRONG, _SWITCH.allowed)])
-        begin: Begin = partial(self._controller.init_from, app, order, config)
+        begin: StartDeployment = partial(self._controller.init_from, app, order, config)
         more: dict[str, object] = {}
         if start:
             begin = partial(self._started, app, begin, more)
         return await self._deploy(request, app, begin, more)
 
     def _started(
-        self, app: str, begin: Begin, more: dict[str, object], report: OnStep
+        self, app: str, begin: StartDeployment, more: dict[str, object], report: OnStep
     ) -> Deferred[AppStatus]:
         """Create an app and start it. It stays if that fails, and ``more`` gets the reason."""
         elapsed_ms = 0
@@ -193,7 +203,7 @@ class ReleaseHandlers(AppCommands):
             try:
                 return await self._run(lambda: self._controller.start(app))
             except OodError as error:
-                more["notStarted"] = problem(error)
+                more["notStarted"] = error_body(error)
             return self._controller.status(app)[0]
 
         return Deferred.fromCoroutine(work())
@@ -208,7 +218,7 @@ class ReleaseHandlers(AppCommands):
         role=Role.DEVELOPER,
         scope=Scope.APP,
         open_keys=("ref", "build", "ifNew", "security", "fresh", "repeat", "verify"),
-        place=Place.DATA,
+        place=RunsOn.DATA,
         file="source",
         action=ActionTemplate("Deploy {app}", outcomes.of_deployment),
     )
@@ -221,11 +231,11 @@ class ReleaseHandlers(AppCommands):
         return await self._deploy(request, app, partial(self._controller.deploy, app, order), {})
 
     async def _deploy(
-        self, request: WebRequest, app: str, begin: Begin, more: Mapping[str, object]
+        self, request: WebRequest, app: str, begin: StartDeployment, more: Mapping[str, object]
     ) -> bytes:
         """:param more: further keys of the last object, which are read at the end."""
         if self._stopping:
-            raise stopping()
+            raise stopping_error()
         stream = ProgressStream[AppStatus](request, **read_query(request, DETACHED_QUERY))
         changed = self._comparison(app)
         with self._open(stream.follower):
@@ -238,21 +248,21 @@ class ReleaseHandlers(AppCommands):
         role=Role.VIEWER,
         errors=(409, 503),
         scope=Scope.APP,
-        place=Place.SITE,
+        place=RunsOn.APP,
     )
     async def get_audit(self, _request: WebRequest, app: str) -> object:
         """The known vulnerabilities in an app's packages, as of the last scan."""
         return await self._controller.audit(app, now=False)
 
     @operation(
-        "POST /apps/{app}/audit", "AuditReport", errors=(409, 503), place=Place.SITE, action=None
+        "POST /apps/{app}/audit", "AuditReport", errors=(409, 503), place=RunsOn.APP, action=None
     )
     async def audit_app(self, _request: WebRequest, app: str) -> object:
         """Scan an app's packages for known vulnerabilities now."""
         return await self._run(lambda: self._controller.audit(app, now=True))
 
 
-class BuildHandlers(Handlers):
+class BuildHandlers(OperationGroup):
     """Operations for builds, which belong to the service rather than to the client that started
     them.
     """
@@ -272,10 +282,10 @@ class BuildHandlers(Handlers):
         """Return the build registry, provided that the app exists or has builds."""
         if self._builds is None or not self._builds.listed(app):
             self._controller.status(app)  # raises if there is no such app
-        return available(self._builds, "doesn't record builds")
+        return require_subsystem(self._builds, "doesn't record builds")
 
     @operation(
-        "GET /apps/{app}/builds", "BuildList", role=Role.VIEWER, scope=Scope.APP, place=Place.DATA
+        "GET /apps/{app}/builds", "BuildList", role=Role.VIEWER, scope=Scope.APP, place=RunsOn.DATA
     )
     async def list_builds(self, _request: WebRequest, app: str) -> object:
         """An app's builds, including failed ones, newest first; also of an app that is still being
@@ -286,7 +296,7 @@ class BuildHandlers(Handlers):
     @operation(
         "DELETE /apps/{app}/builds/{build}",
         status=204,
-        place=Place.DATA,
+        place=RunsOn.DATA,
         propagates=False,
         action=ActionTemplate("Cancel or dismiss a build of {app}"),
     )
@@ -301,12 +311,12 @@ class BuildHandlers(Handlers):
         errors=(503,),
         role=Role.DEVELOPER,
         scope=Scope.APP,
-        place=Place.DATA,
+        place=RunsOn.DATA,
     )
     async def follow_build(self, request: WebRequest, app: str, build: str) -> bytes:
         """The steps and output of a build, one JSON object per line; the last one is the build."""
         builds = self._of(app)
-        if len(self._followers) >= FOLLOWERS_MAX:
+        if len(self._open_streams) >= FOLLOWERS_MAX:
             raise UnavailableError("too many builds are being followed", "close one of them first")
 
         def report(line: bytes) -> None:
@@ -316,7 +326,7 @@ class BuildHandlers(Handlers):
                 follower.end(b"")
 
         written = builds.follow(app, build, report)
-        follower = Follower(request, encode=bytes, placeholder=_missed)
+        follower = ResponseStream(request, encode=bytes, placeholder=_missed)
         try:
             with self._open(follower):
                 follower.start([written])
@@ -330,4 +340,4 @@ class BuildHandlers(Handlers):
 
 def _missed(count: int) -> bytes:
     """Return a placeholder for the lines that a slow client missed."""
-    return encode(Step(step="", elapsed_ms=0, line=f"... {count} more lines ..."))
+    return encode_json_line(Step(step="", elapsed_ms=0, line=f"... {count} more lines ..."))

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from ood.api.operation import ActionTemplate, Handlers, Place, available, operation
+from ood.api.operation import ActionTemplate, OperationGroup, RunsOn, operation, require_subsystem
 from ood.api.problems import WebRequest
-from ood.api.requests import Body, typed
+from ood.api.requests import RequestBody, json_type
 from ood.interfaces import IController
 from ood.interfaces.renames import IRenames
 from ood.model.values.names import APP
 
-RENAME = Body(
+RENAME = RequestBody(
     "RenameOrder",
-    {"name": APP, "redirect": typed({"type": "boolean"}, "true or false")},
+    {"name": APP, "redirect": json_type({"type": "boolean"}, "true or false")},
     required=("name",),
 )
 
 
-class RenameHandlers(Handlers):
+class RenameHandlers(OperationGroup):
     def __init__(self, controller: IController, renames: IRenames | None) -> None:
         super().__init__()
         self._controller, self._renames = controller, renames
@@ -26,12 +26,12 @@ class RenameHandlers(Handlers):
         "Renamed",
         body=RENAME,
         errors=(409, 502),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         action=ActionTemplate("Rename {app} to {name}", app_key="name"),
     )
     async def rename_app(self, request: WebRequest, app: str) -> object:
         """Rename an app; its old domain can redirect to the new one."""
         self._controller.status(app)  # raises if there is no such app
-        body, renames = RENAME.read(request), available(self._renames, "can't rename apps")
+        body, renames = RENAME.read(request), require_subsystem(self._renames, "can't rename apps")
         redirect = body.get("redirect", False)
         return await self._run(lambda: renames.rename(app, body["name"], redirect=redirect))

@@ -10,22 +10,24 @@ import twisted
 
 import ood
 from ood.api import outcomes
-from ood.api.jsonschema import Schema, nullable, text
-from ood.api.operation import ActionTemplate, Handlers, Place, Role, Scope, operation
+from ood.api.jsonschema import Schema, nullable, string_schema
+from ood.api.operation import ActionTemplate, OperationGroup, Role, RunsOn, Scope, operation
 from ood.api.problems import WebRequest
-from ood.api.requests import Body, json_body, typed
+from ood.api.requests import RequestBody, json_body, json_type
 from ood.errors import UnavailableError
 from ood.interfaces import IController
 
-_APP = typed(nullable(text("An app; all apps if absent.")), "an app's name; all apps if absent")
-UPDATE_NODE = Body("UpdateNode", {"app": _APP})
+_APP = json_type(
+    nullable(string_schema("An app; all apps if absent.")), "an app's name; all apps if absent"
+)
+UPDATE_NODE = RequestBody("UpdateNode", {"app": _APP})
 
 
 def _named_app(_app: str, body: Mapping[str, Any]) -> list[object]:
     return [body.get("app")]
 
 
-class ServiceHandlers(Handlers):
+class ServiceHandlers(OperationGroup):
     """:param document: returns the OpenAPI document."""
 
     def __init__(self, controller: IController, document: Callable[[], Schema]) -> None:
@@ -33,7 +35,7 @@ class ServiceHandlers(Handlers):
         self._controller = controller
         self._document = document
 
-    @operation("GET /settings", "Settings", place=Place.ANY)
+    @operation("GET /settings", "Settings", place=RunsOn.ANY)
     async def get_settings(self, _request: WebRequest) -> object:
         """The service's settings, including defaults."""
         return self._controller.configuration(None)
@@ -43,7 +45,7 @@ class ServiceHandlers(Handlers):
         "Settings",
         body="SettingsChanges",
         errors=(409,),
-        place=Place.ANY,
+        place=RunsOn.ANY,
         action=ActionTemplate("Change ood's settings: {keys}"),
     )
     async def change_settings(self, request: WebRequest) -> object:
@@ -54,14 +56,14 @@ class ServiceHandlers(Handlers):
     @operation(
         "POST /settings/reload",
         "Reloaded",
-        place=Place.THIS,
+        place=RunsOn.THIS,
         action=ActionTemplate("Reload config.json"),
     )
     async def reload_settings(self, _request: WebRequest) -> object:
         """Reload config.json: settings, apps and services."""
         return await self._run(self._controller.reload)
 
-    @operation("GET /notify/targets", "TargetList", place=Place.THIS)
+    @operation("GET /notify/targets", "TargetList", place=RunsOn.THIS)
     async def list_notify_targets(self, _request: WebRequest) -> object:
         """The notification channels, with their queued messages."""
         return {"targets": self._controller.notify_targets()}
@@ -72,7 +74,7 @@ class ServiceHandlers(Handlers):
         status=201,
         body="NotifyTarget",
         errors=(404, 409, 502),
-        place=Place.ANY,
+        place=RunsOn.ANY,
         action=ActionTemplate("Add a notification channel"),
     )
     async def add_notify_target(self, request: WebRequest) -> object:
@@ -85,7 +87,7 @@ class ServiceHandlers(Handlers):
     @operation(
         "DELETE /notify/targets/{target}",
         status=204,
-        place=Place.ANY,
+        place=RunsOn.ANY,
         action=ActionTemplate("Remove the notification channel {target}"),
     )
     async def remove_notify_target(self, _request: WebRequest, target: str) -> None:
@@ -95,7 +97,7 @@ class ServiceHandlers(Handlers):
     @operation(
         "POST /notify/test",
         "NotifiedList",
-        place=Place.THIS,
+        place=RunsOn.THIS,
         propagates=False,
         action=ActionTemplate("Send a test message", outcomes.of_test_message),
     )
@@ -107,7 +109,7 @@ class ServiceHandlers(Handlers):
         "POST /renew",
         status=204,
         errors=(409,),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         propagates=False,
         action=ActionTemplate("Switch to the installed version of ood"),
     )
@@ -115,12 +117,12 @@ class ServiceHandlers(Handlers):
         """Replace the service by the installed version of ood. Apps keep running."""
         await self._run(self._controller.renew)
 
-    @operation("GET /confinement", "ConfinementStatus", place=Place.THIS)
+    @operation("GET /confinement", "ConfinementStatus", place=RunsOn.THIS)
     async def get_confinement(self, _request: WebRequest) -> object:
         """The sandbox features in effect on this server, and the sandboxed apps."""
         return self._controller.confinement()
 
-    @operation("GET /node", "NodeList", role=Role.VIEWER, place=Place.THIS)
+    @operation("GET /node", "NodeList", role=Role.VIEWER, place=RunsOn.THIS)
     async def list_node_versions(self, _request: WebRequest) -> object:
         """The installed versions of Node.js, and the apps that use them."""
         return {"versions": self._controller.node_versions()}
@@ -130,8 +132,8 @@ class ServiceHandlers(Handlers):
         "NodeUpdateList",
         body=UPDATE_NODE,
         errors=(404, 409, 502),
-        place=Place.SITE,
-        sites=_named_app,
+        place=RunsOn.APP,
+        apps=_named_app,
         action=ActionTemplate("Update Node.js"),
     )
     async def update_node(self, request: WebRequest) -> object:
@@ -141,7 +143,7 @@ class ServiceHandlers(Handlers):
         app = UPDATE_NODE.read(request).get("app")
         return {"updates": await self._run(lambda: self._controller.update_node(app))}
 
-    @operation("GET /version", "Version", role=Role.VIEWER, scope=Scope.CALLER, place=Place.THIS)
+    @operation("GET /version", "Version", role=Role.VIEWER, scope=Scope.CALLER, place=RunsOn.THIS)
     async def get_version(self, _request: WebRequest) -> object:
         """Versions of ood, Python and Twisted."""
         return {
@@ -150,7 +152,7 @@ class ServiceHandlers(Handlers):
             "twisted": twisted.__version__,
         }
 
-    @operation("GET /health", "Health", role=Role.ANYBODY, errors=(503,), place=Place.THIS)
+    @operation("GET /health", "Health", role=Role.ANYBODY, errors=(503,), place=RunsOn.THIS)
     async def get_health(self, _request: WebRequest) -> object:
         """Whether ood is running and accepts visitors' connections."""
         obstacle = self._controller.obstacle()
@@ -158,7 +160,7 @@ class ServiceHandlers(Handlers):
             raise UnavailableError(obstacle, "see the log of ood: journalctl -u ood -n 30")
         return {"status": "ok"}
 
-    @operation("GET /openapi.json", "OpenApi", role=Role.ANYBODY, prefix="", place=Place.ANY)
+    @operation("GET /openapi.json", "OpenApi", role=Role.ANYBODY, prefix="", place=RunsOn.ANY)
     async def get_openapi(self, _request: WebRequest) -> object:
         """This document."""
         return self._document()

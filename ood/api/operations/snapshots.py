@@ -10,20 +10,30 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.api import outcomes
 from ood.api.follow import ProgressStream
-from ood.api.jsonschema import nullable, text
-from ood.api.operation import STEPS, ActionTemplate, Place, Role, Scope, available, operation
-from ood.api.operations.apps import AppCommands
+from ood.api.jsonschema import nullable, string_schema
+from ood.api.operation import (
+    STEPS,
+    ActionTemplate,
+    Role,
+    RunsOn,
+    Scope,
+    operation,
+    require_subsystem,
+)
+from ood.api.operations.apps import AppChangeHandlers
 from ood.api.problems import WebRequest
-from ood.api.requests import Body, json_body, read_query, typed
+from ood.api.requests import RequestBody, json_body, json_type, read_query
 from ood.common.background import deferred
 from ood.errors import Fault, OodError
 from ood.interfaces import IController
-from ood.interfaces.storage import ISnapshotAdmin, IStorageReports
+from ood.interfaces.storage import ISnapshotCommands, IStorageReports
 from ood.metering import reporting_tasks
 from ood.model.deployment.release import OnStep
 
-_RELEASE = text("A release, or cwd for the app's own directory; by default the previous release.")
-_COPY = text(
+_RELEASE = string_schema(
+    "A release, or cwd for the app's own directory; by default the previous release."
+)
+_SNAPSHOT = string_schema(
     "A snapshot to restore, with its release and data; requests wait meanwhile. ood first takes "
     "a snapshot of the current data."
 )
@@ -31,12 +41,14 @@ _OVERWRITE = {
     "type": "boolean",
     "description": "Continue despite the error `unsafe`, which describes the risk.",
 }
-ROLLBACK = Body(
+ROLLBACK = RequestBody(
     "Rollback",
     {
-        "release": typed(nullable(_RELEASE), "the name of a release, or cwd", "is not a string"),
-        "copy": typed(nullable(_COPY), "the name of a snapshot", "is not a string"),
-        "overwrite": typed(_OVERWRITE, "true or false", "is not a boolean"),
+        "release": json_type(
+            nullable(_RELEASE), "the name of a release, or cwd", "is not a string"
+        ),
+        "copy": json_type(nullable(_SNAPSHOT), "the name of a snapshot", "is not a string"),
+        "overwrite": json_type(_OVERWRITE, "true or false", "is not a boolean"),
     },
 )
 
@@ -49,20 +61,20 @@ def _rollback_action(body: Mapping[str, Any]) -> ActionTemplate:
     return ActionTemplate("Roll back {app}", outcomes.of_rollback)
 
 
-class SnapshotHandlers(AppCommands):
+class SnapshotHandlers(AppChangeHandlers):
     def __init__(
         self,
         controller: IController,
-        snapshots: ISnapshotAdmin | None,
+        snapshots: ISnapshotCommands | None,
         storage: IStorageReports | None,
         clock: IReactorTime,
     ) -> None:
         super().__init__(controller)
         self._snapshots, self._storage, self._clock = snapshots, storage, clock
 
-    def _of(self, app: str) -> ISnapshotAdmin:
+    def _of(self, app: str) -> ISnapshotCommands:
         self._controller.status(app)  # raises if there is no such app
-        return available(self._snapshots, "doesn't support snapshots")
+        return require_subsystem(self._snapshots, "doesn't support snapshots")
 
     @operation(
         "GET /apps/{app}/copies",
@@ -70,7 +82,7 @@ class SnapshotHandlers(AppCommands):
         role=Role.VIEWER,
         errors=(503,),
         scope=Scope.APP,
-        place=Place.DATA,
+        place=RunsOn.DATA,
     )
     async def list_copies(self, _request: WebRequest, app: str) -> object:
         """The snapshots of an app and its components, newest first."""
@@ -81,7 +93,7 @@ class SnapshotHandlers(AppCommands):
         "KeptCopy",
         query=(STEPS,),
         errors=(409, 415, 507),
-        place=Place.DATA,
+        place=RunsOn.DATA,
         propagates=False,
         action=ActionTemplate("Take a snapshot of {app}", outcomes.of_snapshot),
     )
@@ -94,7 +106,7 @@ class SnapshotHandlers(AppCommands):
         "DELETE /apps/{app}/copies/{copy}",
         status=204,
         errors=(409,),
-        place=Place.DATA,
+        place=RunsOn.DATA,
         propagates=False,
         action=ActionTemplate("Remove the snapshot {copy} of {app}"),
     )
@@ -111,24 +123,24 @@ class SnapshotHandlers(AppCommands):
         role=Role.DEVELOPER,
         scope=Scope.APP,
         open_keys=("release",),
-        place=Place.DATA,
+        place=RunsOn.DATA,
         action=_rollback_action,
     )
     async def rollback_app(self, request: WebRequest, app: str) -> object:
         """Roll back to an earlier release without interruption."""
         body = json_body(request)
-        release, copy = body.get("release"), body.get("copy")
+        release, snapshot = body.get("release"), body.get("copy")
         both = Fault("release", "is determined by the snapshot", "release or copy")
-        ROLLBACK.parse(body, [both] if release and copy else [])
+        ROLLBACK.parse(body, [both] if release and snapshot else [])
         overwrite = body.get("overwrite", False)
-        begin = partial(self._controller.rollback, app, release, copy, overwrite=overwrite)
+        begin = partial(self._controller.rollback, app, release, snapshot, overwrite=overwrite)
         return await self._respond(request, app, lambda: self._change(app, begin))
 
-    @operation("GET /apps/{app}/storage", "AppStorage", errors=(503,), place=Place.DATA)
+    @operation("GET /apps/{app}/storage", "AppStorage", errors=(503,), place=RunsOn.DATA)
     async def get_storage(self, _request: WebRequest, app: str) -> object:
         """An app's disk usage, as last measured, and its last good backup."""
         self._controller.status(app)  # raises if there is no such app
-        return await available(self._storage, "doesn't measure disk usage").of(app)
+        return await require_subsystem(self._storage, "doesn't measure disk usage").of(app)
 
     async def _respond(
         self, request: WebRequest, app: str, work: Callable[[], Awaitable[object]]

@@ -4,29 +4,29 @@ from __future__ import annotations
 
 import msgspec
 
-from ood.api.access.grants import Grants
-from ood.api.access.tokens import NAME, Tokens
-from ood.api.jsonschema import described, text
-from ood.api.operation import ActionTemplate, Handlers, Place, operation
+from ood.api.access.grants import AppGrants
+from ood.api.access.tokens import NAME, TokenStore
+from ood.api.jsonschema import schema_of, string_schema
+from ood.api.operation import ActionTemplate, OperationGroup, RunsOn, operation
 from ood.api.problems import WebRequest
-from ood.api.requests import Body, typed
+from ood.api.requests import RequestBody, json_type
 from ood.api.types import TOKEN_SECONDS_MAX
-from ood.common.clock import stamp
+from ood.common.clock import to_rfc3339
 from ood.errors import Fault, InvalidError
 from ood.model.values.names import APPS
 
-NEW_TOKEN = Body(
+NEW_TOKEN = RequestBody(
     "NewToken",
     {
-        "name": typed(
-            text("Identifies the token in the history."),
+        "name": json_type(
+            string_schema("Identifies the token in the history."),
             "up to 64 letters, digits and ._@-",
             valid=lambda name: bool(NAME.fullmatch(name)),
         ),
         "apps": APPS,
-        "readOnly": typed(described("boolean", "A viewer, not a developer."), "true or false"),
-        "seconds": typed(
-            described("integer", "Its lifetime; unlimited if absent."),
+        "readOnly": json_type(schema_of("boolean", "A viewer, not a developer."), "true or false"),
+        "seconds": json_type(
+            schema_of("integer", "Its lifetime; unlimited if absent."),
             f"1 to {TOKEN_SECONDS_MAX}",
             valid=lambda seconds: 1 <= seconds <= TOKEN_SECONDS_MAX,
         ),
@@ -54,8 +54,8 @@ class Token(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     token: str | msgspec.UnsetType = msgspec.UNSET
 
 
-class TokenHandlers(Handlers):
-    def __init__(self, tokens: Tokens, grants: Grants) -> None:
+class TokenHandlers(OperationGroup):
+    def __init__(self, tokens: TokenStore, grants: AppGrants) -> None:
         super().__init__()
         self._tokens = tokens
         self._grants = grants
@@ -64,14 +64,14 @@ class TokenHandlers(Handlers):
         stored = self._tokens.stored[name]
         return Token(
             name=name,
-            apps=self._grants.names(stored.grants),
+            apps=self._grants.app_names(stored.grants),
             read_only=stored.read_only,
-            created=stamp(stored.created),
-            expires=stamp(stored.expires) if stored.expires else None,
+            created=to_rfc3339(stored.created),
+            expires=to_rfc3339(stored.expires) if stored.expires else None,
             expired=self._tokens.has_expired(stored),
         )
 
-    @operation("GET /tokens", "TokenList", place=Place.THIS)
+    @operation("GET /tokens", "TokenList", place=RunsOn.THIS)
     async def list_tokens(self, _request: WebRequest) -> object:
         """The named API tokens of this server."""
         return {"tokens": [self._shown(name) for name in sorted(self._tokens.stored)]}
@@ -82,7 +82,7 @@ class TokenHandlers(Handlers):
         status=201,
         body=NEW_TOKEN,
         errors=(404, 409),
-        place=Place.THIS,
+        place=RunsOn.THIS,
         propagates=False,
         action=ActionTemplate("Create the API token {name}"),
     )
@@ -92,14 +92,14 @@ class TokenHandlers(Handlers):
         if not values["apps"]:
             raise InvalidError([Fault("apps", "is empty", APPS.allowed)])
         name, read_only = values["name"], values.get("readOnly", False)
-        grants = await self._grants.give(values["apps"], read_only=read_only)
+        grants = await self._grants.issue(values["apps"], read_only=read_only)
         secret = self._tokens.add(name, grants, read_only, values.get("seconds"))
         return msgspec.structs.replace(self._shown(name), token=secret)
 
     @operation(
         "DELETE /tokens/{token}",
         status=204,
-        place=Place.THIS,
+        place=RunsOn.THIS,
         propagates=False,
         action=ActionTemplate("Revoke the API token {token}"),
     )

@@ -9,10 +9,10 @@ from datetime import datetime
 from msgspec.structs import replace
 from twisted.logger import Logger
 
-from ood.api.factors import Invitation, new_factor
-from ood.api.problems import NoTokenError, TooManyError
-from ood.api.sessions import SECRET_BYTES, Who, digest_of
-from ood.api.users import Users, check_user
+from ood.api.factors import UserInvitation, new_factor
+from ood.api.problems import TooManyRequestsError, UnauthorizedError
+from ood.api.sessions import SECRET_BYTES, Caller, digest_of
+from ood.api.users import UserStore, check_user
 from ood.common.clock import wall_time
 from ood.errors import Fault, InvalidError, NotFoundError
 
@@ -24,12 +24,12 @@ ASK_FOR_INVITATION = "ask an administrator for a new invitation"
 NEXT_CODE = "the next code of your authenticator app"
 
 
-class Accounts:
+class PublicAccounts:
     """:ivar now: the wall clock, which authenticator apps use too."""
 
     log = Logger(namespace="ood.api")
 
-    def __init__(self, users: Users) -> None:
+    def __init__(self, users: UserStore) -> None:
         self.now: Callable[[], datetime] = wall_time
         self._users = users
         self._logins = 0
@@ -37,11 +37,11 @@ class Accounts:
     def invite(self, name: str) -> str:
         """Cancel a user's second factor and invitation; return the secret of a new invitation."""
         secret = secrets.token_urlsafe(SECRET_BYTES)
-        invitation = Invitation(digest_of(secret), self.now().timestamp() + INVITATION_SECONDS)
+        invitation = UserInvitation(digest_of(secret), self.now().timestamp() + INVITATION_SECONDS)
         self._users.set_factor(name, None, invitation=invitation)
         return secret
 
-    def invited(self, secret: str) -> str:
+    def invited_user(self, secret: str) -> str:
         """Return the user whom an invitation is for.
 
         :raises NotFoundError: it is wrong, used or expired.
@@ -56,30 +56,30 @@ class Accounts:
 
     async def accept(
         self, secret: str, password: str, key: bytes, code: str
-    ) -> tuple[Who, list[str]]:
+    ) -> tuple[Caller, list[str]]:
         """Set an invited user's password and second factor; return user and recovery codes.
 
         :param code: proves that the authenticator app has ``key``.
         :raises OodError: the invitation, the password or the code is refused.
         """
-        check_user(self.invited(secret), password, known=True, full=False)
+        check_user(self.invited_user(secret), password, known=True, full=False)
         unused, recovery_codes = new_factor(key)
         factor = unused.use(code, self.now().timestamp())
         if factor is None:
             raise InvalidError([Fault("otp", "is wrong", NEXT_CODE)])
-        hashed = await self._users.hashed(password)
-        name = self.invited(secret)  # it may have been used or cancelled meanwhile
+        hashed = await self._users.hash_password(password)
+        name = self.invited_user(secret)  # it may have been used or cancelled meanwhile
         self._users.set_factor(name, factor, hashed=hashed)
         self.log.info("{name} has accepted an invitation", name=name)
         return self._users.who(name), recovery_codes
 
-    async def log_in(self, name: str, password: str, code: str, client: str) -> Who:
+    async def log_in(self, name: str, password: str, code: str, client: str) -> Caller:
         """:raises OodError: the login is refused."""
         factor = self._users.factor(name)
         # Only a recovery code skips the limit: a one-time code could then be guessed uncounted.
         if self._logins >= LOGINS_MAX and not (factor and factor.is_recovery_code(code)):
             hint = "try again in a minute, or use a recovery code"
-            raise TooManyError("too many logins are in progress", hint)
+            raise TooManyRequestsError("too many logins are in progress", hint)
         self._logins += 1
         try:
             # The password of a user who wasn't invited can't even be tried here.
@@ -89,7 +89,7 @@ class Accounts:
         factor = self._users.factor(name)
         if who is None or factor is None:
             hint = "your first login here needs an invitation from an administrator"
-            raise NoTokenError("the name or the password is wrong", hint)
+            raise UnauthorizedError("the name or the password is wrong", hint)
         if used := factor.use(code, self.now().timestamp()):
             self._users.set_factor(name, used)
             return who
@@ -98,6 +98,8 @@ class Accounts:
         )
         if factor.is_blocked:
             hint = f"use a recovery code, or {ASK_FOR_INVITATION}"
-            raise NoTokenError(f"too many wrong codes were entered with {name}'s password", hint)
+            raise UnauthorizedError(
+                f"too many wrong codes were entered with {name}'s password", hint
+            )
         self._users.set_factor(name, replace(factor, wrong=factor.wrong + 1))
-        raise NoTokenError("the code is wrong or was already used", f"enter {NEXT_CODE}")
+        raise UnauthorizedError("the code is wrong or was already used", f"enter {NEXT_CODE}")

@@ -6,15 +6,15 @@ from collections.abc import Set
 
 from twisted.web.resource import IResource
 
-from ood.api.access.gate import Gate
-from ood.api.access.tokens import Tokens
-from ood.api.browser import cookie_of, key_of
-from ood.api.guard import Guard, Mount, bearer_token, hosts_with_port
-from ood.api.problems import ForbiddenError, NoTokenError, WebRequest
+from ood.api.access.gate import AppAuthorizer
+from ood.api.access.tokens import TokenStore
+from ood.api.browser import session_cookie_of, session_key_of
+from ood.api.guard import AuthenticatingRoot, Mount, bearer_token, hosts_with_port
+from ood.api.problems import ForbiddenError, UnauthorizedError, WebRequest
 from ood.api.sessions import Sessions
 
 
-class PublicGuard(Guard):
+class PublicRoot(AuthenticatingRoot):
     """:param local: has the routes and mounts, which a cluster replaces with its own.
     :param page: takes the place of its ``/ui``.
     :ivar domain: the setting ``webDomain``; without it, all requests are refused.
@@ -22,13 +22,13 @@ class PublicGuard(Guard):
 
     def __init__(
         self,
-        local: Guard,
+        local: AuthenticatingRoot,
         page: IResource,
         token: str,
         sessions: Sessions,
         *,
-        tokens: Tokens,
-        gate: Gate,
+        tokens: TokenStore,
+        gate: AppAuthorizer,
     ) -> None:
         super().__init__(local.inner, token, {}, frozenset(), sessions, tokens=tokens, gate=gate)
         self._local = local
@@ -42,10 +42,10 @@ class PublicGuard(Guard):
     def has_credentials(self, request: WebRequest) -> bool:
         """Whether a request's headers, which are still unchecked, have a valid token or session."""
         try:
-            token, key = bearer_token(request), key_of(request)
+            token, key = bearer_token(request), session_key_of(request)
         except UnicodeDecodeError:
             return False
-        session = self._sessions.authenticate(cookie_of(request) or "", key, public=True)
+        session = self._sessions.authenticate(session_cookie_of(request) or "", key, public=True)
         return (session or self._tokens.authenticate(token)) is not None
 
     def _hosts(self, request: WebRequest) -> Set[str]:
@@ -59,7 +59,7 @@ class PublicGuard(Guard):
 
     def _check_token(self, request: WebRequest, token_header: str) -> None:  # noqa: ARG002
         if not self._admit_named_token(request, bearer_token(request)):
-            raise NoTokenError(
+            raise UnauthorizedError(
                 f"{self.domain} needs a login or a valid API token",
                 "the root token doesn't work here; see: ood help token",
             )

@@ -9,13 +9,19 @@ from twisted.logger import Logger
 
 from ood.api.adminpage import AdminPage, Asset, form_fields, make_asset
 from ood.api.browser import set_cookie
-from ood.api.factors import new_key, parse_key
-from ood.api.problems import BadRequestError, MethodError, NoRouteError, WebRequest, answer
-from ood.api.public.accounts import Accounts
+from ood.api.factors import new_totp_key, parse_totp_key
+from ood.api.problems import (
+    BadRequestError,
+    MethodNotAllowedError,
+    NoRouteError,
+    WebRequest,
+    json_response,
+)
+from ood.api.public.accounts import PublicAccounts
 from ood.api.router import respond
-from ood.api.sessions import Sessions, Who
+from ood.api.sessions import Caller, Sessions
 from ood.api.types import UI_PATH
-from ood.api.users import Users
+from ood.api.users import UserStore
 
 LOGIN_PATH = f"{UI_PATH}login"
 """The edges limit each client's requests below this path."""
@@ -24,7 +30,7 @@ LOGIN_PATH = f"{UI_PATH}login"
 class PublicPage(AdminPage):
     log = Logger(namespace="ood.api")
 
-    def __init__(self, sessions: Sessions, users: Users, accounts: Accounts) -> None:
+    def __init__(self, sessions: Sessions, users: UserStore, accounts: PublicAccounts) -> None:
         super().__init__(sessions, users)
         self._accounts = accounts
         self._forms = {
@@ -40,7 +46,9 @@ class PublicPage(AdminPage):
         if path not in self._forms:
             raise NoRouteError(f"there is no {path}", f"the web interface is at {UI_PATH}")
         if request.method != b"POST":
-            raise MethodError(f"{path} takes POST; the web interface is at {UI_PATH}", ("POST",))
+            raise MethodNotAllowedError(
+                f"{path} takes POST; the web interface is at {UI_PATH}", ("POST",)
+            )
         return respond(request, self._forms[path](request, defaultdict(str, form_fields(request))))
 
     def _find(self, name: str) -> Asset | None:
@@ -52,17 +60,17 @@ class PublicPage(AdminPage):
     async def _log_in_with_code(self, request: WebRequest, form: Mapping[str, str]) -> bytes:
         name = form["user"].strip()
         who = await self._accounts.log_in(name, form["token"], form["otp"], _client(request))
-        return answer(request, 200, {"key": self._begin_session(request, who)})
+        return json_response(request, 200, {"key": self._begin_session(request, who)})
 
     async def _open_invitation(self, request: WebRequest, form: Mapping[str, str]) -> bytes:
         """Offer a new key each time, so that nobody who has opened the link before knows it."""
-        name = self._accounts.invited(form["invitation"])
+        name = self._accounts.invited_user(form["invitation"])
         domain = request.getRequestHostname().decode()
-        return answer(request, 200, {"user": name, **new_key(name, domain)})
+        return json_response(request, 200, {"user": name, **new_totp_key(name, domain)})
 
     async def _accept_invitation(self, request: WebRequest, form: Mapping[str, str]) -> bytes:
         try:
-            key = parse_key(form["key"])
+            key = parse_totp_key(form["key"])
         except ValueError:
             raise BadRequestError("the key is not valid", "open the invitation again") from None
         who, codes = await self._accounts.accept(
@@ -70,9 +78,9 @@ class PublicPage(AdminPage):
         )
         self._sessions.end_all_of(who.name)
         session_key = self._begin_session(request, who)
-        return answer(request, 200, {"key": session_key, "recoveryCodes": codes})
+        return json_response(request, 200, {"key": session_key, "recoveryCodes": codes})
 
-    def _begin_session(self, request: WebRequest, who: Who) -> str:
+    def _begin_session(self, request: WebRequest, who: Caller) -> str:
         """Set a new session's cookie, and return its key."""
         self.log.info("login as {name} from {client}", name=who.name, client=_client(request))
         login = self._sessions.begin(who, public=True)

@@ -8,7 +8,7 @@ from itertools import groupby
 
 import msgspec
 
-from ood.audit.core.scan import Advisory, Affected, Stretch
+from ood.audit.core.scan import Advisory, AffectedPackage, VersionSpan
 from ood.model.security.vulnerabilities import ADVISORY_ID, CRITICAL, SEVERITIES
 from ood.model.values import semver
 
@@ -32,7 +32,7 @@ class _Score(msgspec.Struct, rename="camel"):
     vector_string: str | None = None
 
 
-class Entry(msgspec.Struct):
+class AdvisoryRange(msgspec.Struct):
     """One range of an advisory, as a registry sends it."""
 
     id: int | str
@@ -83,7 +83,7 @@ class Entry(msgspec.Struct):
         return next(effects, "")
 
 
-Answer = Mapping[str, Sequence[Entry]]
+AdvisoriesByPackage = Mapping[str, Sequence[AdvisoryRange]]
 """Advisories by package."""
 
 
@@ -93,41 +93,45 @@ def printable(text: str) -> str:
     return " ".join("".join(shown).split())
 
 
-def applying(entries: Iterable[Entry], version: str) -> frozenset[str]:
+def matching_advisories(entries: Iterable[AdvisoryRange], version: str) -> frozenset[str]:
     return frozenset(entry.name for entry in entries if entry.applies_to(version))
 
 
-def affected(
+def describe_affected(
     package: str,
     version: str,
-    entries: Sequence[Entry],
+    entries: Sequence[AdvisoryRange],
     published: Sequence[str],
     *,
     development: bool,
-) -> Affected:
+) -> AffectedPackage:
     """Describe an installed package.
 
     :param entries: the advisories for ``version`` and for all of ``published``.
     :param published: its stable versions; empty if they aren't known.
     """
-    versions = sorted({version, *published}, key=semver.order) if published else ()
-    groups = groupby(versions, lambda other: (semver.line(other), applying(entries, other)))
-    return Affected(
+    versions = sorted({version, *published}, key=semver.sort_key) if published else ()
+    groups = groupby(
+        versions, lambda other: (semver.release_line(other), matching_advisories(entries, other))
+    )
+    return AffectedPackage(
         package=package,
         version=version,
         development=development,
         advisories={entry.name: entry.advisory() for entry in entries},
-        own=applying(entries, version),
-        stretches=tuple(Stretch(next(group), names) for (_, names), group in groups),
+        own=matching_advisories(entries, version),
+        stretches=tuple(VersionSpan(next(group), names) for (_, names), group in groups),
         older=_before_malware(entries, versions, version) if versions else "",
     )
 
 
-def _before_malware(entries: Sequence[Entry], versions: Sequence[str], version: str) -> str:
+def _before_malware(entries: Sequence[AdvisoryRange], versions: Sequence[str], version: str) -> str:
     """A registry removes malware at once, but a newer version may take days."""
     if not any(entry.is_malware and entry.applies_to(version) for entry in entries):
         return ""
     critical = [entry for entry in entries if entry.advisory().severity == CRITICAL]
     older = reversed(versions[: versions.index(version)])
-    compatible = (other for other in older if semver.line(other) == semver.line(version))
-    return next((other for other in compatible if not applying(critical, other)), "")
+    compatible = (
+        other for other in older if semver.release_line(other) == semver.release_line(version)
+    )
+    return next((other for other in compatible if not matching_advisories(critical, other)), "")

@@ -85,7 +85,7 @@ def _basic(login: str) -> str:
     return f"Basic {b64encode(login.encode()).decode()}"
 
 
-def of_environment(env: Mapping[str, str]) -> dict[str, str]:
+def settings_from_env(env: Mapping[str, str]) -> dict[str, str]:
     other = next(filter(None, map(env.get, _OTHER_VARIABLES)), None)
     settings = {"registry": other} if other else {}
     for name, value in env.items():
@@ -95,7 +95,7 @@ def of_environment(env: Mapping[str, str]) -> dict[str, str]:
     return settings
 
 
-def of_file(name: str, text: str, env: Mapping[str, str]) -> dict[str, str]:
+def settings_from_file(name: str, text: str, env: Mapping[str, str]) -> dict[str, str]:
     """Return the settings in one of :data:`FILES`.
 
     :raises ScanError: it can't be read, so that the registry is unknown.

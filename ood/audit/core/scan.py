@@ -11,7 +11,7 @@ class ScanError(Exception):
     """The check can't be completed; the message says why, without secrets."""
 
 
-class ScanOrder(msgspec.Struct, frozen=True, kw_only=True):
+class ScanRequest(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar top: the release's directory; empty for an app in its own directory.
     :ivar directory: the app's working directory.
     :ivar script: its file, or its script in package.json.
@@ -42,14 +42,14 @@ class Advisory(msgspec.Struct, frozen=True, kw_only=True):
     malware: bool = False
 
 
-class Stretch(msgspec.Struct, frozen=True, array_like=True):
+class VersionSpan(msgspec.Struct, frozen=True, array_like=True):
     """Consecutive compatible versions to which the same advisories apply."""
 
     first: str
     advisories: frozenset[str]
 
 
-class Affected(msgspec.Struct, frozen=True, kw_only=True):
+class AffectedPackage(msgspec.Struct, frozen=True, kw_only=True):
     """An installed package with advisories.
 
     :ivar advisories: those of any of its versions, by name.
@@ -63,11 +63,11 @@ class Affected(msgspec.Struct, frozen=True, kw_only=True):
     development: bool = False
     advisories: Mapping[str, Advisory]
     own: frozenset[str]
-    stretches: tuple[Stretch, ...] = ()
+    stretches: tuple[VersionSpan, ...] = ()
     older: str = ""
 
 
-class Scan(msgspec.Struct, frozen=True, kw_only=True):
+class ScanResult(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar packages: the number of installed packages.
     :ivar unanswered: the packages, as ``NAME@VERSION``, for which a registry failed.
     :ivar skipped: scopes whose own registry has no advisories.
@@ -75,7 +75,7 @@ class Scan(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     packages: int = 0
-    affected: tuple[Affected, ...] = ()
+    affected: tuple[AffectedPackage, ...] = ()
     unanswered: frozenset[str] = frozenset()
     skipped: tuple[str, ...] = ()
     fault: str = ""

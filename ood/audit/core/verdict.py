@@ -6,16 +6,16 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from shlex import quote
 
-from ood.audit.core.scan import Affected
-from ood.model.security.findings import HOLE, UNCHECKED, Finding
+from ood.audit.core.scan import AffectedPackage
+from ood.model.security.findings import UNCHECKED, VULNERABILITY, SecurityFinding
 from ood.model.security.vulnerabilities import (
     CRITICAL,
     SEVERITIES,
     AuditReport,
-    Fix,
-    Hole,
-    after_malware,
+    PackageFix,
+    Vulnerability,
     fixed_version,
+    malware_advice,
 )
 from ood.model.values import semver
 
@@ -23,9 +23,9 @@ FINDINGS_MAX = 10
 """Packages to show in the status of one app; ``ood audit`` has all."""
 
 
-def holes(
-    packages: Iterable[Affected], acknowledged: Collection[str], since: Mapping[str, str]
-) -> tuple[Hole, ...]:
+def list_vulnerabilities(
+    packages: Iterable[AffectedPackage], acknowledged: Collection[str], since: Mapping[str, str]
+) -> tuple[Vulnerability, ...]:
     """Return all holes, the gravest first.
 
     :param since: when holes were first found, by their key.
@@ -37,7 +37,7 @@ def holes(
             updates = list(_updates(package, package.version, {name}))
             older = package.older if advisory.malware else ""
             fixed_in = _within_line(updates, package.version) or older
-            hole = Hole(
+            vulnerability = Vulnerability(
                 package=package.package,
                 version=package.version,
                 advisory=name,
@@ -52,34 +52,44 @@ def holes(
                 acknowledged=name in acknowledged,
                 since=since.get(f"{package.package} {name}", ""),
             )
-            found.append(hole)
+            found.append(vulnerability)
     return tuple(sorted(found, key=_rank))
 
 
-def _rank(hole: Hole) -> tuple[bool, int, str, str, str]:
-    severity = SEVERITIES.index(hole.severity)
-    return not hole.is_open, severity, hole.package, hole.version, hole.advisory
+def _rank(vulnerability: Vulnerability) -> tuple[bool, int, str, str, str]:
+    severity = SEVERITIES.index(vulnerability.severity)
+    return (
+        not vulnerability.is_open,
+        severity,
+        vulnerability.package,
+        vulnerability.version,
+        vulnerability.advisory,
+    )
 
 
-def _updates(package: Affected, version: str, closing: Collection[str]) -> Iterator[str]:
+def _updates(package: AffectedPackage, version: str, closing: Collection[str]) -> Iterator[str]:
     """Yield newer versions that close the given holes and bring no new critical one."""
     new = package.advisories.keys() - package.own
     avoided = {*closing, *(name for name in new if package.advisories[name].severity == CRITICAL)}
-    for stretch in package.stretches:
-        is_newer = semver.order(stretch.first) > semver.order(version)
-        if is_newer and avoided.isdisjoint(stretch.advisories):
-            yield stretch.first
+    for span in package.stretches:
+        is_newer = semver.sort_key(span.first) > semver.sort_key(version)
+        if is_newer and avoided.isdisjoint(span.advisories):
+            yield span.first
 
 
 def _within_line(updates: Iterable[str], version: str) -> str:
     smallest = next(iter(updates), "")
-    return smallest if smallest and semver.line(smallest) == semver.line(version) else ""
+    return (
+        smallest
+        if smallest and semver.release_line(smallest) == semver.release_line(version)
+        else ""
+    )
 
 
-def _remedy(package: Affected, updates: Sequence[str]) -> str:
+def _remedy(package: AffectedPackage, updates: Sequence[str]) -> str:
     if updates:
         return (
-            f"No {semver.line(package.version)}.x version has a patch: a developer has to upgrade "
+            f"No {semver.release_line(package.version)}.x version has a patch: a developer has to upgrade "
             f"to {updates[0]}"
         )
     if package.stretches:
@@ -87,15 +97,23 @@ def _remedy(package: Affected, updates: Sequence[str]) -> str:
     return "No patched version is known"
 
 
-def fixes(packages: Iterable[Affected], found: Sequence[Hole]) -> tuple[Fix, ...]:
+def choose_fixes(
+    packages: Iterable[AffectedPackage], found: Sequence[Vulnerability]
+) -> tuple[PackageFix, ...]:
     """Return the updates for the critical holes; if none has one, for the other open holes.
 
     An urgent update shouldn't fail because of a package that could have waited.
     """
-    closable = [hole for hole in found if hole.is_open and hole.fixed_in]
+    closable = [
+        vulnerability for vulnerability in found if vulnerability.is_open and vulnerability.fixed_in
+    ]
     wanted: dict[tuple[str, str], list[str]] = {}
-    for hole in [hole for hole in closable if hole.is_urgent] or closable:
-        wanted.setdefault((hole.package, hole.version), []).append(hole.advisory)
+    for vulnerability in [
+        vulnerability for vulnerability in closable if vulnerability.is_urgent
+    ] or closable:
+        wanted.setdefault((vulnerability.package, vulnerability.version), []).append(
+            vulnerability.advisory
+        )
     made = (
         fix
         for package in packages
@@ -104,7 +122,7 @@ def fixes(packages: Iterable[Affected], found: Sequence[Hole]) -> tuple[Fix, ...
     return tuple(dict.fromkeys(made))
 
 
-def _fixes(package: Affected, wanted: Sequence[str]) -> Iterator[Fix]:
+def _fixes(package: AffectedPackage, wanted: Sequence[str]) -> Iterator[PackageFix]:
     """Yield a fix for each affected stretch of the line: a repository may move to any of them."""
     closing: set[str] = set()
     for name in wanted:  # there may be no version that closes all
@@ -113,30 +131,34 @@ def _fixes(package: Affected, wanted: Sequence[str]) -> Iterator[Fix]:
     left = (name for name in wanted if name not in closing and package.advisories[name].malware)
     if package.older and (names := tuple(left)):
         first, older = package.version, package.older
-        yield Fix(package=package.package, first=first, version=older, advisories=names)
+        yield PackageFix(package=package.package, first=first, version=older, advisories=names)
         return
     last = ""
-    for stretch in package.stretches:
-        in_line = semver.line(stretch.first) == semver.line(package.version)
-        if in_line and closing & stretch.advisories:
-            version = _within_line(_updates(package, stretch.first, closing), stretch.first)
+    for span in package.stretches:
+        in_line = semver.release_line(span.first) == semver.release_line(package.version)
+        if in_line and closing & span.advisories:
+            version = _within_line(_updates(package, span.first, closing), span.first)
             if version and version != last:
                 last = version
-                yield Fix(
+                yield PackageFix(
                     package=package.package,
-                    first=stretch.first,
+                    first=span.first,
                     version=version,
                     advisories=tuple(sorted(closing)),
                 )
 
 
-def findings(report: AuditReport, failing_since: str, *, running: bool) -> tuple[Finding, ...]:
+def list_findings(
+    report: AuditReport, failing_since: str, *, running: bool
+) -> tuple[SecurityFinding, ...]:
     """Return a finding for each package with critical holes, and one if the check has failed."""
-    urgent = (hole for hole in report.holes if hole.is_urgent)
-    packages = groupby(urgent, lambda hole: (hole.package, hole.version))
-    found = [finding(report, list(group), running=running) for _, group in packages][:FINDINGS_MAX]
+    urgent = (vulnerability for vulnerability in report.holes if vulnerability.is_urgent)
+    packages = groupby(urgent, lambda vulnerability: (vulnerability.package, vulnerability.version))
+    found = [package_finding(report, list(group), running=running) for _, group in packages][
+        :FINDINGS_MAX
+    ]
     if report.fault:
-        unchecked = Finding(
+        unchecked = SecurityFinding(
             kind=UNCHECKED,
             subject="packages",
             since=report.checked or failing_since,
@@ -148,27 +170,38 @@ def findings(report: AuditReport, failing_since: str, *, running: bool) -> tuple
     return tuple(found)
 
 
-def finding(report: AuditReport, group: Sequence[Hole], *, running: bool = True) -> Finding:
+def package_finding(
+    report: AuditReport, group: Sequence[Vulnerability], *, running: bool = True
+) -> SecurityFinding:
     """Describe the critical holes of one version of a package."""
-    hole = min(
-        group, key=lambda hole: (not hole.malware, not hole.fixed_in, hole.effect == hole.title)
+    vulnerability = min(
+        group,
+        key=lambda vulnerability: (
+            not vulnerability.malware,
+            not vulnerability.fixed_in,
+            vulnerability.effect == vulnerability.title,
+        ),
     )
-    version = fixed_version(report.fixes, hole.package, hole.version) if hole.fixed_in else ""
+    version = (
+        fixed_version(report.fixes, vulnerability.package, vulnerability.version)
+        if vulnerability.fixed_in
+        else ""
+    )
     number = (
         "a critical vulnerability:"
         if len(group) == 1
         else f"{len(group)} critical vulnerabilities, including:"
     )
-    remedy = f"Fixed in {version}" if version else hole.remedy
-    quoted, cause = quote(report.app), f"has {number} {hole.effect}. {remedy}"
-    if hole.malware:
+    remedy = f"Fixed in {version}" if version else vulnerability.remedy
+    quoted, cause = quote(report.app), f"has {number} {vulnerability.effect}. {remedy}"
+    if vulnerability.malware:
         remedy = f"Replace it with {version}" if version else "Have a developer replace it"
-        cause = f"is malware. {remedy}, then {after_malware(report.app)}"
-    return Finding(
-        kind=HOLE,
-        subject=hole.package,
+        cause = f"is malware. {remedy}, then {malware_advice(report.app)}"
+    return SecurityFinding(
+        kind=VULNERABILITY,
+        subject=vulnerability.package,
         since=min(other.since for other in group),
-        cause=f"{hole.package} {hole.version} {cause}.",
+        cause=f"{vulnerability.package} {vulnerability.version} {cause}.",
         command=f"ood update {quoted} --security" if version else f"ood audit {quoted}",
-        urgent=running or hole.malware,
+        urgent=running or vulnerability.malware,
     )

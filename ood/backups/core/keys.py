@@ -17,12 +17,12 @@ _DASHES = re.compile("[\u2010-\u2015\u2212]")
 _INVISIBLE = re.compile("[\\s\ufeff\u200b]")
 
 
-def spell_key(secret: bytes) -> str:
+def format_recovery_key(secret: bytes) -> str:
     """Return a key that is easy to read out and type."""
     return _grouped(base64.b32encode(secret).decode())
 
 
-def find_key(text: str) -> str:
+def parse_recovery_key(text: str) -> str:
     """Return the key in a text, as ood showed it or as somebody typed it.
 
     A password that ood hasn't generated is the first line that isn't empty.

@@ -28,7 +28,7 @@ _WORDS = re.compile(r"([0-9]+)(?:st|nd|rd|th)?|([a-z]+)")
 
 
 @dataclass(frozen=True)
-class Period:
+class BackupPeriod:
     """The backups that a user means.
 
     :ivar prefix: the beginning of their names.
@@ -40,7 +40,7 @@ class Period:
     end: datetime = LATEST
 
     def __contains__(self, time: datetime) -> bool:
-        return self.begin <= time < self.end and name_of(time).startswith(self.prefix)
+        return self.begin <= time < self.end and backup_name(time).startswith(self.prefix)
 
     @property
     def is_name(self) -> bool:
@@ -48,12 +48,12 @@ class Period:
         return len(self.prefix) == _NAME_LENGTH
 
 
-def name_of(time: datetime) -> str:
+def backup_name(time: datetime) -> str:
     """Return the name of the backup created at ``time``."""
     return time.astimezone(timezone.utc).strftime("%Y%m%d-%H%M%S")
 
 
-def parse_period(text: str, now: datetime) -> Period:
+def parse_period(text: str, now: datetime) -> BackupPeriod:
     """Read a backup's name or the beginning of one, a year, a month, or a day up to a time.
 
     :param now: in the machine's time zone, which applies to everything but names.
@@ -61,11 +61,11 @@ def parse_period(text: str, now: datetime) -> Period:
     """
     typed = " ".join(text.lower().split())
     if not typed:
-        return Period()
+        return BackupPeriod()
     name = _NAME.fullmatch(typed)
     if name and name[2]:
-        return Period(prefix=f"{name[1]}-{name[2]}")
-    periods: set[Period] = set()
+        return BackupPeriod(prefix=f"{name[1]}-{name[2]}")
+    periods: set[BackupPeriod] = set()
     with suppress(ValueError, OverflowError):
         periods = _readings(typed, now)
     if len(periods) != 1:
@@ -78,7 +78,7 @@ def parse_period(text: str, now: datetime) -> Period:
     return periods.pop()
 
 
-def _readings(typed: str, now: datetime) -> set[Period]:
+def _readings(typed: str, now: datetime) -> set[BackupPeriod]:
     clock = _CLOCK.search(typed)
     if clock is None:
         return set(_dates(typed, now))
@@ -89,7 +89,7 @@ def _readings(typed: str, now: datetime) -> set[Period]:
     hours = int(hour) % 12 + 12 * (half == "pm") if half else int(hour)
     minutes, seconds = int(minute), int(second or 59)
     return {
-        Period(
+        BackupPeriod(
             begin=day.begin,
             end=day.begin.replace(hour=hours, minute=minutes, second=seconds)
             + timedelta(seconds=1),
@@ -99,7 +99,7 @@ def _readings(typed: str, now: datetime) -> set[Period]:
     }
 
 
-def _dates(typed: str, now: datetime) -> Iterator[Period]:
+def _dates(typed: str, now: datetime) -> Iterator[BackupPeriod]:
     """Yield each day, month or year that a text can mean."""
     ago = _DAYS_AGO.fullmatch(typed)
     if ago or typed in _RELATIVE:
@@ -132,11 +132,13 @@ def _numbers(typed: str, now: datetime) -> list[tuple[int, ...]]:
     return [(*years, *rest), (*years, *reversed(rest))]
 
 
-def _period(now: datetime, year: int, month: int | None = None, day: int | None = None) -> Period:
+def _period(
+    now: datetime, year: int, month: int | None = None, day: int | None = None
+) -> BackupPeriod:
     first = (1 if number is None else number for number in (month, day))
     begin = datetime(year, next(first), next(first), tzinfo=now.tzinfo)
     if day is not None:
-        return Period(begin=begin, end=begin + DAY)
+        return BackupPeriod(begin=begin, end=begin + DAY)
     if month is not None:
-        return Period(begin=begin, end=(begin + 31 * DAY).replace(day=1))
-    return Period(begin=begin, end=begin.replace(year=year + 1))
+        return BackupPeriod(begin=begin, end=(begin + 31 * DAY).replace(day=1))
+    return BackupPeriod(begin=begin, end=begin.replace(year=year + 1))

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 import msgspec
 
 from ood.model.apps.former_names import Rename
-from ood.model.copies import Gap
+from ood.model.copies import DataGap
 from ood.model.data.backups import FAILED, GOOD, LATE, NONE, OFF, WAITING
 
 FIRST_HOUR, HOURS = 1, 4
@@ -42,8 +42,8 @@ class UnfinishedRestore(msgspec.Struct, frozen=True, kw_only=True):
     done: tuple[str, ...] = ()
     attempts: tuple[str, ...] = ()
 
-    def is_continued_by(self, place: str, sites: tuple[str, ...], now: datetime) -> bool:
-        same = (place, set(sites)) == (self.place, set(self.sites))
+    def is_continued_by(self, repository: str, apps: tuple[str, ...], now: datetime) -> bool:
+        same = (repository, set(apps)) == (self.place, set(self.sites))
         return same and abs(now - self.time) < RESUMED_WITHIN
 
 
@@ -80,7 +80,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     fault: str = ""
     fault_hint: str = ""
     notified: bool = msgspec.field(default=False, name="told")
-    gaps: Mapping[str, tuple[Gap, ...]] = {}
+    gaps: Mapping[str, tuple[DataGap, ...]] = {}
     deleted: frozenset[str] = frozenset()
     restore: UnfinishedRestore | None = None
     saved: Mapping[str, datetime] | None = None
@@ -88,24 +88,24 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     faults: Mapping[str, tuple[str, str]] = {}
     only_read: tuple[str, ...] = ()
 
-    def after(self, rename: Rename) -> dict[str, object]:
+    def changes_for_rename(self, rename: Rename) -> dict[str, object]:
         """Return the new values of the attributes that name apps."""
         tables = {key: getattr(self, key) for key in ("saved", "gaps", "errors", "faults")}
         return {
-            key: table and {rename.of_saved(name): value for name, value in table.items()}
+            key: table and {rename.apply_to_backup(name): value for name, value in table.items()}
             for key, table in tables.items()
-        } | {"deleted": frozenset(map(rename.of_saved, self.deleted))}
+        } | {"deleted": frozenset(map(rename.apply_to_backup, self.deleted))}
 
-    def of(self, app: str) -> BackupRecord:
+    def for_app(self, app: str) -> BackupRecord:
         """Return the record as if this were the only app."""
         error, hint = self.errors.get(app) or self.faults.get(app, ("", ""))
         good, since = (self.saved or {}).get(app), self.tried or self.since
         return BackupRecord(wanted=self.wanted, since=since, good=good, error=error, hint=hint)
 
 
-def state_of(record: BackupRecord, place: str, now: datetime, *, installed: bool) -> str:
+def backup_state(record: BackupRecord, repository: str, now: datetime, *, installed: bool) -> str:
     """Return one of :data:`~ood.model.data.backups.BACKUP_STATES`."""
-    if place == OFF:
+    if repository == OFF:
         return OFF
     if not installed:
         return FAILED if record.wanted else NONE
@@ -122,7 +122,7 @@ def needs_check(record: BackupRecord, now: datetime) -> bool:
     return bool(record.fault) or record.checked is None or abs(now - record.checked) > CHECK_AFTER
 
 
-def nightly(seed: bytes) -> str:
+def nightly_cron_expression(seed: bytes) -> str:
     """Return the cron expression for a machine's backups; the time varies to spread the load on a
     shared place.
     """

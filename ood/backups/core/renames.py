@@ -9,15 +9,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from functools import reduce
 
-from ood.backups.core.snapshots import Contents, Origin, Piece, Snapshot
+from ood.backups.core.snapshots import BackupOrigin, BackupPiece, RepositoryContents, ResticSnapshot
 from ood.model.apps.former_names import Rename
 
 
 def present_name(name: str, renames: Sequence[Rename]) -> str:
-    return reduce(lambda name, rename: rename.of_saved(name), renames, name)
+    return reduce(lambda name, rename: rename.apply_to_backup(name), renames, name)
 
 
-def with_present_names(contents: Contents, here: Origin, own: Sequence[Rename]) -> Contents:
+def with_present_names(
+    contents: RepositoryContents, here: BackupOrigin, own: Sequence[Rename]
+) -> RepositoryContents:
     """:param own: this machine's renames, which include those since its last backup."""
     known = [(found.origin, found.renames) for found in contents.snapshots]
     latest: Mapping[str, Sequence[Rename]] = {
@@ -26,15 +28,15 @@ def with_present_names(contents: Contents, here: Origin, own: Sequence[Rename]) 
         for machine in (origin.id, origin.name)
     }
 
-    def piece(found: Piece) -> Piece:
+    def piece(found: BackupPiece) -> BackupPiece:
         since = latest.get(found.machine, ())[len(found.renames) :]
-        return found._replace(site=present_name(found.site, since))
+        return found._replace(site=present_name(found.app, since))
 
-    def snapshot(found: Snapshot) -> Snapshot:
+    def snapshot(found: ResticSnapshot) -> ResticSnapshot:
         since = tuple(latest[found.origin.id or found.origin.name][len(found.renames) :])
         return found._replace(
-            site=present_name(found.site, since),
-            sites=tuple(present_name(site, since) for site in found.sites),
+            site=present_name(found.app, since),
+            sites=tuple(present_name(app, since) for app in found.apps),
             part_of=present_name(found.part_of, since),
             later_renames=since,
         )

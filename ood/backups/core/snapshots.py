@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any, NamedTuple
 
-from ood.backups.core.periods import name_of
+from ood.backups.core.periods import backup_name
 from ood.model.apps.former_names import Rename
-from ood.model.data.backups import BackupSet, SavedSite
+from ood.model.data.backups import BackedUpApp, BackupSet
 
 TAG = "ood"
 """Tag of ood's snapshots of apps and settings."""
@@ -24,7 +24,7 @@ DELETED_AFTER = timedelta(days=366)
 """Time for which the backups of a deleted site are kept."""
 
 
-class Origin(NamedTuple):
+class BackupOrigin(NamedTuple):
     """The machine that has made a snapshot.
 
     :ivar name: its host name, which may change, and which others may have as well.
@@ -47,7 +47,7 @@ class Origin(NamedTuple):
         return f"machine={self.id}"
 
 
-class Piece(NamedTuple):
+class BackupPiece(NamedTuple):
     """A restic snapshot with the files of an app that were read in place, or with a streamed dump.
 
     It only counts once a snapshot of the app refers to it, and is removed when none does any more.
@@ -61,18 +61,18 @@ class Piece(NamedTuple):
     name: str
     time: datetime
     machine: str
-    site: str
+    app: str
     path: str
     bytes: int
     id: str = ""
     renames: tuple[Rename, ...] = ()
 
 
-class Snapshot(NamedTuple):
+class ResticSnapshot(NamedTuple):
     """A snapshot of one site, or of the settings.
 
-    :ivar site: name of the site; empty for the settings.
-    :ivar sites: names of all sites; only with the settings.
+    :ivar app: name of the site; empty for the settings.
+    :ivar apps: names of all sites; only with the settings.
     :ivar part_of: the site to which this one belongs; may be empty.
     :ivar is_last: whether the site was deleted after it, or lost its directory.
     :ivar is_partial: whether it lacks the site's own directory.
@@ -84,16 +84,16 @@ class Snapshot(NamedTuple):
 
     id: str
     time: datetime
-    origin: Origin
-    site: str = ""
+    origin: BackupOrigin
+    app: str = ""
     bytes: int = 0
-    sites: tuple[str, ...] = ()
+    apps: tuple[str, ...] = ()
     part_of: str = ""
     is_last: bool = False
     is_partial: bool = False
     member: str = ""
     needs: tuple[str, ...] = ()
-    pieces: tuple[Piece, ...] = ()
+    pieces: tuple[BackupPiece, ...] = ()
     digest: str = ""
     renames: tuple[Rename, ...] = ()
     later_renames: tuple[Rename, ...] = ()
@@ -103,7 +103,7 @@ class Snapshot(NamedTuple):
         return len(self.pieces) == len(self.needs)
 
     @property
-    def files(self) -> Piece | None:
+    def files(self) -> BackupPiece | None:
         """The piece with the files that were read in place."""
         return next((piece for piece in self.pieces if not piece.path), None)
 
@@ -113,25 +113,25 @@ class Snapshot(NamedTuple):
         return self.bytes - (self.files.bytes if self.files else 0)
 
 
-class Contents(NamedTuple):
+class RepositoryContents(NamedTuple):
     """What ood has in a repository.
 
     :ivar is_complete: False if restic has skipped a snapshot, which may need any of the pieces.
     """
 
-    snapshots: list[Snapshot]
-    pieces: list[Piece]
+    snapshots: list[ResticSnapshot]
+    pieces: list[BackupPiece]
     is_complete: bool = True
 
-    def of(self, machine: str) -> Contents:
-        return Contents(
+    def of(self, machine: str) -> RepositoryContents:
+        return RepositoryContents(
             [snapshot for snapshot in self.snapshots if snapshot.origin.id == machine],
             [piece for piece in self.pieces if piece.machine == machine],
             self.is_complete,
         )
 
-    def newest_files(self, site: str) -> Piece | None:
-        found = (piece for piece in self.pieces if piece.site == site and not piece.path)
+    def newest_files(self, app: str) -> BackupPiece | None:
+        found = (piece for piece in self.pieces if piece.app == app and not piece.path)
         return max(found, key=lambda piece: piece.time, default=None)
 
     def unused_pieces(self, unfinished: Iterable[str]) -> list[str]:
@@ -144,18 +144,18 @@ class Contents(NamedTuple):
         return [piece.id for piece in self.pieces if self.is_complete and piece.name not in needed]
 
 
-def piece_tags(piece: Piece) -> tuple[str, ...]:
+def piece_tags(piece: BackupPiece) -> tuple[str, ...]:
     path = [f"path={piece.path}"] if piece.path else []
-    return PIECE_TAG, f"piece={piece.name}", f"of={piece.site}", f"bytes={piece.bytes}", *path
+    return PIECE_TAG, f"piece={piece.name}", f"of={piece.app}", f"bytes={piece.bytes}", *path
 
 
-def reference_tags(pieces: Sequence[Piece], digest: str) -> tuple[str, ...]:
+def reference_tags(pieces: Sequence[BackupPiece], digest: str) -> tuple[str, ...]:
     values = {"needs": "/".join(piece.name for piece in pieces), "digest": digest}
     return tuple(f"{key}={value}" for key, value in values.items() if value)
 
 
-def site_tags(site: str, size: int, part_of: str | None) -> tuple[str, ...]:
-    return f"site={site}", f"bytes={size}", *([f"partOf={part_of}"] if part_of else [])
+def app_tags(app: str, size: int, part_of: str | None) -> tuple[str, ...]:
+    return f"site={app}", f"bytes={size}", *([f"partOf={part_of}"] if part_of else [])
 
 
 def member_tags(member: str) -> tuple[str, ...]:
@@ -167,23 +167,23 @@ def rename_tags(renames: Sequence[Rename]) -> tuple[str, ...]:
     return (f"renames={text}",) if text else ()
 
 
-def settings_tags(sites: Iterable[str]) -> tuple[str, ...]:
+def settings_tags(apps: Iterable[str]) -> tuple[str, ...]:
     """Return the tags of the settings' snapshot.
 
-    :param sites: all sites, in the order in which they are to be restored.
+    :param apps: all sites, in the order in which they are to be restored.
     """
-    return (f"sites={'/'.join(sites)}",)
+    return (f"sites={'/'.join(apps)}",)
 
 
-def parse_contents(listed: Sequence[Mapping[str, Any]]) -> Contents:
+def parse_contents(listed: Sequence[Mapping[str, Any]]) -> RepositoryContents:
     """Parse restic's list of snapshots, and skip those that aren't ood's."""
     pieces = list(filter(None, map(_parse_piece, listed)))
     by_name = {piece.name: piece for piece in pieces}
     snapshots = [
         found._replace(pieces=tuple(by_name[name] for name in found.needs if name in by_name))
-        for found in filter(None, map(parse_snapshot, listed))
+        for found in filter(None, map(parse_restic_snapshot, listed))
     ]
-    return Contents(snapshots, pieces)
+    return RepositoryContents(snapshots, pieces)
 
 
 def _tags(plain: Mapping[str, Any]) -> tuple[Sequence[str], dict[str, str]]:
@@ -200,29 +200,29 @@ def _renames(named: Mapping[str, str]) -> tuple[Rename, ...]:
     return tuple(Rename(old, new) for old, _, new in pairs if old and new)
 
 
-def _parse_piece(plain: Mapping[str, Any]) -> Piece | None:
+def _parse_piece(plain: Mapping[str, Any]) -> BackupPiece | None:
     tags, named = _tags(plain)
     if PIECE_TAG not in tags or "piece" not in named:
         return None
-    machine, site, path = (named.get(key, "") for key in ("machine", "of", "path"))
+    machine, app, path = (named.get(key, "") for key in ("machine", "of", "path"))
     size = int(named.get("bytes", 0))
-    return Piece(
-        named["piece"], _time(plain), machine, site, path, size, plain["id"], _renames(named)
+    return BackupPiece(
+        named["piece"], _time(plain), machine, app, path, size, plain["id"], _renames(named)
     )
 
 
-def parse_snapshot(plain: Mapping[str, Any]) -> Snapshot | None:
+def parse_restic_snapshot(plain: Mapping[str, Any]) -> ResticSnapshot | None:
     """Parse one of restic's snapshots; return None if it isn't of an app or the settings."""
     tags, named = _tags(plain)
     if TAG not in tags or not named.keys() & {"site", "sites"}:
         return None
-    return Snapshot(
+    return ResticSnapshot(
         id=plain["id"],
         time=_time(plain),
-        origin=Origin(plain["hostname"].partition("/")[0], named.get("machine", "")),
-        site=named.get("site", ""),
+        origin=BackupOrigin(plain["hostname"].partition("/")[0], named.get("machine", "")),
+        app=named.get("site", ""),
         bytes=int(named.get("bytes", 0)),
-        sites=tuple(filter(None, named.get("sites", "").split("/"))),
+        apps=tuple(filter(None, named.get("sites", "").split("/"))),
         part_of=named.get("partOf", ""),
         is_last=LAST_TAG in tags,
         is_partial=PARTIAL_TAG in tags,
@@ -234,93 +234,99 @@ def parse_snapshot(plain: Mapping[str, Any]) -> Snapshot | None:
 
 
 @dataclass(frozen=True)
-class Machine:
+class MachineBackups:
     """:ivar origin: with its latest host name.
     :ivar label: its name for users: the host name, and the ID if it has a namesake.
     :ivar snapshots: newest first.
     """
 
-    origin: Origin
+    origin: BackupOrigin
     label: str
-    snapshots: tuple[Snapshot, ...]
+    snapshots: tuple[ResticSnapshot, ...]
 
     @property
-    def has_sites(self) -> bool:
-        return any(snapshot.site for snapshot in self.snapshots)
+    def has_apps(self) -> bool:
+        return any(snapshot.app for snapshot in self.snapshots)
 
 
-def machines_of(snapshots: Iterable[Snapshot]) -> list[Machine]:
+def group_by_machine(snapshots: Iterable[ResticSnapshot]) -> list[MachineBackups]:
     """Group snapshots by machine, the most recently active first.
 
     Snapshots without an ID also count for each machine that went on under their host name.
     """
-    groups: dict[Origin, list[Snapshot]] = {}
+    groups: dict[BackupOrigin, list[ResticSnapshot]] = {}
     for snapshot in sorted(snapshots, key=lambda snapshot: snapshot.time, reverse=True):
         origin = snapshot.origin
-        groups.setdefault(Origin("", origin.id) if origin.id else origin, []).append(snapshot)
-    continued: set[Origin] = set()
+        groups.setdefault(BackupOrigin("", origin.id) if origin.id else origin, []).append(snapshot)
+    continued: set[BackupOrigin] = set()
     for key, own in groups.items():
-        if key.id and any(snapshot.site for snapshot in own):
+        if key.id and any(snapshot.app for snapshot in own):
             first = own[-1]
-            earlier = groups.get(Origin(first.origin.name), [])
+            earlier = groups.get(BackupOrigin(first.origin.name), [])
             own.extend(snapshot for snapshot in earlier if snapshot.time < first.time)
             if earlier and earlier[0].time < first.time:
                 continued.add(earlier[0].origin)
     found = {own[0].origin: own for key, own in groups.items() if key not in continued}
     namesakes = Counter(origin.name for origin in found)
     return [
-        Machine(origin, origin.host if namesakes[origin.name] > 1 else origin.name, tuple(own))
+        MachineBackups(
+            origin, origin.host if namesakes[origin.name] > 1 else origin.name, tuple(own)
+        )
         for origin, own in found.items()
     ]
 
 
-def sets_of(snapshots: Sequence[Snapshot]) -> list[BackupSet]:
+def group_into_backups(snapshots: Sequence[ResticSnapshot]) -> list[BackupSet]:
     """Group snapshots into backups, newest first."""
-    labels = {machine.origin.id: machine.label for machine in machines_of(snapshots)}
-    found: dict[tuple[datetime, str], list[SavedSite]] = {}
+    labels = {machine.origin.id: machine.label for machine in group_by_machine(snapshots)}
+    found: dict[tuple[datetime, str], list[BackedUpApp]] = {}
     for snapshot in snapshots:
         origin = snapshot.origin
         label = labels[origin.id] if origin.id else origin.name
-        sites = found.setdefault((snapshot.time, label), [])
-        if snapshot.site:
-            sites.append(SavedSite(name=snapshot.site, bytes=snapshot.bytes))
+        apps = found.setdefault((snapshot.time, label), [])
+        if snapshot.app:
+            apps.append(BackedUpApp(name=snapshot.app, bytes=snapshot.bytes))
     return [
         BackupSet(
-            name=name_of(time),
+            name=backup_name(time),
             time=time.strftime("%Y-%m-%dT%H:%M:%SZ"),
             machine=machine,
-            sites=tuple(sorted(sites, key=lambda site: site.name)),
+            sites=tuple(sorted(apps, key=lambda app: app.name)),
         )
-        for (time, machine), sites in sorted(found.items(), reverse=True)
+        for (time, machine), apps in sorted(found.items(), reverse=True)
     ]
 
 
-def last_snapshots(own: Sequence[Snapshot], deleted: Container[str]) -> list[str]:
+def newest_of_deleted_apps(own: Sequence[ResticSnapshot], deleted: Container[str]) -> list[str]:
     """Return the newest snapshot of each of the ``deleted`` sites."""
     oldest_first = sorted(own, key=lambda snapshot: snapshot.time)
-    return list({found.site: found.id for found in oldest_first if found.site in deleted}.values())
+    return list({found.app: found.id for found in oldest_first if found.app in deleted}.values())
 
 
-def last_whole(snapshots: Iterable[Snapshot], site: str) -> Snapshot | None:
+def newest_complete_backup(snapshots: Iterable[ResticSnapshot], app: str) -> ResticSnapshot | None:
     """Return the newest snapshot of a site that has its directory."""
-    whole = (found for found in snapshots if found.site == site and not found.is_partial)
+    whole = (found for found in snapshots if found.app == app and not found.is_partial)
     return max(whole, key=lambda found: found.time, default=None)
 
 
-def irreplaceable(own: Sequence[Snapshot], sites: Container[str]) -> list[Snapshot]:
-    """Return the last whole snapshot of each of the ``sites`` whose newest one is partial."""
-    newest = {found.site: found for found in sorted(own, key=lambda found: found.time)}
-    lacking = (site for site, found in newest.items() if found.is_partial and site in sites)
-    return [whole for site in lacking if (whole := last_whole(own, site))]
+def irreplaceable_backups(
+    own: Sequence[ResticSnapshot], apps: Container[str]
+) -> list[ResticSnapshot]:
+    """Return the last whole snapshot of each of the ``apps`` whose newest one is partial."""
+    newest = {found.app: found for found in sorted(own, key=lambda found: found.time)}
+    lacking = (app for app, found in newest.items() if found.is_partial and app in apps)
+    return [whole for app in lacking if (whole := newest_complete_backup(own, app))]
 
 
-def expired_snapshots(own: Sequence[Snapshot], sites: Container[str], now: datetime) -> list[str]:
+def expired_backups(
+    own: Sequence[ResticSnapshot], apps: Container[str], now: datetime
+) -> list[str]:
     """Return the snapshots of sites that were deleted long ago, to which no other rule applies."""
-    recent = {snapshot.site for snapshot in own if now - snapshot.time < DELETED_AFTER}
-    needed = irreplaceable(own, sites)
+    recent = {snapshot.app for snapshot in own if now - snapshot.time < DELETED_AFTER}
+    needed = irreplaceable_backups(own, apps)
     return [
         snapshot.id
         for snapshot in own
-        if (snapshot.site and snapshot.site not in recent and snapshot.site not in sites)
+        if (snapshot.app and snapshot.app not in recent and snapshot.app not in apps)
         or (snapshot.is_last and now - snapshot.time >= DELETED_AFTER and snapshot not in needed)
     ]

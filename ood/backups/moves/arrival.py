@@ -9,12 +9,12 @@ from shlex import quote
 
 from msgspec.structs import replace
 
-from ood.backups.context import Progress
-from ood.backups.errors import NoRoomError
-from ood.backups.moves.differences import complete
+from ood.backups.context import StepReporter
+from ood.backups.errors import BackupSpaceError
+from ood.backups.moves.differences import link_unchanged_files
 from ood.backups.moves.side import MoveContext, MoveRecord, MoveSide
-from ood.common.atomic import room_bytes
-from ood.common.clock import Periodic
+from ood.common.atomic import unreserved_bytes
+from ood.common.clock import PeriodicCall
 from ood.common.recordfile import RecordFile
 from ood.errors import ConflictError, UnavailableError
 from ood.model.apps.types import JOB, PROXY
@@ -36,17 +36,17 @@ from ood.model.document import App
 
 SILENT_SECONDS = 6 * ALIVE_SECONDS
 """Time without contact after which the command that controls the move is considered dead."""
-COPIES = 2
+SPACE_FACTOR = 2
 """Temporary copies of a site's files: as received, and in their final place."""
 
 
-class Arrival(MoveSide):
+class MoveDestination(MoveSide):
     """Receives a site, and runs it."""
 
-    def __init__(self, name: str, context: MoveContext, progress: Progress) -> None:
+    def __init__(self, name: str, context: MoveContext, progress: StepReporter) -> None:
         super().__init__(name, context, progress)
         self._last_contact = context.clock.seconds()
-        self._watchdog = Periodic(context.clock, ALIVE_SECONDS, self._check_contact)
+        self._watchdog = PeriodicCall(context.clock, ALIVE_SECONDS, self._check_contact)
 
     @property
     def steps(self) -> Mapping[str, Callable[[MoveStep], Awaitable[MoveState]]]:
@@ -63,7 +63,9 @@ class Arrival(MoveSide):
         shutil.rmtree(self.directory, ignore_errors=True)
         for directory in (FIRST, LAST):
             (self.directory / directory).mkdir(mode=0o700, parents=True)
-        kept = self.context.data.has_traces(self.name) or self.context.copies.copies(self.name)
+        kept = self.context.data.has_traces(self.name) or self.context.snapshots.list_snapshots(
+            self.name
+        )
         self._record(state=RECEIVE, kept=bool(kept), occasion="")
         self._watchdog.start()
 
@@ -93,11 +95,11 @@ class Arrival(MoveSide):
         return MoveState() if step.step == ALIVE else await super().take(step)
 
     async def _receive(self, step: MoveStep) -> MoveState:
-        free = room_bytes(os.statvfs(self.directory))
-        if free < COPIES * step.size:
-            raise NoRoomError(
+        free = unreserved_bytes(os.statvfs(self.directory))
+        if free < SPACE_FACTOR * step.size:
+            raise BackupSpaceError(
                 f"the destination server has too little disk space: {self.name} temporarily needs "
-                f"{COPIES * step.size >> 20} MB, and {int(free) >> 20} MB are free",
+                f"{SPACE_FACTOR * step.size >> 20} MB, and {int(free) >> 20} MB are free",
                 "free some space there",
             )
         http, https = self.context.ports()
@@ -112,14 +114,14 @@ class Arrival(MoveSide):
     async def _load(self, _: MoveStep) -> MoveState:
         self.progress(f"starting {self.name} on the destination server; visitors wait")
         last = self.directory / LAST
-        await self.context.in_thread(complete, self.directory / FIRST, last)
+        await self.context.in_thread(link_unchanged_files, self.directory / FIRST, last)
         self._check_name_is_free()
         occasion = self.context.data.occasion("the move", apps=(self.name,))
         self._record(occasion=occasion.name)
         loaded = await self.context.data.load(
             self.name, last, spent=True, occasion=occasion, moving=True
         )
-        notes = (*loaded.notes, *await self._leave_site())
+        notes = (*loaded.notes, *await self._detach_from_parent())
         if loaded.undo:
             notes += (
                 f"the earlier data of {self.name} was replaced; to restore it: {loaded.undo}",
@@ -129,14 +131,14 @@ class Arrival(MoveSide):
             await self.context.start(self.name)
         return MoveState(notes=notes, gaps=loaded.gaps)
 
-    async def _leave_site(self) -> tuple[str, ...]:
+    async def _detach_from_parent(self) -> tuple[str, ...]:
         """Detach a part from a site that stays behind, without which it would be closed.
 
         Only parts of sites without guards can move.
         """
         store, name = self.context.store, self.name
         app = store.document.app(name)
-        if not app.is_site or not app.part_of or app.part_of in store.document.apps:
+        if not app.serves_http or not app.part_of or app.part_of in store.document.apps:
             return ()
         await store.update(lambda now: now.with_app(name, replace(now.app(name), part_of=None)))
         return (f"{name} is no longer a component of {app.part_of}, which is not on that server",)

@@ -10,12 +10,12 @@ from types import MappingProxyType
 
 import msgspec
 
-from ood.backups.moves.differences import write_lists
+from ood.backups.moves.differences import write_transfer_lists
 from ood.backups.moves.side import MoveSide
-from ood.common.reporting import logged
+from ood.common.reporting import log_on_error
 from ood.errors import ConflictError, NotFoundError
 from ood.model.apps.types import PROXY
-from ood.model.copies import Gap, KeptCopy, Occasion, rollback_command
+from ood.model.copies import DataGap, Snapshot, SnapshotOccasion, rollback_command
 from ood.model.data.moves import COPY, HOLD, LEAVE, MoveState, MoveStep
 from ood.model.document import App, Document
 from ood.model.http.rules import PathRule
@@ -26,12 +26,12 @@ KEPT = fields_where(App, lambda key: key.forwarded)
 """Settings of a site that remain effective while its requests are forwarded."""
 
 
-def forwarding(name: str, app: App, upstream: str) -> App:
+def forwarding_settings(name: str, app: App, upstream: str) -> App:
     """Return the settings of a site that forwards requests to its new machine.
 
     Address rules stay, since the new machine may take every visitor for this one.
     """
-    if not app.is_site:
+    if not app.serves_http:
         # As a part, it would be started again with its site.
         return msgspec.structs.replace(app, running=False, part_of=None)
     implicit = {name, f"{name}.localhost"}
@@ -56,15 +56,15 @@ def _ties(document: Document, moving: str) -> Iterator[str]:
             if moving in (name, route.app):
                 yield f"{name} sends requests to {route.app}"
     for name, app in document.apps.items():
-        if moving in (name, app.part_of) and document.inherits_guards(name):
+        if moving in (name, app.part_of) and document.inherits_access_rules(name):
             yield f"the access rules of {app.part_of} also apply to its component {name}"
 
 
-class Departure(MoveSide):
+class MoveSource(MoveSide):
     """Copies a site, and transfers it."""
 
-    _first: KeptCopy | None = None
-    _last: KeptCopy | None = None
+    _first: Snapshot | None = None
+    _last: Snapshot | None = None
     _app = App()
     _held = False
     _shared: Mapping[str, str] = MappingProxyType({})
@@ -91,7 +91,7 @@ class Departure(MoveSide):
 
     async def _check_data_is_its_own(self) -> None:
         """:raises ConflictError: another app would go on writing to data that has moved."""
-        self._shared = await self.context.data.cohabitants(self.name)
+        self._shared = await self.context.data.apps_sharing_data(self.name)
         for other, what in self._shared.items():
             app = self.context.store.document.app(other)
             if app.running and app.is_program:
@@ -103,7 +103,7 @@ class Departure(MoveSide):
 
     async def _copy(self, _: MoveStep) -> MoveState:
         self.progress(f"copying {self.name} while it runs")
-        self._first = await self.context.copies.keep(self.name, self._occasion())
+        self._first = await self.context.snapshots.take(self.name, self._occasion())
         return self._state(self._first)
 
     async def _hold(self, _: MoveStep) -> MoveState:
@@ -112,19 +112,19 @@ class Departure(MoveSide):
         await self._check_data_is_its_own()
         self.progress("copying the rest; visitors wait")
         self._app = self.context.store.document.app(self.name)
-        self._last = await self.context.copies.hold(self.name, self._occasion())
+        self._last = await self.context.snapshots.hold(self.name, self._occasion())
         self._held = True
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         first, last = self._path(self._first), self._path(self._last)
-        await self.context.in_thread(write_lists, first, last, self.directory)
+        await self.context.in_thread(write_transfer_lists, first, last, self.directory)
         return msgspec.structs.replace(self._state(self._last), lists=str(self.directory))
 
     async def _leave(self, step: MoveStep) -> MoveState:
         if not self._held or self._last is None or self._first is None:
             raise ConflictError(f"{self.name} hasn't been paused yet")
-        app = forwarding(self.name, self._app, step.upstream)
+        app = forwarding_settings(self.name, self._app, step.upstream)
         self._held = False
-        await self.context.copies.release(self.name, app)
+        await self.context.snapshots.release(self.name, app)
         # From here on nothing may fail: otherwise the other machine would remove the site.
         self.file.change(state=LEAVE, upstreams=tuple(one.address for one in app.upstreams))
         await self._forget(self._first)
@@ -134,36 +134,36 @@ class Departure(MoveSide):
         """Resume the site on this machine."""
         if self._held:
             self.progress(f"resuming {self.name} on this server")
-            await self.context.copies.release(self.name, None)
-        for copy in filter(None, (self._first, self._last)):
-            await self._forget(copy)
+            await self.context.snapshots.release(self.name, None)
+        for snapshot in filter(None, (self._first, self._last)):
+            await self._forget(snapshot)
 
-    async def _forget(self, copy: KeptCopy) -> None:
+    async def _forget(self, snapshot: Snapshot) -> None:
         """Remove a snapshot; any leftovers are removed along with the next one."""
-        failure = f"can't remove the snapshot {copy.name} of {self.name}"
-        with logged(failure, OSError), suppress(NotFoundError):
-            await self.context.copies.forget(self.name, copy.name)
+        failure = f"can't remove the snapshot {snapshot.name} of {self.name}"
+        with log_on_error(failure, OSError), suppress(NotFoundError):
+            await self.context.snapshots.forget(self.name, snapshot.name)
 
-    def _occasion(self) -> Occasion:
+    def _occasion(self) -> SnapshotOccasion:
         return self.context.data.occasion("the move", apps=(self.name,))
 
-    def _path(self, copy: KeptCopy) -> Path:
-        return self.context.copied / self.name / copy.name
+    def _path(self, snapshot: Snapshot) -> Path:
+        return self.context.snapshot_directory / self.name / snapshot.name
 
-    def _left_behind(self) -> Iterator[Gap]:
+    def _left_behind(self) -> Iterator[DataGap]:
         for other, what in self._shared.items():
-            yield Gap(
+            yield DataGap(
                 app=self.name,
                 text=f"{other}, which shared {what} with the app and still uses the old one",
                 hint="that app won't see data written on the destination server",
             )
 
-    def _state(self, copy: KeptCopy) -> MoveState:
+    def _state(self, snapshot: Snapshot) -> MoveState:
         return MoveState(
-            directory=str(self._path(copy)),
-            size=copy.size,
-            release=copy.release,
-            outside=copy.outside,
-            gaps=(*copy.gaps, *self._left_behind()),
-            undo=rollback_command(self.name, copy.name),
+            directory=str(self._path(snapshot)),
+            size=snapshot.size,
+            release=snapshot.release,
+            outside=snapshot.outside,
+            gaps=(*snapshot.gaps, *self._left_behind()),
+            undo=rollback_command(self.name, snapshot.name),
         )

@@ -14,7 +14,7 @@ from pathlib import Path
 from ood.model.data.moves import CHANGED, UNCHANGED
 
 
-def write_lists(first: Path, last: Path, directory: Path) -> None:
+def write_transfer_lists(first: Path, last: Path, directory: Path) -> None:
     """List the paths of the last copy that must be sent, and the files that the first one has.
 
     Blocks on the disk.
@@ -49,7 +49,7 @@ def _inode(path: bytes) -> int | None:
         return None
 
 
-def complete(first: Path, last: Path) -> None:
+def link_unchanged_files(first: Path, last: Path) -> None:
     """Add the unchanged files of the first copy to the last one; blocks on the disk."""
     listed = last / UNCHANGED
     paths = listed.read_bytes().split(b"\0")[:-1]

@@ -9,11 +9,11 @@ from shlex import quote
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
-from ood.backups.context import Progress
-from ood.backups.moves.arrival import Arrival, undo_arrival
-from ood.backups.moves.departure import Departure
+from ood.backups.context import StepReporter
+from ood.backups.moves.arrival import MoveDestination, undo_arrival
+from ood.backups.moves.departure import MoveSource
 from ood.backups.moves.side import MoveContext, MoveSide
-from ood.common.background import Background, TaskService, to_the_end
+from ood.common.background import Background, TaskService, run_shielded
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces.backups import IMoves
 from ood.model.data.moves import RECEIVE, MoveOrder, MoveState, MoveStep
@@ -68,8 +68,10 @@ class Moves(TaskService):
             )
         if name in self._moves or name in self._interrupted:
             raise ConflictError(f"{name} is already being moved")
-        kind = Arrival if order.arriving else Departure
-        side = self._moves[name] = kind(name, self._context, Progress(self._context.clock, report))
+        kind = MoveDestination if order.arriving else MoveSource
+        side = self._moves[name] = kind(
+            name, self._context, StepReporter(self._context.clock, report)
+        )
         try:
             return await side.run()
         finally:
@@ -81,6 +83,6 @@ class Moves(TaskService):
         async def work() -> MoveState:
             if side is None:
                 raise NotFoundError(f"{app} is not being moved")
-            return await to_the_end(side.take(step), final=True)
+            return await run_shielded(side.take(step), final=True)
 
         return self.tracked(work)

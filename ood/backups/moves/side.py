@@ -14,12 +14,12 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from ood.backups.context import Progress, SiteLock
-from ood.common.background import InThread, to_the_end
+from ood.backups.context import AppLock, StepReporter
+from ood.common.background import InThread, run_shielded
 from ood.common.recordfile import RecordFile
 from ood.errors import ConflictError, Fault, InvalidError, OodError, UnavailableError
 from ood.interfaces import IStore
-from ood.interfaces.data import ISiteCopies, ISiteData
+from ood.interfaces.data import IAppArchives, IAppSnapshots
 from ood.model.data.moves import ABANDON, MoveState, MoveStep
 
 
@@ -41,21 +41,21 @@ class MoveRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 @dataclass(frozen=True)
 class MoveContext:
     """:ivar directory: directory for records, and for data in transit.
-    :ivar copied: directory with copies of sites on this machine.
+    :ivar snapshot_directory: directory with copies of sites on this machine.
     :ivar ports: returns the ports for HTTP and HTTPS.
     :ivar start: starts an app, and waits until it is online.
     """
 
     clock: IReactorTime
     directory: Path
-    copied: Path
+    snapshot_directory: Path
     store: IStore
-    data: ISiteData
-    copies: ISiteCopies
+    data: IAppArchives
+    snapshots: IAppSnapshots
     ports: Callable[[], tuple[int, int]]
     start: Callable[[str], Awaitable[object]]
     in_thread: InThread
-    locked: SiteLock = nullcontext
+    locked: AppLock = nullcontext
 
     def record(self, name: str) -> RecordFile[MoveRecord]:
         return RecordFile(self.directory / f"{name}.json", MoveRecord)
@@ -69,7 +69,7 @@ class MoveSide(ABC):
 
     log = Logger()
 
-    def __init__(self, name: str, context: MoveContext, progress: Progress) -> None:
+    def __init__(self, name: str, context: MoveContext, progress: StepReporter) -> None:
         self.name = name
         self.context = context
         self.progress = progress
@@ -100,7 +100,7 @@ class MoveSide(ABC):
             try:
                 return await self.ended
             finally:
-                await to_the_end(self._end())
+                await run_shielded(self._end())
 
     async def _end(self) -> None:
         await self._lock.acquire()

@@ -24,7 +24,7 @@ _WORD = 0xFFFFFFFF
 _LONG = 0xFFFFFFFFFFFFFFFF
 
 
-def fold(address: bytes) -> int:
+def fold_address(address: bytes) -> int:
     """Reduce an address to the 32 bits that hashing schedulers use."""
     if len(address) == 4:
         return int.from_bytes(address, "big")
@@ -36,7 +36,7 @@ def fold(address: bytes) -> int:
 
 
 def bucket_of(address: bytes, port: int = 0) -> int:
-    return ((fold(address) + port) * GOLDEN_RATIO & _WORD) >> 24
+    return ((fold_address(address) + port) * GOLDEN_RATIO & _WORD) >> 24
 
 
 class HashingScheduler(Scheduler):
@@ -150,7 +150,7 @@ class MaglevHashing(HashingScheduler):
         return self._populate(turns)
 
     def _populate(self, turns: list[int]) -> list[Target]:
-        seeds = [fold(target.address) + target.port for target in self.targets]
+        seeds = [fold_address(target.address) + target.port for target in self.targets]
         offsets = [half_sip_hash(seed, OFFSET_KEY) % MAGLEV_SLOTS for seed in seeds]
         skips = [half_sip_hash(seed, SKIP_KEY) % (MAGLEV_SLOTS - 1) + 1 for seed in seeds]
         slots: dict[int, Target] = {}
@@ -166,7 +166,7 @@ class MaglevHashing(HashingScheduler):
         slots = self.table
         if not slots:
             return None
-        seed = fold(flow.source) + (flow.source_port if "mh-port" in self.flags else 0)
+        seed = fold_address(flow.source) + (flow.source_port if "mh-port" in self.flags else 0)
         first = half_sip_hash(seed, OFFSET_KEY) % MAGLEV_SLOTS
         if slots[first].usable:
             return slots[first]

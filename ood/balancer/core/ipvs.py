@@ -19,7 +19,7 @@ from ood.balancer.core.state import (
     VirtualKey,
     VirtualSettings,
 )
-from ood.common.netlink import attribute, attributes
+from ood.common.netlink import decode_attributes, encode_attribute
 
 FAMILY_NAME = "IPVS"
 
@@ -70,36 +70,36 @@ class ServerRecord(NamedTuple):
     server: ActualServer
 
 
-def service_id(key: VirtualKey) -> bytes:
-    return attribute(SERVICE, _service_id(key))
+def encode_service_id(key: VirtualKey) -> bytes:
+    return encode_attribute(SERVICE, _service_id(key))
 
 
 def _service_id(key: VirtualKey) -> bytes:
-    family = attribute(SVC_AF, _U16.pack(FAMILIES[key.family]))
+    family = encode_attribute(SVC_AF, _U16.pack(FAMILIES[key.family]))
     if key.mark:
-        return family + attribute(SVC_MARK, _U32.pack(key.mark))
+        return family + encode_attribute(SVC_MARK, _U32.pack(key.mark))
     return (
         family
-        + attribute(SVC_PROTOCOL, _U16.pack(key.protocol))
-        + attribute(SVC_ADDRESS, key.address.ljust(16, b"\0"))
-        + attribute(SVC_PORT, _PORT.pack(key.port))
+        + encode_attribute(SVC_PROTOCOL, _U16.pack(key.protocol))
+        + encode_attribute(SVC_ADDRESS, key.address.ljust(16, b"\0"))
+        + encode_attribute(SVC_PORT, _PORT.pack(key.port))
     )
 
 
-def service_fields(key: VirtualKey, settings: VirtualSettings) -> bytes:
+def encode_service(key: VirtualKey, settings: VirtualSettings) -> bytes:
     mask = settings.netmask
     packed_mask = mask.to_bytes(4, "big") if key.family == 4 else _U32.pack(mask)
-    return attribute(
+    return encode_attribute(
         SERVICE,
         _service_id(key)
-        + attribute(SVC_SCHEDULER, settings.scheduler.encode() + b"\0")
-        + attribute(SVC_FLAGS, _PAIR.pack(settings.flags, OUR_FLAGS))
-        + attribute(SVC_TIMEOUT, _U32.pack(settings.timeout))
-        + attribute(SVC_NETMASK, packed_mask),
+        + encode_attribute(SVC_SCHEDULER, settings.scheduler.encode() + b"\0")
+        + encode_attribute(SVC_FLAGS, _PAIR.pack(settings.flags, OUR_FLAGS))
+        + encode_attribute(SVC_TIMEOUT, _U32.pack(settings.timeout))
+        + encode_attribute(SVC_NETMASK, packed_mask),
     )
 
 
-def server_fields(key: ServerKey, settings: ServerSettings) -> bytes:
+def encode_server(key: ServerKey, settings: ServerSettings) -> bytes:
     return _DEST.pack(
         *(DESTINATION_HEAD, DEST),
         *(20, DEST_ADDRESS, key.address),
@@ -112,7 +112,7 @@ def server_fields(key: ServerKey, settings: ServerSettings) -> bytes:
     )
 
 
-def server_id(key: ServerKey) -> bytes:
+def encode_server_id(key: ServerKey) -> bytes:
     return _DEST_ID.pack(
         *(DESTINATION_ID_HEAD, DEST),
         *(20, DEST_ADDRESS, key.address),
@@ -127,7 +127,7 @@ def _number(found: dict[int, bytes], kind: int) -> int:
     return number
 
 
-def read_key(found: dict[int, bytes]) -> VirtualKey:
+def decode_service_key(found: dict[int, bytes]) -> VirtualKey:
     family = VERSIONS[_U16.unpack(found[SVC_AF])[0]]
     if SVC_MARK in found:
         return VirtualKey(family, 0, b"", 0, _U32.unpack(found[SVC_MARK])[0])
@@ -137,9 +137,9 @@ def read_key(found: dict[int, bytes]) -> VirtualKey:
     return VirtualKey(family, protocol, address, port)
 
 
-def read_service(payload: bytes) -> ServiceRecord:
-    found = attributes(attributes(payload)[SERVICE])
-    key = read_key(found)
+def decode_service(payload: bytes) -> ServiceRecord:
+    found = decode_attributes(decode_attributes(payload)[SERVICE])
+    key = decode_service_key(found)
     mask = found[SVC_NETMASK]
     settings = VirtualSettings(
         scheduler=found[SVC_SCHEDULER].rstrip(b"\0").decode("ascii", "replace"),
@@ -147,12 +147,12 @@ def read_service(payload: bytes) -> ServiceRecord:
         timeout=_number(found, SVC_TIMEOUT),
         netmask=int.from_bytes(mask, "big") if key.family == 4 else _U32.unpack(mask)[0],
     )
-    return ServiceRecord(key, settings, read_traffic(found, SVC_STATS64, SVC_STATS))
+    return ServiceRecord(key, settings, decode_traffic(found, SVC_STATS64, SVC_STATS))
 
 
-def read_server(payload: bytes, version: int) -> ServerRecord:
+def decode_server(payload: bytes, version: int) -> ServerRecord:
     """Decode a server in a dump of a service of IP ``version``."""
-    found = attributes(attributes(payload)[DEST])
+    found = decode_attributes(decode_attributes(payload)[DEST])
     if DEST_FAMILY in found:  # kernels before 3.18 have none
         version = VERSIONS[_U16.unpack(found[DEST_FAMILY])[0]]
     number = _U32.unpack
@@ -168,16 +168,16 @@ def read_server(payload: bytes, version: int) -> ServerRecord:
         number(found[DEST_PERSISTENT])[0],
     )
     key = ServerKey(found[DEST_ADDRESS][: _SIZES[version]], _PORT.unpack(found[DEST_PORT])[0])
-    stats = read_traffic(found, DEST_STATS64, DEST_STATS)
+    stats = decode_traffic(found, DEST_STATS64, DEST_STATS)
     return ServerRecord(key, ActualServer(settings, counts, stats))
 
 
-def read_traffic(found: dict[int, bytes], wide: int, narrow: int) -> TrafficCounts:
+def decode_traffic(found: dict[int, bytes], wide: int, narrow: int) -> TrafficCounts:
     """Decode statistics, from 64-bit counters where the kernel has them."""
     stats = found.get(wide, found.get(narrow))
     if stats is None:
         return TrafficCounts()
-    values = attributes(stats)
+    values = decode_attributes(stats)
     return TrafficCounts(
         *(int.from_bytes(values.get(kind, b""), byteorder) for kind in range(1, 11))
     )

@@ -47,7 +47,7 @@ EXTENSION_SECONDS = 60.0
 
 
 @dataclass(slots=True, eq=False)
-class Template:
+class PersistenceTemplate:
     """The server that a persistent client stays with."""
 
     target: Target
@@ -55,12 +55,12 @@ class Template:
     expires: float = 0.0
 
 
-class Connection:
+class ScheduledConnection:
     """A connection that counts towards its target's load until it is released."""
 
     __slots__ = ("_active", "_released", "_template", "target")
 
-    def __init__(self, target: Target, template: Template | None) -> None:
+    def __init__(self, target: Target, template: PersistenceTemplate | None) -> None:
         self.target = target
         self._template = template
         self._active = False
@@ -84,14 +84,14 @@ class Connection:
             self._template.connections -= 1
 
 
-class Pool:
+class ServerPool:
     """:ivar targets: newest first, as in the kernel."""
 
     def __init__(self, settings: VirtualSettings) -> None:
         self.targets: list[Target] = []
         self._by_key: dict[ServerKey, Target] = {}
         self._removed: dict[ServerKey, Target] = {}
-        self._templates: dict[bytes, Template] = {}
+        self._templates: dict[bytes, PersistenceTemplate] = {}
         self._use(settings)
 
     def _use(self, settings: VirtualSettings) -> None:
@@ -139,7 +139,7 @@ class Pool:
         target = self._by_key[key]
         return Counts(target.active, target.inactive, target.persistent)
 
-    def open(self, flow: Flow, refused: Sequence[Target] = ()) -> Connection | None:
+    def open(self, flow: Flow, refused: Sequence[Target] = ()) -> ScheduledConnection | None:
         """Choose a server for a new connection; None refuses it.
 
         :param refused: servers that refused the connection already.
@@ -152,27 +152,27 @@ class Pool:
             for target in refused:
                 target.excluded = False
 
-    def _choose(self, flow: Flow) -> Connection | None:
+    def _choose(self, flow: Flow) -> ScheduledConnection | None:
         if not self.settings.timeout:
             target = self._scheduler.pick(flow)
-            return None if target is None else Connection(target, None)
+            return None if target is None else ScheduledConnection(target, None)
         template = self._template(flow)
-        return None if template is None else Connection(template.target, template)
+        return None if template is None else ScheduledConnection(template.target, template)
 
-    def _template(self, flow: Flow) -> Template | None:
-        network = masked(flow.source, self.settings.netmask)
+    def _template(self, flow: Flow) -> PersistenceTemplate | None:
+        network = mask_address(flow.source, self.settings.netmask)
         template = self._templates.get(network)
         if template is None or not self._is_valid(template, flow.time):
             self._forget(network)
             target = self._scheduler.pick(flow)
             if target is None:
                 return None
-            template = self._templates[network] = Template(target)
+            template = self._templates[network] = PersistenceTemplate(target)
             target.persistent += 1
         template.expires = flow.time + self.settings.timeout
         return template
 
-    def _is_valid(self, template: Template, now: float) -> bool:
+    def _is_valid(self, template: PersistenceTemplate, now: float) -> bool:
         # Persistent clients stay with an overloaded server, but leave one that has weight 0 or
         # refuses.
         target = template.target
@@ -198,7 +198,7 @@ class Pool:
                 del self._removed[key]
 
 
-def masked(address: bytes, netmask: int) -> bytes:
+def mask_address(address: bytes, netmask: int) -> bytes:
     """Mask a client's address: by a netmask for IPv4, by a prefix length for IPv6."""
     size = len(address)
     mask = netmask if size == 4 else ((1 << netmask) - 1) << (128 - netmask)

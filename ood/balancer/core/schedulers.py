@@ -215,7 +215,7 @@ def least_loaded(targets: Iterable[Target]) -> Target | None:
     return least
 
 
-def soonest(targets: Iterable[Target]) -> Target | None:
+def shortest_delay_target(targets: Iterable[Target]) -> Target | None:
     """Return the usable target with the shortest expected delay."""
     least: Target | None = None
     for target in targets:
@@ -245,7 +245,7 @@ class ShortestExpectedDelay(Scheduler):
     """sed: the target that would serve another connection soonest."""
 
     def pick(self, _flow: Flow) -> Target | None:
-        return soonest(self.targets)
+        return shortest_delay_target(self.targets)
 
 
 class NeverQueue(Scheduler):
@@ -253,10 +253,10 @@ class NeverQueue(Scheduler):
 
     def pick(self, _flow: Flow) -> Target | None:
         idle = (target for target in self.targets if target.usable and not target.active)
-        return next(idle, None) or soonest(self.targets)
+        return next(idle, None) or shortest_delay_target(self.targets)
 
 
-def heaviest(targets: Iterable[Target]) -> Target | None:
+def highest_weight_target(targets: Iterable[Target]) -> Target | None:
     """Return the first usable target with the highest weight."""
     return max(targets, key=lambda target: target.weight, default=None)
 
@@ -265,14 +265,14 @@ class Failover(Scheduler):
     """fo: the usable target with the highest weight gets all connections."""
 
     def pick(self, _flow: Flow) -> Target | None:
-        return heaviest(target for target in self.targets if target.usable)
+        return highest_weight_target(target for target in self.targets if target.usable)
 
 
 class Overflow(Scheduler):
     """ovf: the heaviest target with no more active connections than its weight."""
 
     def pick(self, _flow: Flow) -> Target | None:
-        return heaviest(
+        return highest_weight_target(
             target for target in self.targets if target.usable and target.active <= target.weight
         )
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from ood.model.services import FORWARDERS, Server, Service, packed
+from ood.model.services import FORWARDERS, Server, Service, pack_ip
 
 PROTOCOLS = {"tcp": 6, "udp": 17, "fwmark": 0}
 
@@ -132,7 +132,7 @@ Desired = dict[VirtualKey, DesiredService]
 def virtual_key(service: Service) -> VirtualKey:
     if service.type == "fwmark":
         return VirtualKey(service.family, 0, b"", 0, service.mark)
-    return VirtualKey(service.family, PROTOCOLS[service.type], packed(service.host), service.port)
+    return VirtualKey(service.family, PROTOCOLS[service.type], pack_ip(service.host), service.port)
 
 
 def virtual_settings(service: Service) -> VirtualSettings:
@@ -149,11 +149,11 @@ def _netmask(service: Service) -> int:
         return ALL_ADDRESSES[service.family]
     if service.family == 6:
         return int(service.netmask)
-    return int.from_bytes(packed(service.netmask), "big")
+    return int.from_bytes(pack_ip(service.netmask), "big")
 
 
 def server_key(server: Server) -> ServerKey:
-    return ServerKey(packed(server.host), server.port)
+    return ServerKey(pack_ip(server.host), server.port)
 
 
 def server_settings(server: Server, *, quiesced: bool = False) -> ServerSettings:

@@ -46,7 +46,7 @@ def why_not_public(name: str) -> str:
     return ""
 
 
-def covers(names: Iterable[str], name: str) -> bool:
+def covers_name(names: Iterable[str], name: str) -> bool:
     """Whether a certificate for ``names`` is valid for ``name``, which may be a wildcard."""
     return any(one in (name, wildcard_of(name)) for one in names)
 
@@ -83,11 +83,13 @@ class CertificatePlan:
         return users
 
 
-NOTHING = CertificatePlan({}, (), frozenset(), {})
+EMPTY_PLAN = CertificatePlan({}, (), frozenset(), {})
 """The plan while HTTPS is off."""
 
 
-def plan(hosts: Mapping[str, tuple[str, ...]], running: Iterable[str]) -> CertificatePlan:
+def plan_certificates(
+    hosts: Mapping[str, tuple[str, ...]], running: Iterable[str]
+) -> CertificatePlan:
     """:param hosts: the host names of each app.
     :param running: the apps that should run.
     """

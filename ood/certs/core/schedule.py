@@ -12,7 +12,7 @@ from enum import Enum
 
 import msgspec
 
-from ood.certs.core.plan import covers
+from ood.certs.core.plan import covers_name
 
 REISSUE_SECONDS = 30 * 86400
 """Renew a certificate that is valid for less than this, or for a third of its lifetime."""
@@ -45,7 +45,7 @@ class Validity:
     end: float
 
 
-class Window(msgspec.Struct, frozen=True):
+class RenewalWindow(msgspec.Struct, frozen=True):
     """The period in which the CA suggests renewing a certificate (RFC 9773).
 
     :ivar chosen: random time in the window.
@@ -59,7 +59,7 @@ class Window(msgspec.Struct, frozen=True):
 
 
 def renewal_state(
-    validity: Validity | None, now: float, window: Window | None = None
+    validity: Validity | None, now: float, window: RenewalWindow | None = None
 ) -> RenewalState:
     """Return the state of a certificate with this lifetime; None means no certificate."""
     if validity is None:
@@ -74,17 +74,17 @@ def renewal_state(
     return RenewalState.VALID
 
 
-def _suggested(validity: Validity, window: Window) -> float:
+def _suggested(validity: Validity, window: RenewalWindow) -> float:
     return max(window.chosen, validity.start + EARLY_LEAST_AGE_SECONDS)
 
 
-def next_change(validity: Validity, window: Window | None = None) -> float:
+def renewal_time(validity: Validity, window: RenewalWindow | None = None) -> float:
     """Return when a valid certificate is due for renewal."""
     due = validity.end - min(REISSUE_SECONDS, (validity.end - validity.start) / 3)
     return due if window is None else min(due, _suggested(validity, window))
 
 
-def pause_after(failures: int, retry_after: float | None = None) -> float:
+def backoff_seconds(failures: int, retry_after: float | None = None) -> float:
     """Return the pause after a number of consecutive failures.
 
     :param retry_after: the delay that the CA asked for.
@@ -96,7 +96,7 @@ def pause_after(failures: int, retry_after: float | None = None) -> float:
     return max(pause, min(retry_after or 0.0, RETRY_AFTER_MAX_SECONDS))
 
 
-class OrderRate:
+class OrderRateLimit:
     """Limits the rate of orders: the first ones start at once, then as the window allows."""
 
     def __init__(self) -> None:
@@ -112,7 +112,7 @@ class OrderRate:
 
 
 @dataclass(frozen=True)
-class Leaf:
+class LeafInfo:
     """Data of a leaf certificate.
 
     :ivar issuer: the issuer's name.
@@ -125,9 +125,9 @@ class Leaf:
     ari_id: str = ""
 
 
-def why_unfit(new: Leaf, wanted: Iterable[str], now: float) -> str:
+def why_unfit(new: LeafInfo, wanted: Iterable[str], now: float) -> str:
     """Return why a certificate can't serve the ``wanted`` names now; empty if it can."""
-    missing = [name for name in wanted if not covers(new.names, name)]
+    missing = [name for name in wanted if not covers_name(new.names, name)]
     if missing:
         return f"it is not valid for {', '.join(missing)}"
     if new.validity.end <= now:
@@ -135,11 +135,11 @@ def why_unfit(new: Leaf, wanted: Iterable[str], now: float) -> str:
     return ""
 
 
-def why_worse(old: Leaf | None, new: Leaf, now: float) -> str:
+def why_worse(old: LeafInfo | None, new: LeafInfo, now: float) -> str:
     """Return why ``new`` must not replace ``old``; empty if it may."""
     if old is None or old.validity.end <= now:
         return ""
-    missing = [name for name in old.names if not covers(new.names, name)]
+    missing = [name for name in old.names if not covers_name(new.names, name)]
     if missing:
         return f"it is not valid for {', '.join(missing)}, unlike the current one"
     # A newer one may expire earlier: CAs shorten lifetimes, and a leaked key must be replaced.

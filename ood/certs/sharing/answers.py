@@ -22,7 +22,7 @@ READY_SECONDS = 5.0
 Put = Callable[[Mapping[str, "bytes | None"]], "Deferred[None]"]
 
 
-class SharedAnswer(msgspec.Struct, frozen=True):
+class ClusterChallenge(msgspec.Struct, frozen=True):
     """A challenge that one machine has started.
 
     :ivar name: the name to validate.
@@ -34,7 +34,7 @@ class SharedAnswer(msgspec.Struct, frozen=True):
     thumbprint: str
 
 
-class SharedAnswers:
+class ClusterChallenges:
     """The answers of all machines.
 
     :param me: the name of this machine.
@@ -59,7 +59,7 @@ class SharedAnswers:
         self._clock = clock
         self._responders = {one.challenge_type: one for one in responders}
         self._put = put
-        self._known: dict[str, SharedAnswer] = {}
+        self._known: dict[str, ClusterChallenge] = {}
         self._ready: dict[str, set[str]] = {}
         self._started_here: set[str] = set()
         self._changed = Waiters()
@@ -76,7 +76,7 @@ class SharedAnswers:
             elif value is None:
                 self._end(token)
             else:
-                self._known[token] = answer = msgspec.msgpack.decode(value, type=SharedAnswer)
+                self._known[token] = answer = msgspec.msgpack.decode(value, type=ClusterChallenge)
                 challenge = Challenge(answer.type, token, answer.thumbprint)
                 self._responders[answer.type].start_responding(answer.name, challenge, challenge)
                 if token not in self._started_here:
@@ -98,7 +98,7 @@ class SharedAnswers:
         except UnavailableError as error:
             self.log.info("can't send a challenge to the other servers: {error}", error=error)
 
-    async def begin(self, token: str, answer: SharedAnswer) -> None:
+    async def begin(self, token: str, answer: ClusterChallenge) -> None:
         """Publish an answer, and wait for the other machines to be ready to serve it."""
         self._started_here.add(token)
         await self._put({token: msgspec.msgpack.encode(answer)})
@@ -130,10 +130,10 @@ class SharedAnswers:
 
 
 @implementer(IResponder)
-class SharedResponder:
+class ClusterResponder:
     """Responds to one type of challenge on all machines."""
 
-    def __init__(self, challenge_type: str, answers: SharedAnswers) -> None:
+    def __init__(self, challenge_type: str, answers: ClusterChallenges) -> None:
         self.challenge_type = challenge_type
         self._answers = answers
 
@@ -142,7 +142,7 @@ class SharedResponder:
     ) -> Deferred[None]:
         """Start responding; the Deferred fires when all machines are ready."""
         thumbprint = response.key_authorization.removeprefix(f"{challenge.token}.")
-        answer = SharedAnswer(self.challenge_type, server_name, thumbprint)
+        answer = ClusterChallenge(self.challenge_type, server_name, thumbprint)
         return Deferred.fromCoroutine(self._answers.begin(challenge.token, answer))
 
     def stop_responding(

@@ -14,8 +14,8 @@ from twisted.logger import Logger
 
 from ood.certs.errors import CertificateError
 from ood.certs.files import read_record, write_private, write_record
-from ood.certs.pem import load_objects, split_pem
-from ood.certs.sharing.files import SharedFile
+from ood.certs.pem import load_pem_objects, split_pem
+from ood.certs.sharing.files import ReplicatedCertificate
 from ood.common.background import Background
 from ood.common.waiting import Waiters
 from ood.errors import UnavailableError
@@ -56,7 +56,7 @@ def _suffixes(name: str) -> tuple[str, ...]:
     return SUFFIXES.get(directory + slash, ()) if _NAME.fullmatch(last) else ()
 
 
-class Records:
+class RecordDirectory:
     """Records of a directory.
 
     Readers get all files of a record as they were written together, because neither this class nor
@@ -116,7 +116,7 @@ class Records:
         return self._directory / f"{name}{suffix}"
 
 
-def merged(name: str, ours: Content, theirs: Content) -> Content:
+def merge_record(name: str, ours: Content, theirs: Content) -> Content:
     """Merge the independent changes of two machines to a record."""
     if not ours or not theirs:
         return ours or theirs
@@ -139,16 +139,16 @@ def _not_before(certificate: Content) -> float:
     """Return the start of a certificate's validity; 0 if it is damaged."""
     try:
         content = certificate.get(".pem") or _pem_of(certificate[".json"])
-        return load_objects(split_pem(content), "acme")[1].validity.start
+        return load_pem_objects(split_pem(content), "acme")[1].validity.start
     except (CertificateError, msgspec.DecodeError):
         return 0.0
 
 
 def _pem_of(record: bytes) -> bytes:
-    return msgspec.json.decode(record, type=SharedFile).pem.encode()  # noqa: TID251 - ood's own record
+    return msgspec.json.decode(record, type=ReplicatedCertificate).pem.encode()  # noqa: TID251 - ood's own record
 
 
-class SharedDirectory:
+class ReplicatedDirectory:
     """Applies other machines' changes to the directory, and publishes local ones.
 
     :param agreed: a file with the digests of the last common version, so that a removed record
@@ -167,7 +167,7 @@ class SharedDirectory:
         put: Put,
         on_change: Callable[[frozenset[str]], None],
     ) -> None:
-        self._records = Records(directory)
+        self._records = RecordDirectory(directory)
         self._file = agreed
         self._agreed: dict[str, str] = read_record(agreed, dict[str, str], {})
         self._clock = clock
@@ -248,7 +248,7 @@ class SharedDirectory:
             return ours
         if _digest(ours) == agreed:
             return theirs
-        return _packed(merged(name, _unpacked(ours), _unpacked(theirs)))
+        return _packed(merge_record(name, _unpacked(ours), _unpacked(theirs)))
 
     def _agree(self, agreed: dict[str, str]) -> None:
         if agreed == self._agreed:

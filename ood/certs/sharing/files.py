@@ -20,14 +20,14 @@ from ood.certs.fromfiles import (
     FileCertificate,
     import_certificates,
 )
-from ood.certs.pem import load_objects, split_pem
+from ood.certs.pem import load_pem_objects, split_pem
 
 DIRECTORY = "files"
 """Subdirectory for the records of shared certificate files."""
 SUFFIX = ".json"
 
 
-class SharedFile(msgspec.Struct, frozen=True, omit_defaults=True):
+class ReplicatedCertificate(msgspec.Struct, frozen=True, omit_defaults=True):
     """A machine's record of a certificate from files.
 
     :ivar machine: the machine that has the files.
@@ -44,19 +44,19 @@ class SharedFile(msgspec.Struct, frozen=True, omit_defaults=True):
     names: tuple[str, ...] = ()
 
 
-def keep_shared_files(directory: Path, machine: str) -> None:
+def import_peer_certificates(directory: Path, machine: str) -> None:
     """Keep certificates from other machines' files when this machine leaves its cluster.
 
     :param directory: the root directory of certificates.
     """
     records = (directory / DIRECTORY).glob(f"[!.]*{SUFFIX}")
-    found = (read_record(path, SharedFile, None) for path in records)
+    found = (read_record(path, ReplicatedCertificate, None) for path in records)
     others = {one.name: one.pem for one in found if one and one.machine != machine}
     if others:
         import_certificates(directory / SUPPLIED_DIRECTORY, others)
 
 
-class SharedFiles:
+class ReplicatedCertificates:
     """The records of all machines.
 
     :param directory: has one record for each certificate.
@@ -67,47 +67,49 @@ class SharedFiles:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self._shared: dict[str, SharedFile] = {}
+        self._replicas: dict[str, ReplicatedCertificate] = {}
         self.certificates: dict[str, FileCertificate] = {}
         for path in sorted(directory.glob(f"[!.]*{SUFFIX}")):
             self.read(path.stem)
 
     def read(self, record: str) -> str:
         """Load a record, which may have been removed; return its certificate's name."""
-        old = self._shared.pop(record, None)
+        old = self._replicas.pop(record, None)
         if old is not None:
             self.certificates.pop(old.name, None)
-        shared: SharedFile | None = read_record(self._path(record), SharedFile, None)
-        if shared is None:
+        replica: ReplicatedCertificate | None = read_record(
+            self._path(record), ReplicatedCertificate, None
+        )
+        if replica is None:
             return "" if old is None else old.name
         try:
-            certificate, leaf = load_objects(split_pem(shared.pem.encode()), "file")
+            certificate, leaf = load_pem_objects(split_pem(replica.pem.encode()), "file")
         except CertificateError as error:
             self.log.error(
-                "{name} of {who}: {why}", name=shared.name, who=shared.machine, why=error
+                "{name} of {who}: {why}", name=replica.name, who=replica.machine, why=error
             )
-            return shared.name
-        if shared.names:
-            certificate = dataclasses.replace(certificate, names=shared.names)
-        self._shared[record] = shared
-        self.certificates[shared.name] = FileCertificate(
-            _remote_paths(shared), (), certificate, leaf, shared.problem
+            return replica.name
+        if replica.names:
+            certificate = dataclasses.replace(certificate, names=replica.names)
+        self._replicas[record] = replica
+        self.certificates[replica.name] = FileCertificate(
+            _remote_paths(replica), (), certificate, leaf, replica.problem
         )
-        return shared.name
+        return replica.name
 
     def machine_of(self, name: str) -> str:
         """Return the machine with a certificate's files; empty if there is none."""
-        shared = self._shared.get(_record(name))
-        return "" if shared is None else shared.machine
+        replica = self._replicas.get(_record(name))
+        return "" if replica is None else replica.machine
 
     def publish(self, machine: str, local: Mapping[str, FileCertificate]) -> None:
         """Publish the certificates loaded from files on this machine, named ``machine``."""
         for name, one in local.items():
             pem = (one.certificate.key_pem + one.certificate.chain_pem).decode()
             names = one.certificate.names
-            shared = SharedFile(name, machine, one.paths, pem, one.problem, names)
-            if self._shared.get(_record(name)) != shared:
-                write_record(self._path(_record(name)), shared)
+            replica = ReplicatedCertificate(name, machine, one.paths, pem, one.problem, names)
+            if self._replicas.get(_record(name)) != replica:
+                write_record(self._path(_record(name)), replica)
                 self.read(_record(name))
 
     def remove(self, name: str) -> None:
@@ -123,11 +125,11 @@ def _record(name: str) -> str:
     return name.replace("*", "_").replace("/", "_")
 
 
-def _remote_paths(shared: SharedFile) -> CertificatePaths:
+def _remote_paths(replica: ReplicatedCertificate) -> CertificatePaths:
     """Return the files' location in scp's notation."""
-    paths = shared.paths
+    paths = replica.paths
     cert, key, chain, password = (
-        path and f"{shared.machine}:{path}"
+        path and f"{replica.machine}:{path}"
         for path in (paths.cert, paths.key, paths.chain, paths.password)
     )
     return CertificatePaths(cert, key, chain, password)

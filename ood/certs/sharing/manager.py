@@ -15,14 +15,14 @@ from ood.certs.context import CertificateContext
 from ood.certs.core.schedule import RenewalState, renewal_state
 from ood.certs.fromfiles import FileCertificate
 from ood.certs.manager import CertificateManager
-from ood.certs.sharing.answers import SharedAnswers, SharedResponder
-from ood.certs.sharing.directory import SharedDirectory
-from ood.certs.sharing.files import DIRECTORY, SharedFiles
-from ood.certs.store import name_of
+from ood.certs.sharing.answers import ClusterChallenges, ClusterResponder
+from ood.certs.sharing.directory import ReplicatedDirectory
+from ood.certs.sharing.files import DIRECTORY, ReplicatedCertificates
+from ood.certs.store import host_from_stem
 from ood.common.background import Background
 from ood.common.waiting import Waiters
 from ood.errors import UnavailableError
-from ood.interfaces import Certificate, IMembers, IShared, Lease
+from ood.interfaces import Certificate, IMembers, IReplicatedStore, Lease
 from ood.model.status import CertificateStatus
 
 PREFIX = "certs/"
@@ -34,7 +34,7 @@ LEASE_CHECK_SECONDS = 1.0
 """Interval at which the ordering machine checks that it still holds the lease."""
 BACKOFF_SECONDS = 60.0
 """Time for which a machine that can't order lets others try."""
-NO_MAJORITY = "no certificates are ordered while the cluster has no quorum"
+NO_QUORUM = "no certificates are ordered while the cluster has no quorum"
 
 
 Ask = Callable[[str, str, str], "Deferred[CertificateStatus]"]
@@ -42,21 +42,21 @@ Ask = Callable[[str, str, str], "Deferred[CertificateStatus]"]
 
 
 @dataclass(frozen=True)
-class Peers:
+class ClusterDependencies:
     """The other machines of the cluster.
 
     :ivar agreed: the file with the last common version.
     :ivar has: whether an IP address belongs to one of them.
     """
 
-    shared: IShared
+    store: IReplicatedStore
     members: IMembers
     agreed: Path
     ask: Ask
     has: Callable[[str], bool]
 
 
-class Ordering(msgspec.Struct, frozen=True):
+class IssuingServer(msgspec.Struct, frozen=True):
     """The machine that orders now.
 
     :ivar turn: unique for each turn.
@@ -68,25 +68,25 @@ class Ordering(msgspec.Struct, frozen=True):
     problem: str = msgspec.field(default="", name="trouble")
 
 
-class SharedCertificateManager(CertificateManager):
+class ClusterCertificateManager(CertificateManager):
     """Serves the certificates of all machines, and orders them while it holds the lease."""
 
-    def __init__(self, peers: Peers, context: CertificateContext) -> None:
-        self._shared_files = SharedFiles(context.directory / DIRECTORY)
+    def __init__(self, deps: ClusterDependencies, context: CertificateContext) -> None:
+        self._replicated_files = ReplicatedCertificates(context.directory / DIRECTORY)
         super().__init__(context)
         self.ordering = False
         self._clock = clock = context.clock
-        self._peers, self._shared, self._members = peers, peers.shared, peers.members
-        self._me = peers.members.me
-        self._turn: Ordering | None = None
-        self._replica = SharedDirectory(
-            self.directory, peers.agreed, clock, self._put_under(FILES), self._reload
+        self._deps, self._store, self._members = deps, deps.store, deps.members
+        self._me = deps.members.me
+        self._turn: IssuingServer | None = None
+        self._replica = ReplicatedDirectory(
+            self.directory, deps.agreed, clock, self._put_under(FILES), self._reload
         )
-        self._answers = SharedAnswers(
+        self._answers = ClusterChallenges(
             self._me, self._reachable, clock, self.responders, self._put_under(ANSWERS)
         )
         self.responders = tuple(
-            SharedResponder(one.challenge_type, self._answers) for one in self.responders
+            ClusterResponder(one.challenge_type, self._answers) for one in self.responders
         )
         self._changed = Waiters()
         self._turns = Background()
@@ -94,14 +94,14 @@ class SharedCertificateManager(CertificateManager):
 
     def from_files(self) -> Mapping[str, FileCertificate]:
         """Return user-supplied certificates by name, whichever machine has their files."""
-        return {**self._shared_files.certificates, **self.file_certificates.certificates}
+        return {**self._replicated_files.certificates, **self.file_certificates.certificates}
 
     def replicated(self) -> Deferred[None]:
         """Fire when stored data is replicated to a majority of the machines.
 
         Fails with :class:`~ood.errors.UnavailableError` if there is no majority.
         """
-        if not self._shared.majority:
+        if not self._store.quorum:
             reason = "this server has no quorum"
             return fail(UnavailableError(reason, "nothing can be changed until quorum returns"))
         return self._replica.save()
@@ -111,11 +111,11 @@ class SharedCertificateManager(CertificateManager):
         issued = self.issued.by_name.get(name)
         validity = None if issued is None else issued.leaf.validity
         is_due = renewal_state(validity, self.now().timestamp()) is not RenewalState.VALID
-        return NO_MAJORITY if is_due and not self._shared.majority else super().order_problem(name)
+        return NO_QUORUM if is_due and not self._store.quorum else super().order_problem(name)
 
     def is_ours(self, address: str) -> bool:
         """Whether an IP address leads to any of the machines."""
-        return super().is_ours(address) or self._peers.has(address)
+        return super().is_ours(address) or self._deps.has(address)
 
     def forward(self, action: str, status: CertificateStatus) -> Deferred[CertificateStatus] | None:
         """Forward an operation to the machine that has the files or orders certificates. Returns
@@ -123,23 +123,23 @@ class SharedCertificateManager(CertificateManager):
         """
         machine = self._me
         if status.source == "file":
-            machine = self._shared_files.machine_of(status.name)
+            machine = self._replicated_files.machine_of(status.name)
         elif status.source == "acme" and not self.ordering:
             machine = self._turn.machine if self._turn else ""
             if machine in {"", self._me}:
                 raise UnavailableError("no server orders certificates yet", "try again shortly")
-        return None if machine == self._me else self._peers.ask(machine, action, status.name)
+        return None if machine == self._me else self._deps.ask(machine, action, status.name)
 
     def remove_from_files(self, name: str) -> None:
         """Remove a user-supplied certificate from all machines; its files remain."""
         if name in self.file_certificates.certificates:
             self.file_certificates.remove(name)
-        self._shared_files.remove(name)
+        self._replicated_files.remove(name)
 
     def start(self) -> None:
         super().start()
-        self._shared_files.publish(self._me, self.file_certificates.certificates)
-        self._unwatch = self._shared.watch(PREFIX, self._learn)
+        self._replicated_files.publish(self._me, self.file_certificates.certificates)
+        self._unwatch = self._store.watch(PREFIX, self._learn)
         self._turns.run("ordering certificates", self._take_turns())
 
     async def stop(self) -> None:
@@ -162,22 +162,22 @@ class SharedCertificateManager(CertificateManager):
 
     def _put_under(self, prefix: str) -> Callable[[Mapping[str, bytes | None]], Deferred[None]]:
         def put(values: Mapping[str, bytes | None]) -> Deferred[None]:
-            return self._shared.put({PREFIX + prefix + key: one for key, one in values.items()})
+            return self._store.put({PREFIX + prefix + key: one for key, one in values.items()})
 
         return put
 
     def _learn(self, values: Mapping[str, bytes | None]) -> None:
         """Apply values from the cluster."""
-        parts: dict[str, dict[str, bytes | None]] = {FILES: {}, ANSWERS: {}, "": {}}
+        sections: dict[str, dict[str, bytes | None]] = {FILES: {}, ANSWERS: {}, "": {}}
         for key, value in values.items():
             name = key.removeprefix(PREFIX)
-            part = next(one for one in parts if name.startswith(one))
-            parts[part][name.removeprefix(part)] = value
-        self._replica.learn(parts[FILES])
-        self._answers.learn(parts[ANSWERS])
-        announced = parts[""].get(ORDERING)
+            section = next(one for one in sections if name.startswith(one))
+            sections[section][name.removeprefix(section)] = value
+        self._replica.learn(sections[FILES])
+        self._answers.learn(sections[ANSWERS])
+        announced = sections[""].get(ORDERING)
         if announced is not None:
-            self._turn = msgspec.msgpack.decode(announced, type=Ordering)
+            self._turn = msgspec.msgpack.decode(announced, type=IssuingServer)
             if not self.ordering:
                 machine, problem = self._turn.machine, self._turn.problem
                 self.acme_problem = problem and f"{machine}: {problem}"
@@ -185,7 +185,7 @@ class SharedCertificateManager(CertificateManager):
 
     async def _take_turns(self) -> None:
         while True:
-            lease = await self._shared.alone("certificates")
+            lease = await self._store.acquire_lease("certificates")
             pause = LEASE_CHECK_SECONDS
             try:
                 if await self._take_turn(lease):
@@ -199,7 +199,7 @@ class SharedCertificateManager(CertificateManager):
 
     async def _take_turn(self, lease: Lease) -> bool:
         """Order until the lease is lost or the CA is unusable; return True in the latter case."""
-        turn = Ordering(self._me, uuid4().hex)
+        turn = IssuingServer(self._me, uuid4().hex)
         await self._announce(turn)
         while self._turn != turn:  # until then, changes of other machines may be unknown
             if not lease.held:
@@ -211,11 +211,11 @@ class SharedCertificateManager(CertificateManager):
             await deferLater(self._clock, LEASE_CHECK_SECONDS)
         problem = self.acme_problem
         if lease.held:
-            await self._announce(Ordering(self._me, turn.turn, problem))
+            await self._announce(IssuingServer(self._me, turn.turn, problem))
         return bool(problem)
 
-    async def _announce(self, ordering: Ordering) -> None:
-        await self._shared.put({PREFIX + ORDERING: msgspec.msgpack.encode(ordering)})
+    async def _announce(self, ordering: IssuingServer) -> None:
+        await self._store.put({PREFIX + ORDERING: msgspec.msgpack.encode(ordering)})
 
     async def _set_ordering(self, ordering: bool) -> None:
         """Start or stop ordering, and wait until the change has taken effect."""
@@ -228,7 +228,7 @@ class SharedCertificateManager(CertificateManager):
         for record in sorted(records):
             directory, _, last = record.rpartition("/")
             if directory == "acme":
-                self.issued.read(name_of(last))
+                self.issued.read(host_from_stem(last))
             elif directory == "files":
                 self._read_file(last)
             elif directory == "local":
@@ -236,21 +236,21 @@ class SharedCertificateManager(CertificateManager):
             elif record == "journal":
                 self.journal.read()
         if any(record.startswith(("acme/", "files/", "local/")) for record in records):
-            self.want()
+            self.update_wanted_names()
             super().update_table()
 
     def _read_file(self, record: str) -> None:
-        name = self._shared_files.read(record)
+        name = self._replicated_files.read(record)
         if (
             name in self.file_certificates.certificates
-            and self._shared_files.machine_of(name) != self._me
+            and self._replicated_files.machine_of(name) != self._me
         ):
             self.file_certificates.remove(name)  # it was removed, or added on another machine
 
     def update_table(self) -> None:
         """Update the table, here and on the other machines."""
         super().update_table()
-        self._shared_files.publish(self._me, self.file_certificates.certificates)
+        self._replicated_files.publish(self._me, self.file_certificates.certificates)
         self._replica.save_soon()
 
     def _acme_ended(self, name: str, obtained: bool) -> None:

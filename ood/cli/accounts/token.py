@@ -7,10 +7,10 @@ from functools import partial
 import click
 
 from ood.api.types import TOKEN_SECONDS_MAX
-from ood.cli.accounts.user import access_of
+from ood.cli.accounts.user import describe_access
 from ood.cli.connection import responses, routes
-from ood.cli.console.input import seconds_up_to
-from ood.cli.console.text import moment
+from ood.cli.console.input import duration_callback
+from ood.cli.console.text import format_time
 from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext
@@ -29,7 +29,7 @@ subcommand = partial(command, parent=token)
 def _expiry(found: responses.Token) -> str:
     if found["expired"]:
         return "expired"
-    return moment(found["expires"]) if found["expires"] else "never"
+    return format_time(found["expires"]) if found["expires"] else "never"
 
 
 @subcommand("list", "ood token list")
@@ -39,7 +39,9 @@ async def list_tokens(session: CommandContext) -> None:
     if session.output.json:
         session.output.value(answer)
     elif answer["tokens"]:
-        rows = [[found["name"], access_of(found), _expiry(found)] for found in answer["tokens"]]
+        rows = [
+            [found["name"], describe_access(found), _expiry(found)] for found in answer["tokens"]
+        ]
         session.output.table(("token", "access", "expires"), rows)
     else:
         session.output.advise("There are no tokens yet. To add one: ood token add NAME --app APP")
@@ -64,7 +66,7 @@ async def list_tokens(session: CommandContext) -> None:
 @click.option(
     "--expires",
     metavar="TIME",
-    callback=seconds_up_to(TOKEN_SECONDS_MAX),
+    callback=duration_callback(TOKEN_SECONDS_MAX),
     help="Lifetime, such as 90d (default: unlimited).",
 )
 async def add(
@@ -77,7 +79,9 @@ async def add(
     session.output.result(made, made["token"])
     if not session.output.json:
         session.output.flush()
-        session.output.remark(f"The token {name} is a {access_of(made)}; expires: {_expiry(made)}.")
+        session.output.remark(
+            f"The token {name} is a {describe_access(made)}; expires: {_expiry(made)}."
+        )
         session.output.remark("Copy it now: it won't be shown again. To use it, see: ood help ci")
 
 

@@ -46,13 +46,13 @@ async def list_users(session: CommandContext) -> None:
     if session.output.json:
         session.output.value(answer)
     elif answer["users"]:
-        rows = [[one["name"], access_of(one)] for one in answer["users"]]
+        rows = [[one["name"], describe_access(one)] for one in answer["users"]]
         session.output.table(("user", "access"), rows)
     else:
         session.output.advise("There are no users yet. To add one: ood user add NAME")
 
 
-def access_of(user: responses.User | responses.Token) -> str:
+def describe_access(user: responses.User | responses.Token) -> str:
     if "apps" in user:
         role = "viewer" if user["readOnly"] else "developer"
         return f"{role} of {', '.join(user['apps']) or 'no app'}"
@@ -95,7 +95,7 @@ def add(
             session.output.value(saved)
         else:
             session.output.say(
-                f"{saved['name']} can log in to the web interface (access: {access_of(saved)})."
+                f"{saved['name']} can log in to the web interface (access: {describe_access(saved)})."
             )
             port = session.client.port
             session.output.remark(
@@ -125,7 +125,7 @@ async def invite(
     session.output.result(answer, answer["url"])
     if not session.output.json:
         session.output.remark(
-            f"Send this link privately to {name} (access: {access_of(answer['user'])}). "
+            f"Send this link privately to {name} (access: {describe_access(answer['user'])}). "
             f"It works once, within {answer['seconds'] // 3600} hours."
         )
 

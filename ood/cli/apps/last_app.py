@@ -7,17 +7,20 @@ from urllib.parse import urlsplit
 
 from ood.cli.connection import routes
 from ood.cli.session import CommandContext
-from ood.model.apps.types import SITES
+from ood.model.apps.types import HTTP_TYPES
 
 
-async def remark_on_last_site(session: CommandContext) -> None:
+async def warn_of_last_web_app(session: CommandContext) -> None:
     """Warn if the only remaining web app has no public name."""
     apps = (await session.client.ask(routes.list_apps()))["apps"]
-    sites = [app for app in apps if app["type"] in SITES and not app.get("cloneOf")]
-    if len(sites) != 1:
+    web_apps = [app for app in apps if app["type"] in HTTP_TYPES and not app.get("cloneOf")]
+    if len(web_apps) != 1:
         return
-    name = sites[0]["name"]
-    if {urlsplit(url).hostname for url in sites[0]["urls"]} <= {f"{name}.localhost", "127.0.0.1"}:
+    name = web_apps[0]["name"]
+    if {urlsplit(url).hostname for url in web_apps[0]["urls"]} <= {
+        f"{name}.localhost",
+        "127.0.0.1",
+    }:
         session.output.remark(
             f"{name} is now the only web app, so anybody can reach it under any host name. To "
             f"restrict access: ood config -a {quote(name)} -s allow 127.0.0.1,::1"

@@ -8,18 +8,23 @@ from shlex import quote
 
 import click
 
-from ood.cli.apps.last_app import remark_on_last_site
+from ood.cli.apps.last_app import warn_of_last_web_app
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
-from ood.cli.console.text import count, restart_line
+from ood.cli.console.text import pluralize, restart_advice
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
-from ood.cli.settings.config import note_readiness, set_config, show_problems
-from ood.cli.status.describe import advice_line, closed_ports, one_line_status, with_parts
+from ood.cli.settings.config import degrade_if_unready, set_config, show_app_trouble
+from ood.cli.status.describe import (
+    advice_line,
+    closed_port_advice,
+    name_with_components,
+    one_line_status,
+)
 from ood.errors import NotFoundError, OodError
-from ood.model.apps.types import SITES
+from ood.model.apps.types import HTTP_TYPES
 from ood.model.remarks import EXPOSED, OPEN_PORTS, advice_code
 
 ALL = "all"
@@ -29,10 +34,10 @@ CONFIRMED_ALIASES = frozenset(("destroy", "remove", "rm"))
 scripts written for earlier releases call it without.
 """
 
-Action = Callable[[CommandContext, str], Awaitable["responses.AppStatus"]]
+AppAction = Callable[[CommandContext, str], Awaitable["responses.AppStatus"]]
 
 
-class SomeFailedError(OodError):
+class SomeAppsFailedError(OodError):
     """The command failed for some apps."""
 
     code = "some_failed"
@@ -66,7 +71,7 @@ async def restart_command(session: CommandContext, apps: Sequence[str], *, no_ve
     await _each(session, apps, partial(_restart, verify=not no_verify))
 
 
-async def _each(session: CommandContext, apps: Sequence[str], action: Action) -> None:
+async def _each(session: CommandContext, apps: Sequence[str], action: AppAction) -> None:
     """Apply ``action`` to each app in turn.
 
     :raises OodError: the action failed for at least one app.
@@ -89,10 +94,12 @@ async def _each(session: CommandContext, apps: Sequence[str], action: Action) ->
     if session.output.json:
         session.output.value({"apps": done, "failed": failed})
     if failed:
-        raise SomeFailedError(f"{count(len(failed), 'app')} failed: {', '.join(failed)}")
+        raise SomeAppsFailedError(f"{pluralize(len(failed), 'app')} failed: {', '.join(failed)}")
 
 
-async def _select_apps(session: CommandContext, apps: Sequence[str], action: Action) -> list[str]:
+async def _select_apps(
+    session: CommandContext, apps: Sequence[str], action: AppAction
+) -> list[str]:
     """Return the apps to act on; ``all`` selects those that the action would affect."""
     if tuple(apps) != (ALL,):
         return list(dict.fromkeys(apps))
@@ -100,15 +107,15 @@ async def _select_apps(session: CommandContext, apps: Sequence[str], action: Act
     if any(one["name"] == ALL for one in known):
         return [ALL]
     chosen = [app for app in known if app["running"] is not (action is _start)]
-    parts = {part for app in chosen for part in app.get("parts", ())}
+    components = {component for app in chosen for component in app.get("parts", ())}
     # Starting a job by its own name would run it.
-    return [app["name"] for app in chosen if app["type"] != "job" or app["name"] not in parts]
+    return [app["name"] for app in chosen if app["type"] != "job" or app["name"] not in components]
 
 
 async def _start(session: CommandContext, app: str) -> responses.AppStatus:
     with session.waiting(f"starting {app}"):
         status = await session.client.ask(routes.start_app(app))
-    note_readiness(session, status)
+    degrade_if_unready(session, status)
     if status["certificate"] and status["certificate"]["state"] == "terms":
         from ood.cli.certs.commands import ask_for_terms
 
@@ -125,7 +132,7 @@ async def _restart(session: CommandContext, app: str, *, verify: bool) -> respon
     request = routes.restart_app(app).with_query({} if verify else {"verify": "false"})
     with session.restarting(app, f"restarting {app}"):
         status = await session.client.ask(request)
-    note_readiness(session, status)
+    degrade_if_unready(session, status)
     return status
 
 
@@ -134,12 +141,12 @@ def _show(session: CommandContext, status: responses.AppStatus) -> None:
         session.output.value(status)
     else:
         session.output.sentence(one_line_status(status))
-        show_problems(session, status)
+        show_app_trouble(session, status)
         advice = status.get("advice", ())
         exposed = (entry["text"] for entry in advice if advice_code(entry) == EXPOSED)
         if status["running"] and status["pendingRestart"]:
-            session.output.sentence(f"{status['name']}: {restart_line(status['name'])}")
-        for text in (*exposed, *closed_ports(status)):
+            session.output.sentence(f"{status['name']}: {restart_advice(status['name'])}")
+        for text in (*exposed, *closed_port_advice(status)):
             session.output.sentence(f"{status['name']}: {text}")
 
 
@@ -181,10 +188,10 @@ async def scale_command(session: CommandContext, app: str, instances: str) -> No
     if not session.output.json:
         for advice in status.get("advice", ()):
             if advice["key"] != OPEN_PORTS:
-                await offer(session, app, advice)
+                await offer_setting(session, app, advice)
 
 
-async def offer(session: CommandContext, app: str, advice: responses.Advice) -> None:
+async def offer_setting(session: CommandContext, app: str, advice: responses.Advice) -> None:
     """Show a recommendation; apply it if the user agrees."""
     if not advice["key"] or not is_interactive(session.output):
         session.output.sentence(f"{app}: {advice_line(app, advice)}")
@@ -230,27 +237,23 @@ async def _confirm_delete(
     if not is_interactive(session.output):
         return True
     try:
-        name_and_parts = with_parts(await session.client.ask(routes.get_app(app)))
+        label = name_with_components(await session.client.ask(routes.get_app(app)))
     except ApiError as error:
         if if_exists and error.code == NotFoundError.code:
             return True
         raise
-    what = (
-        f"Delete {name_and_parts} with its releases, data and logs?"
-        if purge
-        else f"Delete {name_and_parts}?"
-    )
+    what = f"Delete {label} with its releases, data and logs?" if purge else f"Delete {label}?"
     return confirm(what)
 
 
 async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: bool) -> None:
     query, changed = {"purge": "true"} if purge else {}, True
-    guards: list[str] = []
-    was_site = False
+    access_rules: list[str] = []
+    served_http = False
     try:
         settings = await session.client.ask(routes.get_app_config(app))
-        was_site = settings["type"] in SITES
-        guards = [
+        served_http = settings["type"] in HTTP_TYPES
+        access_rules = [
             key for key in ("basicAuth", "allow", "deny", "clientCa", "rules") if settings.get(key)
         ]
         with session.waiting(f"stopping {app}"):
@@ -262,10 +265,10 @@ async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: 
     rest = " with its releases, data and logs" if purge else "; its files were kept"
     done = f"{app} was deleted{rest}." if changed else f"There is no app {app}."
     session.output.result({"deleted": app, "changed": changed}, done)
-    if guards and changed and not purge:
+    if access_rules and changed and not purge:
         session.output.remark(
             "A new app with this name inherits the data, but not the access rules: "
-            f"{', '.join(guards)}."
+            f"{', '.join(access_rules)}."
         )
-    if changed and was_site:
-        await remark_on_last_site(session)
+    if changed and served_http:
+        await warn_of_last_web_app(session)

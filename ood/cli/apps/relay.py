@@ -54,7 +54,7 @@ class ScreenFilter:
 
 
 @dataclass(eq=False)
-class Stream:
+class RelayedStream:
     """Data on its way from one descriptor to another.
 
     :ivar convert: returns what to write for a piece that was read.
@@ -70,12 +70,12 @@ class Stream:
     unwritten: bytes = b""
 
 
-def output_stream(source: int, target: int) -> Stream:
+def output_stream(source: int, target: int) -> RelayedStream:
     """Return the stream for a process's output, which is filtered if it goes to a terminal."""
-    return Stream(source, target, ScreenFilter() if os.isatty(target) else bytes)
+    return RelayedStream(source, target, ScreenFilter() if os.isatty(target) else bytes)
 
 
-def relay(streams: Iterable[Stream], *, outlasts_readers: bool = False) -> None:
+def relay(streams: Iterable[RelayedStream], *, outlasts_readers: bool = False) -> None:
     """Copy data until the awaited streams have ended.
 
     :param outlasts_readers: whether a target that nobody reads just ends its stream.
@@ -96,7 +96,7 @@ def relay(streams: Iterable[Stream], *, outlasts_readers: bool = False) -> None:
                 stream.ended()
 
 
-def _read(stream: Stream) -> bool:
+def _read(stream: RelayedStream) -> bool:
     try:
         data = os.read(stream.source, READ_BYTES)
     except BlockingIOError:
@@ -108,7 +108,7 @@ def _read(stream: Stream) -> bool:
     return bool(data)
 
 
-def _write(stream: Stream, outlasts_readers: bool) -> bool:
+def _write(stream: RelayedStream, outlasts_readers: bool) -> bool:
     try:
         with suppress(BlockingIOError):
             stream.unwritten = stream.unwritten[os.write(stream.target, stream.unwritten) :]
@@ -120,7 +120,7 @@ def _write(stream: Stream, outlasts_readers: bool) -> bool:
 
 
 @contextmanager
-def own_terminal() -> Iterator[tuple[int, list[Stream]]]:
+def open_pty() -> Iterator[tuple[int, list[RelayedStream]]]:
     """Open a terminal like the one on standard input, which passes on every key meanwhile.
 
     Yield the descriptor for the process, which the caller closes, and the streams to relay.
@@ -144,4 +144,4 @@ def own_terminal() -> Iterator[tuple[int, list[Stream]]]:
         stack.callback(restore)
         tty.setraw(0, termios.TCSADRAIN)
         screen = output_stream(outer, 1 if os.isatty(1) else 2)
-        yield inner, [Stream(0, outer, awaited=False), screen]
+        yield inner, [RelayedStream(0, outer, awaited=False), screen]

@@ -14,16 +14,16 @@ from shlex import join
 import click
 import msgspec
 
-from ood.cli.apps.relay import Stream, output_stream, own_terminal, relay
-from ood.cli.connection.access import find_access, not_running
+from ood.cli.apps.relay import RelayedStream, open_pty, output_stream, relay
+from ood.cli.connection.access import find_access, not_running_error
 from ood.cli.help import OodCommand
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import ExitStatus, Invocation, LocalOnlyError
-from ood.common.paths import COMMANDS_SOCKET, socket_address
+from ood.common.paths import COMMANDS_SOCKET, short_socket_address
 from ood.common.system import SYSTEM_PATH
 from ood.errors import UnavailableError, WorkerError
-from ood.model.apps.run_protocol import INTERRUPT, SIGNALLED, CommandEnd, CommandOrder
+from ood.model.apps.run_protocol import INTERRUPT, SIGNALLED, RunRequest, RunResult
 
 PASSED = ("TERM", "COLORTERM", "NO_COLOR")
 """The only variables of the administrator that a command gets."""
@@ -101,7 +101,7 @@ def _run(
     _open_closed_streams()
     passed = {name: os.environ[name] for name in PASSED if name in os.environ}
     terminal = _is_foreground() and os.isatty(1)
-    order = CommandOrder(app=app, arguments=arguments, env={**passed, **env}, terminal=terminal)
+    order = RunRequest(app=app, arguments=arguments, env={**passed, **env}, terminal=terminal)
     answer = bytearray()
 
     def note(data: bytes) -> bytes:
@@ -119,12 +119,12 @@ def _run(
         finally:
             for descriptor in {*descriptors}:
                 os.close(descriptor)
-        relay([*streams, Stream(service.fileno(), -1, note)], outlasts_readers=True)
+        relay([*streams, RelayedStream(service.fileno(), -1, note)], outlasts_readers=True)
     if not answer:
         raise UnavailableError(
             "the command was terminated because ood has stopped", "see: ood status"
         )
-    end = msgspec.json.decode(answer, type=CommandEnd)  # noqa: TID251 - the service's answer
+    end = msgspec.json.decode(answer, type=RunResult)  # noqa: TID251 - the service's answer
     if end.error and end.status:
         invocation.output.remark(f"{end.error}; {end.hint}")
     elif end.error:
@@ -143,12 +143,12 @@ def _open_closed_streams() -> None:
 def _connect(home: Path) -> socket.socket:
     service = socket.socket(socket.AF_UNIX)
     try:
-        with socket_address(home / COMMANDS_SOCKET) as address:
+        with short_socket_address(home / COMMANDS_SOCKET) as address:
             service.connect(address)
     except OSError as error:
         service.close()
         if isinstance(error, ConnectionRefusedError):
-            raise not_running(home) from None
+            raise not_running_error(home) from None
         reason = f"can't connect to {home / COMMANDS_SOCKET}: {error.strerror}"
         raise UnavailableError(
             reason, "if an older version of ood is still running: sudo ood install"
@@ -180,10 +180,10 @@ def _handle_signals(stack: ExitStack, service: socket.socket) -> None:
             stack.callback(signal.signal, number, signal.signal(number, handler))
 
 
-def _open_streams(stack: ExitStack, *, terminal: bool) -> tuple[list[int], list[Stream]]:
+def _open_streams(stack: ExitStack, *, terminal: bool) -> tuple[list[int], list[RelayedStream]]:
     """Return the command's three descriptors, and the streams that connect them to ours."""
     if terminal:
-        inner, streams = stack.enter_context(own_terminal())
+        inner, streams = stack.enter_context(open_pty())
         if os.isatty(2):
             return [inner] * 3, streams
         errors, stream = _output_pipe(stack, 2)
@@ -195,7 +195,7 @@ def _open_streams(stack: ExitStack, *, terminal: bool) -> tuple[list[int], list[
     if os.isatty(0) and not _is_foreground():
         end_input()
     else:
-        streams.append(Stream(0, writer, ended=end_input, awaited=False))
+        streams.append(RelayedStream(0, writer, ended=end_input, awaited=False))
     output, stream = _output_pipe(stack, 1)
     streams.append(stream)
     if os.path.sameopenfile(1, 2):  # one pipe keeps the order
@@ -204,7 +204,7 @@ def _open_streams(stack: ExitStack, *, terminal: bool) -> tuple[list[int], list[
     return [reader, output, errors], [*streams, stream]
 
 
-def _output_pipe(stack: ExitStack, target: int) -> tuple[int, Stream]:
+def _output_pipe(stack: ExitStack, target: int) -> tuple[int, RelayedStream]:
     reader, writer = os.pipe()
     stream = output_stream(reader, target)
     stream.ended = _closer(stack, reader)  # as after "| head", the command gets SIGPIPE

@@ -12,10 +12,10 @@ from ood.cli.connection import responses, routes
 from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import task_sentence, tasks
+from ood.cli.status.describe import task_sentence, tasks_of
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, WorkerError
 from ood.model.apps.program import SCHEDULE
-from ood.model.apps.tasks import name_for
+from ood.model.apps.tasks import derive_task_name
 from ood.model.apps.types import CRON, TASK_NOUNS, WORKER
 
 SETTINGS = {CRON: "cronJobs", WORKER: "backgroundWorkers"}
@@ -84,7 +84,7 @@ async def add_job(
         raise InvalidError([Fault("schedule", str(error), SCHEDULE.allowed)]) from None
     job |= {"timezone": timezone} if timezone else {}
     if not name:
-        name = name_for(job["command"])
+        name = derive_task_name(job["command"])
         if (await _configured(session, app, CRON)).get(name, job) != job:
             hint = f"repeat the command with --name {name} to replace it, or with another name"
             raise ConflictError(f"{app} already has a cron job {name}", hint)
@@ -175,7 +175,9 @@ async def _remove(session: CommandContext, app: str, kind: str, name: str) -> No
 
 def _find(app: responses.AppStatus, kind: str, name: str) -> responses.TaskStatus | None:
     """Return a task's status; empty if no machine has reported it yet."""
-    return next((task for task in tasks(app) if (task["kind"], task["name"]) == (kind, name)), None)
+    return next(
+        (task for task in tasks_of(app) if (task["kind"], task["name"]) == (kind, name)), None
+    )
 
 
 def _state(app: responses.AppStatus, task: responses.TaskStatus | None) -> str:

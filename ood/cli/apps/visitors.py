@@ -45,11 +45,13 @@ def maintenance_command(
         raise click.UsageError("--message and --hold require on")
 
     invocation.run(
-        lambda session: maintain(session, app, on=state == "on", message=message, hold=hold)
+        lambda session: set_maintenance(session, app, on=state == "on", message=message, hold=hold)
     )
 
 
-async def maintain(session: CommandContext, app: str, *, on: bool, message: str, hold: str) -> None:
+async def set_maintenance(
+    session: CommandContext, app: str, *, on: bool, message: str, hold: str
+) -> None:
     """Start or end an app's maintenance."""
     body: dict[str, Any] = {"on": on}
     if on:

@@ -144,9 +144,9 @@ def add_command(
     chosen = (certificate, key or certificate, chain, password_file)
     paths = [str(Path(path).absolute()) if path else "" for path in chosen]
     if invocation.host is None and password_file is None:
-        from ood.cli.certs.unlock import unlocked
+        from ood.cli.certs.unlock import decrypt_if_needed
 
-        paths[0], paths[1], copies = unlocked(paths[0], paths[1])
+        paths[0], paths[1], copies = decrypt_if_needed(paths[0], paths[1])
         for path in copies:
             invocation.output.remark(f"Saved without its password: {path}")
     named = zip(("cert", "key", "chain", "passwordFile"), paths, strict=True)

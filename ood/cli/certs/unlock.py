@@ -22,19 +22,19 @@ SUFFIX = ".ood.pem"
 """Suffix of the decrypted copy, which is stored next to the original."""
 
 
-def unlocked(certificate: str, key: str) -> tuple[str, str, tuple[str, ...]]:
+def decrypt_if_needed(certificate: str, key: str) -> tuple[str, str, tuple[str, ...]]:
     """Return readable paths of certificate and key, and the created copies.
 
     :raises InvalidError: the password is wrong.
     :raises NotFoundError: a copy can't be written.
     """
     wanted = ((key, read_key), (certificate, read_certificates))
-    locked = dict.fromkeys(path for path, read in wanted if _is_locked(path, read))
-    copies = {path: _copy(path) for path in locked}
+    locked = dict.fromkeys(path for path, read in wanted if _is_encrypted(path, read))
+    copies = {path: _write_decrypted(path) for path in locked}
     return copies.get(certificate, certificate), copies.get(key, key), tuple(copies.values())
 
 
-def _is_locked(path: str, read: Callable[[bytes], object]) -> bool:
+def _is_encrypted(path: str, read: Callable[[bytes], object]) -> bool:
     """Whether ``read`` needs a password; false if only the service may read the file."""
     try:
         read(_content(path))
@@ -45,11 +45,11 @@ def _is_locked(path: str, read: Callable[[bytes], object]) -> bool:
     return False
 
 
-def _copy(path: str) -> str:
+def _write_decrypted(path: str) -> str:
     """Write an unencrypted copy of a file; return its path."""
-    content, copy = _opened(path, _content(path)), path + SUFFIX
+    content, copy = _decrypt(path, _content(path)), path + SUFFIX
     try:
-        with userfiles.entry(path, follow=False, keys=True) as (directory, name):
+        with userfiles.open_parent(path, follow=False, keys=True) as (directory, name):
             replace_file(Path(f"/proc/self/fd/{directory}/{name}{SUFFIX}"), content)
     except OSError as error:
         hint = "copy it to a directory that you can write to"
@@ -62,7 +62,7 @@ def _content(path: str) -> bytes:
         return file.read()
 
 
-def _opened(path: str, content: bytes) -> bytes:
+def _decrypt(path: str, content: bytes) -> bytes:
     for attempt in range(ATTEMPTS_MAX):
         try:
             return without_password(content, _ask_password(path, again=attempt > 0).encode())

@@ -15,10 +15,10 @@ import click
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.input import STDIN, read_file, read_line, read_text
-from ood.cli.console.text import count
+from ood.cli.console.text import pluralize
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, DegradedError, Invocation
-from ood.common.atomic import remedy, replace_file
+from ood.common.atomic import replace_file, write_error_remedy
 from ood.errors import OodError
 
 COLUMNS = ("name", "address", "role", "state", "version")
@@ -31,7 +31,7 @@ ADD_SECONDS = 60.0
 """Timeout for a machine to acquire a floating address."""
 
 
-class BackupError(OodError):
+class BackupFileError(OodError):
     """The file can't be written or read, or isn't a backup."""
 
     code = "backup"
@@ -105,13 +105,13 @@ def _explain_status(status: responses.ClusterStatus) -> list[str]:
         ]
     if status.get("waiting") and not status["majority"]:
         return [
-            f"This server has had no quorum (a majority of the {count(len(machines), 'server')}) "
+            f"This server has had no quorum (a majority of the {pluralize(len(machines), 'server')}) "
             "since it started. Apps with data here, jobs and floating IPs are waiting for quorum.",
             f"If the other servers are gone for good, or this one was removed: {LEAVE}",
         ]
     if not status["majority"]:
         return [
-            f"This server has no quorum (a majority of the {count(len(machines), 'server')}). Its "
+            f"This server has no quorum (a majority of the {pluralize(len(machines), 'server')}). Its "
             "apps keep running, but changes, jobs and certificate renewals are blocked.",
             f"If this server was removed from the cluster: {LEAVE}",
         ]
@@ -125,7 +125,7 @@ def _explain_status(status: responses.ClusterStatus) -> list[str]:
             f"{remove}"
         )
     if spare:
-        lines.append(f"{count(spare, 'server')} can fail without affecting the others.")
+        lines.append(f"{pluralize(spare, 'server')} can fail without affecting the others.")
     elif len(machines) < 3 and not unreachable:
         missing = "two more" if len(machines) == 1 else "a third one"
         lines.append(f"To stay up when a server fails, add {missing}: ood cluster invite")
@@ -198,11 +198,11 @@ def create(invocation: Invocation, etcd: tuple[str, ...], **options: str | None)
 def join_command(invocation: Invocation, host: str, token: str, **options: Any) -> None:
     """Add this server to the cluster that HOST is in."""
 
-    from ood.cli.cluster.forming import join
+    from ood.cli.cluster.forming import join_cluster
 
     token = read_line(STDIN) if token == STDIN else token
     body = {"host": host, "token": token, **_given(options)}
-    invocation.run(lambda session: join(session, body))
+    invocation.run(lambda session: join_cluster(session, body))
 
 
 def _given(options: dict[str, Any]) -> dict[str, Any]:
@@ -212,9 +212,9 @@ def _given(options: dict[str, Any]) -> dict[str, Any]:
 @subcommand("invite", "ood cluster invite")
 async def invite_command(session: CommandContext) -> None:
     """Show the command that adds another server."""
-    from ood.cli.cluster.forming import invite
+    from ood.cli.cluster.forming import show_invitation
 
-    await invite(session)
+    await show_invitation(session)
 
 
 @subcommand("leave", "sudo ood cluster leave")
@@ -228,20 +228,22 @@ async def leave_command(session: CommandContext, force: bool) -> None:
 
     Apps keep running, both here and on the other servers.
     """
-    from ood.cli.cluster.forming import leave
+    from ood.cli.cluster.forming import leave_cluster
 
-    await leave(session, force=force)
+    await leave_cluster(session, force=force)
 
 
 @subcommand("remove", "ood cluster remove server2")
 @click.argument("machine", metavar="SERVER")
 async def remove(session: CommandContext, machine: str) -> None:
     """Remove a server that is gone for good."""
-    from ood.cli.cluster.forming import database_places
+    from ood.cli.cluster.forming import database_machines
 
     with session.waiting(f"removing {machine}"):
         apps = (await session.client.ask(routes.list_apps()))["apps"]
-        hosted = sorted({app for app, place in await database_places(session) if place == machine})
+        hosted = sorted(
+            {app for app, place in await database_machines(session) if place == machine}
+        )
         await session.client.ask(routes.remove_machine(machine))
     stranded = [
         app["name"] for app in apps if [on["name"] for on in app.get("machines", ())] == [machine]
@@ -304,9 +306,9 @@ async def _add_address(session: CommandContext, address: str) -> None:
     except ApiError as error:
         if error.code != NO_KEEPALIVED or session.is_remote:
             raise
-        from ood.cli.packages import KEEPALIVED, install
+        from ood.cli.packages import KEEPALIVED, install_package
 
-        await install(session.output, KEEPALIVED, error)
+        await install_package(session.output, KEEPALIVED, error)
         await session.client.ask(routes.add_address(), body, timeout=ADD_SECONDS)
 
 
@@ -354,12 +356,12 @@ async def backup(session: CommandContext, file: str) -> None:
     try:
         replace_file(path, json.dumps(content).encode() + b"\n")
     except OSError as error:
-        hint = remedy(error, "specify a file that you can write to")
-        raise BackupError(f"can't write {path}: {error.strerror}", hint) from None
+        hint = write_error_remedy(error, "specify a file that you can write to")
+        raise BackupFileError(f"can't write {path}: {error.strerror}", hint) from None
     if session.output.json:
         session.output.value({"file": str(path)})
         return
-    apps = count(len(cast("Mapping[str, object]", content["document"].get("apps", {}))), "app")
+    apps = pluralize(len(cast("Mapping[str, object]", content["document"].get("apps", {}))), "app")
     session.output.say(f"{path} contains {apps}, all settings and certificates.")
     session.output.advise(
         f"To restore it on any server: sudo ood cluster restore {quote(str(path))}"
@@ -383,14 +385,16 @@ def restore(invocation: Invocation, file: str, **options: str | None) -> None:
 def read_backup(file: str) -> dict[str, Any]:
     """Read a file written by ``ood cluster backup``.
 
-    :raises BackupError: the file is invalid or unreadable.
+    :raises BackupFileError: the file is invalid or unreadable.
     """
     try:
         content = json.loads(read_file(file))  # noqa: TID251 - ood wrote it
     except OSError as error:
-        raise BackupError(f"can't read {file}: {error.strerror}") from None
+        raise BackupFileError(f"can't read {file}: {error.strerror}") from None
     except ValueError:
         content = None
     if not isinstance(content, dict):
-        raise BackupError(f"{file} is not a cluster backup", "use a file from ood cluster backup")
+        raise BackupFileError(
+            f"{file} is not a cluster backup", "use a file from ood cluster backup"
+        )
     return content

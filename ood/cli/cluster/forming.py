@@ -33,7 +33,7 @@ async def create_cluster(
         await _become_member(session, request, body)
     if not session.output.json:
         session.output.say("Created the cluster. To add another server, run this on it:")
-    await invite(session)
+    await show_invitation(session)
     if not session.output.json:
         await _show_local_apps(session)
         values = body.get("backup", {}).get("values", ())
@@ -60,7 +60,7 @@ def _show_floating(session: CommandContext, addresses: Sequence[str], why: str) 
         )
 
 
-async def join(session: CommandContext, body: dict[str, Any]) -> None:
+async def join_cluster(session: CommandContext, body: dict[str, Any]) -> None:
     with session.waiting(f"joining the cluster of {body['host']}"):
         status = await _become_member(session, routes.join_cluster(), body)
     if session.output.json:
@@ -71,7 +71,7 @@ async def join(session: CommandContext, body: dict[str, Any]) -> None:
     session.output.advise("To see all servers: ood cluster")
 
 
-async def invite(session: CommandContext) -> None:
+async def show_invitation(session: CommandContext) -> None:
     """Show the command for another machine to join."""
     invitation = await session.client.ask(routes.invite_machine())
     if session.output.json:
@@ -86,8 +86,8 @@ async def invite(session: CommandContext) -> None:
     )
 
 
-async def leave(session: CommandContext, *, force: bool) -> None:
-    places = await database_places(session)
+async def leave_cluster(session: CommandContext, *, force: bool) -> None:
+    places = await database_machines(session)
     hosted = sorted({app for app, machine in places if not machine})
     lacking = {app: machine for app, machine in places if machine}
     if hosted and not force and is_interactive(session.output):
@@ -136,7 +136,7 @@ async def _is_removed(session: CommandContext) -> bool:
     return False
 
 
-async def database_places(session: CommandContext) -> list[tuple[str, str]]:
+async def database_machines(session: CommandContext) -> list[tuple[str, str]]:
     """Return site and machine of each database of ood's; an empty machine means this one."""
     with suppress(ApiError):
         found = (await session.client.ask(routes.list_databases()))["databases"]
@@ -196,9 +196,9 @@ async def _post_with_prompts(
             return await session.client.ask(request, body)
         except ApiError as error:
             if error.code == NO_ETCD and not session.is_remote:
-                from ood.cli.packages import ETCD, install
+                from ood.cli.packages import ETCD, install_package
 
-                await install(session.output, ETCD, error)
+                await install_package(session.output, ETCD, error)
             else:
                 body |= ask_question(session.output, error)
 

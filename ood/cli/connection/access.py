@@ -86,7 +86,7 @@ def find_access(home: Path, sockets: Path = KERNEL_SOCKETS) -> ApiAccess:
     port = api_port(home)
     listener = listening_user(port, sockets)
     if listener is None:
-        raise not_running(home)
+        raise not_running_error(home)
     if listener not in {owner, 0, ANY_USER}:
         raise NoAccessError(
             f"port {port} is in use by a program of {_user_name(listener)}, not by the ood "
@@ -96,7 +96,7 @@ def find_access(home: Path, sockets: Path = KERNEL_SOCKETS) -> ApiAccess:
     return ApiAccess(home, port, token)
 
 
-def is_taken(home: Path, port: int, sockets: Path = KERNEL_SOCKETS) -> bool:
+def is_port_hijacked(home: Path, port: int, sockets: Path = KERNEL_SOCKETS) -> bool:
     """Whether another user's program has taken the service's port."""
     try:
         owner = (home / TOKEN_FILE).stat().st_uid
@@ -109,7 +109,7 @@ class NotRunningError(UnavailableError):
     """There is no running service."""
 
 
-def not_running(home: Path) -> NotRunningError:
+def not_running_error(home: Path) -> NotRunningError:
     """Return the error that says how to start the service."""
     start = f"twistd -n ood --home {quote(str(home))}"
     if home == SYSTEM_HOME:
@@ -125,12 +125,12 @@ def listening_user(port: int, sockets: Path) -> int | None:
     """Return the owner of the listening socket on the loopback port; None if there is none."""
     try:
         with sockets.open() as lines:
-            return user_in(lines, port)
+            return find_socket_owner(lines, port)
     except OSError:
         return ANY_USER
 
 
-def user_in(lines: Iterable[str], port: int) -> int | None:
+def find_socket_owner(lines: Iterable[str], port: int) -> int | None:
     """Find the owner of the listening socket in the kernel's list."""
     local = f"0100007F:{port:04X}"
     for line in islice(lines, 1, None):
@@ -168,7 +168,7 @@ def _no_token(home: Path) -> OodError:
         return NoAccessError(
             f"{home} is not an ood state directory", "specify the right one with --home"
         )
-    return not_running(home)
+    return not_running_error(home)
 
 
 def _is_unrelated_directory(home: Path) -> bool:

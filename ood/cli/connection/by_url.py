@@ -19,7 +19,7 @@ from ood.cli.connection.client import ApiClient
 from ood.common.clock import MonotonicClock
 from ood.errors import OodError, UnavailableError
 from ood.net.httpsclient import tls_problem
-from ood.net.responses import causes
+from ood.net.responses import unwrap_errors
 
 CONNECT_SECONDS = 30.0
 """Timeout for connecting over the internet."""
@@ -53,7 +53,7 @@ class UrlClient(ApiClient):
         try:
             return await sent
         except (ConnectError, DNSLookupError, *_BROKEN) as error:
-            reason = tls_problem(error) or str(causes(error)[0]).rstrip(".")
+            reason = tls_problem(error) or str(unwrap_errors(error)[0]).rstrip(".")
             raise UnavailableError(
                 f"the connection to {self._url} failed: {reason}", f"check {URL_VARIABLE}"
             ) from error

@@ -39,11 +39,17 @@ from ood.api.types import (
     USER_HEADER,
 )
 from ood.cli.connection import responses, routes
-from ood.cli.connection.access import ApiAccess, ApiError, NoAccessError, is_taken, not_running
+from ood.cli.connection.access import (
+    ApiAccess,
+    ApiError,
+    NoAccessError,
+    is_port_hijacked,
+    not_running_error,
+)
 from ood.cli.connection.requests import ProgressRequest, Request
 from ood.common.clock import MonotonicClock
 from ood.errors import OodError, UnavailableError
-from ood.net.responses import causes, receive_body
+from ood.net.responses import receive_body, unwrap_errors
 
 if TYPE_CHECKING:
     from ood.cli.connection.ssh import SshTunnel
@@ -100,8 +106,8 @@ class _EndpointFactory:
         if self._tunnel is not None:
             return _TunnelEndpoint(self._reactor, self._tunnel)
         # Commands that outlast a restart of ood reconnect.
-        if is_taken(self._home, uri.port):
-            raise not_running(self._home)
+        if is_port_hijacked(self._home, uri.port):
+            raise not_running_error(self._home)
         return TCP4ClientEndpoint(self._reactor, LOOPBACK, uri.port, timeout=CONNECT_SECONDS)
 
 
@@ -275,9 +281,9 @@ class ApiClient:
         try:
             return await sent
         except ConnectError:
-            raise not_running(self.home) from None
+            raise not_running_error(self.home) from None
         except (ConnectionClosed, ResponseFailed) as error:
-            if any(isinstance(cause, CancelledError) for cause in causes(error)):
+            if any(isinstance(cause, CancelledError) for cause in unwrap_errors(error)):
                 raise UnavailableError(
                     "ood didn't respond in time", "is it stopped, or is the server overloaded?"
                 ) from error

@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ood.api.types import LOOPBACK
-from ood.cli.connection.access import KERNEL_SOCKETS, ApiAccess, user_in
+from ood.cli.connection.access import KERNEL_SOCKETS, ApiAccess, find_socket_owner
 from ood.common.paths import ADDRESS_FILE, SYSTEM_HOME, TOKEN_FILE
 from ood.errors import OodError, UnavailableError
 
@@ -255,7 +255,7 @@ class SshTunnel:
             hint = f"try it: ssh {shlex.quote(self.host)} ood status"
             raise SshError(f"can't find ood on {self.host}", hint) from None
         # As on this machine, another program on the port must not get the token.
-        if sockets and user_in(sockets, access.port) not in {owner, 0}:
+        if sockets and find_socket_owner(sockets, access.port) not in {owner, 0}:
             raise self._not_running(where)
         return access
 
@@ -283,7 +283,7 @@ def _socket_parent() -> str:
 
 
 @contextmanager
-def tunnel(host: str, home: str) -> Iterator[tuple[SshTunnel, ApiAccess]]:
+def open_tunnel(host: str, home: str) -> Iterator[tuple[SshTunnel, ApiAccess]]:
     """Return a context manager with the connection to the API of ``host``.
 
     :param home: the remote home; empty for the remote user's default.

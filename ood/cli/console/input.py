@@ -86,14 +86,16 @@ def _invalid(path: str, error: TextError) -> InvalidError:
     return InvalidError([Fault(f"{name}, {error.position}", error.problem)])
 
 
-def absolute(source: str | None) -> str | None:
+def absolute_source(source: str | None) -> str | None:
     """Make a source's path absolute, because the service has another working directory."""
     if source is None or (":" in source and not os.path.exists(source)):
         return source
     return os.path.abspath(source)
 
 
-def seconds_up_to(most: int) -> Callable[[click.Context, click.Parameter, str | None], int | None]:
+def duration_callback(
+    most: int,
+) -> Callable[[click.Context, click.Parameter, str | None], int | None]:
     """Return the callback of an option that is a time with a unit."""
 
     def parse(_context: click.Context, _parameter: click.Parameter, text: str | None) -> int | None:

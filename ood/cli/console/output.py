@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from shutil import get_terminal_size
 from typing import TextIO
 
-from ood.cli.console.text import HANG, one_line, visible, with_sudo, wrap_sentence
+from ood.cli.console.text import HANG, escape_controls, one_line, with_sudo, wrap_sentence
 from ood.errors import OodError, advice_lines
 
 _ANSI = {"red": "31", "yellow": "33", "dim": "2"}
@@ -53,7 +53,7 @@ class Output:
         return self.terminal and not os.environ.get("NO_COLOR")
 
     def say(self, text: str = "") -> None:
-        self.out.write(visible(text) + "\n")
+        self.out.write(escape_controls(text) + "\n")
 
     def advise(self, text: str) -> None:
         """Write a line that suggests the next command."""
@@ -64,7 +64,7 @@ class Output:
 
         :param hang: indentation of continuation lines.
         """
-        for line in sentence_lines(self.out, visible(adapt_sudo(text)), hang):
+        for line in sentence_lines(self.out, escape_controls(adapt_sudo(text)), hang):
             self.out.write(line + "\n")
 
     def value(self, value: object, *, indent: int | None = 2) -> None:
@@ -80,7 +80,7 @@ class Output:
 
     def remark(self, text: str) -> None:
         """Write a line that isn't part of the results."""
-        self.err.write(visible(adapt_sudo(text)) + "\n")
+        self.err.write(escape_controls(adapt_sudo(text)) + "\n")
 
     def error(self, error: OodError, lead: str = "") -> None:
         """Write an error's cause after ``lead``, and a line for each detail and remedy."""
@@ -89,43 +89,46 @@ class Output:
         for text in (one_line(lead + error.message), *advice_lines(details, remedies)):
             self.err.writelines(f"{line}\n" for line in sentence_lines(self.err, text))
 
-    def painted(self, text: str, colour: str) -> None:
+    def say_coloured(self, text: str, colour: str) -> None:
         """Write a line in colour, if colours are enabled."""
         code = _ANSI.get(colour, "")
         if self.colours and code:
-            self.out.write(f"\x1b[{code}m{visible(text)}\x1b[0m\n")
+            self.out.write(f"\x1b[{code}m{escape_controls(text)}\x1b[0m\n")
         else:
             self.say(text)
 
-    def found(
+    def say_highlighted(
         self, head: str, text: str, pattern: re.Pattern[str] | None, colour: str = ""
     ) -> None:
         """Write a line; on a terminal, matches of ``pattern`` in ``text`` are highlighted."""
-        shown = visible(text)
+        shown = escape_controls(text)
         if pattern is None or not self.colours:
-            self.painted(head + text, colour)
+            self.say_coloured(head + text, colour)
             return
         marked = pattern.sub(lambda match: _marked(match[0]), shown)
         begin = f"\x1b[{_ANSI[colour]}m" if colour else ""
-        self.out.write(f"{begin}{visible(head)}{marked}\x1b[0m\n")
+        self.out.write(f"{begin}{escape_controls(head)}{marked}\x1b[0m\n")
 
     def flush(self) -> None:
         self.out.flush()
 
     def table(
-        self, headers: Sequence[str], rows: Sequence[Sequence[str]], right: Container[str] = ()
+        self,
+        headers: Sequence[str],
+        rows: Sequence[Sequence[str]],
+        right_aligned: Container[str] = (),
     ) -> None:
         """Write a table.
 
-        :param right: right-aligned columns.
+        :param right_aligned: right-aligned columns.
         """
         if self.terminal:
-            from ood.cli.console.terminal import console_of, make_table
+            from ood.cli.console.terminal import make_console, make_table
 
-            console = console_of(self.out, colours=self.colours)
-            console.print(make_table(headers, rows, right, console.width))
+            console = make_console(self.out, colours=self.colours)
+            console.print(make_table(headers, rows, right_aligned, console.width))
         else:
-            for line in plain_table(headers, rows, right):
+            for line in plain_table(headers, rows, right_aligned):
                 self.say(line)
 
 
@@ -134,12 +137,12 @@ def _marked(text: str) -> str:
 
 
 def plain_table(
-    headers: Sequence[str], rows: Sequence[Sequence[str]], right: Container[str]
+    headers: Sequence[str], rows: Sequence[Sequence[str]], right_aligned: Container[str]
 ) -> list[str]:
     """Return a table's lines, aligned with spaces; an empty cell is a dash for ``awk``."""
-    cells = [list(headers), *([visible(cell) or "-" for cell in row] for row in rows)]
+    cells = [list(headers), *([escape_controls(cell) or "-" for cell in row] for row in rows)]
     widths = [max(len(row[column]) for row in cells) for column in range(len(headers))]
-    aligns = [str.rjust if header in right else str.ljust for header in headers]
+    aligns = [str.rjust if header in right_aligned else str.ljust for header in headers]
     return [
         "  ".join(
             align(cell, width) for align, cell, width in zip(aligns, row, widths, strict=True)

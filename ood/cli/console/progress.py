@@ -14,7 +14,7 @@ from ood.cli.connection import responses
 from ood.cli.connection.access import ApiError
 from ood.cli.connection.client import ApiClient
 from ood.cli.console.output import Output, is_terminal
-from ood.cli.console.text import decimal_size, duration, visible
+from ood.cli.console.text import decimal_size, escape_controls, format_duration
 from ood.errors import OodError, UnavailableError
 
 T = TypeVar("T")
@@ -31,7 +31,7 @@ DECORATION_WIDTH = 14
 """Width of the spinner and the time beside the text: a wrapped line can't be redrawn."""
 
 
-class Progress:
+class ProgressLine:
     """A context manager that shows what the command is waiting for, and the elapsed time.
 
     :param remind: unless ``stream`` is a terminal, called regularly with the elapsed seconds.
@@ -46,15 +46,15 @@ class Progress:
     ) -> None:
         self._stream = stream
         self._clock = clock
-        self._what, self._figures = visible(what), ""
+        self._what, self._figures = escape_controls(what), ""
         self._remind = remind
         self._began = clock.seconds()
         self._next: IDelayedCall | None = None
         self._shown = 0
 
-    def now(self, what: str, figures: str = "") -> None:
+    def set_text(self, what: str, figures: str = "") -> None:
         """:param figures: follow the text, which is cut first if the line is too long."""
-        self._what, self._figures = visible(what), figures and f": {figures}"
+        self._what, self._figures = escape_controls(what), figures and f": {figures}"
 
     def __enter__(self) -> None:
         if is_terminal(self._stream):
@@ -89,15 +89,15 @@ class Progress:
 
 
 @contextmanager
-def restarting(
-    client: ApiClient, stream: TextIO, app: str, what: str, progress: Progress | None = None
+def restart_progress(
+    client: ApiClient, stream: TextIO, app: str, what: str, progress: ProgressLine | None = None
 ) -> Iterator[None]:
     """Show the progress of a restart of ``app`` that the command has requested.
 
     :param what: describes the command.
     :param progress: the line to use, if it shows other progress, too.
     """
-    progress = progress or Progress(stream, client.clock, what)
+    progress = progress or ProgressLine(stream, client.clock, what)
     if not is_terminal(stream):
         with progress:
             yield
@@ -107,7 +107,7 @@ def restarting(
         data = event["data"]
         done = f"{data['done']} of {data['workers']} done" if data["done"] else ""
         detail = ", ".join(str(text) for text in (data.get("doing"), done) if text)
-        progress.now(f"{what}: {detail}" if detail else what)
+        progress.set_text(f"{what}: {detail}" if detail else what)
 
     async def follow() -> None:
         # Without progress events, the restart still takes place.
@@ -122,7 +122,7 @@ def restarting(
             events.cancel()
 
 
-class Steps(Generic[T]):
+class StepDisplay(Generic[T]):
     """Shows the steps of a long-running operation in the service.
 
     :ivar step: the current one.
@@ -132,7 +132,7 @@ class Steps(Generic[T]):
     def __init__(self, output: Output, clock: IReactorTime, what: str = "waiting") -> None:
         self._output = output
         self._plain = not is_terminal(output.err) and not output.json
-        self.progress = Progress(output.err, clock, what, self._remind if self._plain else None)
+        self.progress = ProgressLine(output.err, clock, what, self._remind if self._plain else None)
         self._what, self._line = what, ""
         self._tasks: Sequence[responses.TaskProgress] = ()
         self.step = ""
@@ -170,21 +170,21 @@ class Steps(Generic[T]):
 
     def _update(self) -> None:
         if self._line or not self._tasks:  # a command has printed a line since the task began
-            self.progress.now(f"{self.step}: {self._line}" if self._line else self.step)
+            self.progress.set_text(f"{self.step}: {self._line}" if self._line else self.step)
         else:
             task = self._tasks[-1]
-            self.progress.now(task["task"], task_figures(task))
+            self.progress.set_text(task["task"], format_task_progress(task))
 
     def _remind(self, seconds: float) -> None:
         texts = {self.step or self._what: ""}
-        texts |= {task["task"]: task_figures(task) for task in self._tasks}
+        texts |= {task["task"]: format_task_progress(task) for task in self._tasks}
         self._print(seconds, "; ".join(": ".join(filter(None, pair)) for pair in texts.items()))
 
     def _print(self, seconds: float, text: str) -> None:
         self._output.remark(f"{seconds:6.1f} s  {text}")
 
 
-def task_figures(task: responses.TaskProgress) -> str:
+def format_task_progress(task: responses.TaskProgress) -> str:
     """Describe a task's progress, as in ``1.2 GB of 4.3 GB, 12,000 files, 2m 10s left``."""
     parts = []
     if task["totalBytes"]:
@@ -196,5 +196,5 @@ def task_figures(task: responses.TaskProgress) -> str:
     elif task["files"] > 1:
         parts.append(f"{task['files']:,} files")
     if task["leftMs"] is not None:
-        parts.append(f"{duration(max(task['leftMs'], 1000))} left")
+        parts.append(f"{format_duration(max(task['leftMs'], 1000))} left")
     return ", ".join(parts)

@@ -14,7 +14,7 @@ import click
 from ood.cli.connection import responses
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output, is_terminal, sentence_lines
-from ood.cli.console.text import visible
+from ood.cli.console.text import escape_controls
 from ood.errors import Fault, InvalidError, OodError
 
 QUESTION = "question"
@@ -52,7 +52,7 @@ def ask_line(prompt: str, seconds: float | None = None) -> str:
     :raises click.Abort: the input has ended.
     """
     with interruptible_prompt():
-        click.echo(f"{visible(prompt)}: ", err=True, nl=False)
+        click.echo(f"{escape_controls(prompt)}: ", err=True, nl=False)
         if seconds is not None and not _has_input(seconds):
             click.echo(err=True)
             return ""
@@ -86,10 +86,10 @@ def choose(question: str, choices: Sequence[responses.ErrorBodyChoice]) -> str:
 
     The prompt blocks, because nothing else happens in this process.
     """
-    click.echo(visible(question), err=True)
+    click.echo(escape_controls(question), err=True)
     for number, choice in enumerate(choices, 1):
         text = f"  ({choice['text']})" if choice["text"] else ""
-        click.echo(visible(f"  {number}  {choice['value']}{text}"), err=True)
+        click.echo(escape_controls(f"  {number}  {choice['value']}{text}"), err=True)
     answer = ""
     prompt = "Number, or another value" if choices else "Answer"
     with interruptible_prompt():
@@ -116,7 +116,7 @@ def confirm(question: str, *, default: bool = False) -> bool:
     :param default: the answer if the user just presses Enter.
     """
     with interruptible_prompt():
-        return click.confirm(visible(question), default=default, err=True)
+        return click.confirm(escape_controls(question), default=default, err=True)
 
 
 def require_confirmation(output: Output, question: str, command: str) -> None:

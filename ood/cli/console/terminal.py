@@ -14,7 +14,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from ood.cli.console.text import shortened, visible
+from ood.cli.console.text import escape_controls, shorten_middle
 
 STATE_COLOURS = {
     "online": "green",
@@ -34,7 +34,7 @@ GAP = 3
 """Characters between two columns."""
 NAME = "name"
 """The column that is shortened before others are dropped."""
-NAME_PART = 3
+NAME_WIDTH_DIVISOR = 3
 """A long name keeps one third of a terminal's width."""
 OPTIONAL_COLUMNS = (
     "issuer",
@@ -62,12 +62,12 @@ WRAPPED = {"apps", "issuer", "reason", "source"}
 """Columns with several words, which may be wrapped."""
 
 
-def console_of(out: TextIO, *, colours: bool) -> Console:
+def make_console(out: TextIO, *, colours: bool) -> Console:
     return Console(file=out, highlight=False, no_color=not colours)
 
 
 def make_table(
-    headers: Sequence[str], rows: Sequence[Sequence[str]], right: Container[str], width: int
+    headers: Sequence[str], rows: Sequence[Sequence[str]], right_aligned: Container[str], width: int
 ) -> Table:
     """Return a table that fits ``width``, without the least important columns if necessary."""
     widths = {
@@ -79,7 +79,7 @@ def make_table(
     table = Table(box=SIMPLE_HEAD, pad_edge=False, header_style="bold")
     for position in shown:
         header = headers[position]
-        justify: Literal["left", "right"] = "right" if header in right else "left"
+        justify: Literal["left", "right"] = "right" if header in right_aligned else "left"
         wrapped = header in WRAPPED
         table.add_column(
             header,
@@ -106,7 +106,7 @@ def fit_columns(
     :param widths: width of each column.
     :param optional: columns that may be dropped, in this order.
     """
-    name = min(widths.get(NAME, 0), width // NAME_PART)
+    name = min(widths.get(NAME, 0), width // NAME_WIDTH_DIVISOR)
     shown = list(widths)
     for one in optional:
         if _name_width(widths, shown, width, gap) >= name:
@@ -122,6 +122,6 @@ def _name_width(widths: Mapping[str, int], shown: Sequence[str], width: int, gap
 
 def _cell(header: str, cell: str, name_width: int) -> Text:
     if header == NAME:
-        return Text(visible(shortened(cell, name_width)))
+        return Text(escape_controls(shorten_middle(cell, name_width)))
     style = STATE_COLOURS.get(cell, "") if header == "state" else ""
-    return Text(visible(cell), style=style)
+    return Text(escape_controls(cell), style=style)

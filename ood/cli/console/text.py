@@ -34,7 +34,7 @@ _FOR_ROOT = re.compile(
 _SUDO = re.compile(_BEGIN + "sudo (?=[a-z])")
 
 
-def visible(text: str) -> str:
+def escape_controls(text: str) -> str:
     """Escape ``text`` for a terminal.
 
     An app's log contains text from anybody who sends requests. Control characters could retitle a
@@ -50,7 +50,7 @@ def _escaped(match: re.Match[str]) -> str:
 
 def one_line(text: str) -> str:
     """Return ``text`` on one line."""
-    return visible(" ".join(text.split()))
+    return escape_controls(" ".join(text.split()))
 
 
 def with_sudo(text: str, env: Mapping[str, str], uid: int) -> str:
@@ -81,7 +81,7 @@ def wrap_sentence(text: str, columns: int, hang: int = HANG) -> list[str]:
     return [*lines, *(indent + one for one in command)]
 
 
-def restart_line(name: str) -> str:
+def restart_advice(name: str) -> str:
     return f"restart it to apply changed settings: ood restart {quote(name)}"
 
 
@@ -90,22 +90,22 @@ def format_value(value: object) -> str:
     if value is None:
         return ""
     if isinstance(value, str):
-        return visible(value)
+        return escape_controls(value)
     return json.dumps(value, ensure_ascii=False)
 
 
-def duration(milliseconds: int) -> str:
+def format_duration(milliseconds: int) -> str:
     """Format a duration with its two largest units."""
     seconds = milliseconds // 1000
-    for name, size, below, part in (("d", 86400, "h", 3600), ("h", 3600, "m", 60)):
+    for name, size, below, below_size in (("d", 86400, "h", 3600), ("h", 3600, "m", 60)):
         if seconds >= size:
-            return f"{seconds // size}{name} {seconds % size // part}{below}"
+            return f"{seconds // size}{name} {seconds % size // below_size}{below}"
     if seconds >= 60:
         return f"{seconds // 60}m {seconds % 60}s"
     return f"{seconds}s"
 
 
-def milliseconds(value: float | None) -> str:
+def format_milliseconds(value: float | None) -> str:
     """Format a short duration; empty if unknown."""
     if value is None:
         return ""
@@ -116,7 +116,7 @@ def milliseconds(value: float | None) -> str:
     return f"{value:.0f} ms" if value >= 10 else f"{value:.1f} ms"
 
 
-def shortened(text: str, most: int) -> str:
+def shorten_middle(text: str, most: int) -> str:
     """Shorten ``text`` in the middle, because names differ at either end."""
     if len(text) <= most:
         return text
@@ -124,7 +124,7 @@ def shortened(text: str, most: int) -> str:
     return f"{text[: max(most - 1 - tail, 0)]}…{text[len(text) - tail :]}"
 
 
-def size(count: int) -> str:
+def binary_size(count: int) -> str:
     value = float(count)
     for unit in ("B", "KB", "MB"):
         if value < 1024:
@@ -133,7 +133,7 @@ def size(count: int) -> str:
     return f"{value:.1f} GB"
 
 
-def count(number: int, noun: str, plural: str = "") -> str:
+def pluralize(number: int, noun: str, plural: str = "") -> str:
     """Return ``number`` and ``noun``, in the plural if necessary."""
     return f"{number} {noun}" if number == 1 else f"{number} {plural or noun + 's'}"
 
@@ -152,9 +152,9 @@ def local_time(stamp: str) -> datetime:
     return datetime.fromisoformat(stamp.replace("Z", "+00:00")).astimezone()
 
 
-def moment(stamp: str) -> str:
+def format_time(stamp: str) -> str:
     return f"{local_time(stamp):%Y-%m-%d %H:%M}"
 
 
-def age(stamp: str, now: datetime) -> str:
-    return duration(max(round((now - local_time(stamp)).total_seconds() * 1000), 0))
+def format_age(stamp: str, now: datetime) -> str:
+    return format_duration(max(round((now - local_time(stamp)).total_seconds() * 1000), 0))

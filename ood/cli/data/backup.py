@@ -15,15 +15,15 @@ import click
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import ProgressRequest
-from ood.cli.console.input import STDIN, absolute, read_line, read_text
-from ood.cli.console.text import count, decimal_size, moment
-from ood.cli.data.backup_api import ask_with_key, follow
+from ood.cli.console.input import STDIN, absolute_source, read_line, read_text
+from ood.cli.console.text import decimal_size, format_time, pluralize
+from ood.cli.data.backup_api import ask_with_key, run_with_progress
 from ood.cli.data.rollback import OVERWRITE
 from ood.cli.names import APP
 from ood.cli.omissions import gap_lines, report_gaps
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
-from ood.common.paths import recovery_key
+from ood.common.paths import recovery_key_path
 from ood.errors import Fault, InvalidError, OodError
 
 PROGRAMS = {
@@ -75,30 +75,32 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
         session.output.advise("Backups are off. To turn them on again: ood backup --to REPOSITORY")
         return
     before = await session.client.ask(routes.get_backups())
-    place = absolute(to) or before["place"]
-    await install_restic(session, place)
-    if place != OFF and (to or key_file or not before["wanted"]):
-        body = {"place": place, "key": read_key_file(key_file)}
-        with session.waiting(f"preparing {place}"):
+    repository = absolute_source(to) or before["place"]
+    await install_restic(session, repository)
+    if repository != OFF and (to or key_file or not before["wanted"]):
+        body = {"place": repository, "key": read_key_file(key_file)}
+        with session.waiting(f"preparing {repository}"):
             await session.client.ask(routes.set_backup_place(), body)
         if not session.output.json:
-            _show_new_key(session, place)
+            _show_new_key(session, repository)
     status = await _follow_with_gaps(session, routes.make_backup())
     if session.output.json:
         session.output.value(status)
         report_gaps(session.invocation, status.get("gaps", ()))
         return
     if status.get("gaps"):
-        session.output.sentence(f"The backup is in {place}, but it is incomplete:")
+        session.output.sentence(f"The backup is in {repository}, but it is incomplete:")
         report_gaps(session.invocation, status["gaps"])
         session.output.sentence("Backups will run every night.")
     elif others := await _other_servers(session):
         session.output.sentence(
-            f"This server's apps and databases are saved in {place}. Backups will run every "
+            f"This server's apps and databases are saved in {repository}. Backups will run every "
             f"night. For those on {', '.join(others)}, run ood backup there."
         )
     else:
-        session.output.sentence(f"Everything is saved in {place}. Backups will run every night.")
+        session.output.sentence(
+            f"Everything is saved in {repository}. Backups will run every night."
+        )
     if status["sameMachine"]:
         session.output.advise(
             "The backup is on this server. For off-site backups: sudo ood backup --to "
@@ -118,11 +120,13 @@ async def _other_servers(session: CommandContext) -> list[str]:
 @subcommand("list", "ood backup list", "sudo ood backup list --from sftp://backup@nas/ood")
 @FROM
 @KEY_FILE
-async def list_backups(session: CommandContext, place: str | None, key_file: str | None) -> None:
+async def list_backups(
+    session: CommandContext, repository: str | None, key_file: str | None
+) -> None:
     """List all backups."""
-    await install_restic(session, place or "")
-    if place or key_file:
-        body = {"place": absolute(place) or "", "key": read_key_file(key_file)}
+    await install_restic(session, repository or "")
+    if repository or key_file:
+        body = {"place": absolute_source(repository) or "", "key": read_key_file(key_file)}
         found = (await ask_with_key(session, routes.find_backups(), body))["backups"]
     else:
         with session.waiting("reading the list of backups"):
@@ -137,17 +141,17 @@ async def list_backups(session: CommandContext, place: str | None, key_file: str
     rows = [
         [
             saved["name"],
-            moment(saved["time"]),
+            format_time(saved["time"]),
             *([saved["machine"]] if machines else []),
-            count(len(saved["sites"]), "app"),
-            decimal_size(sum(site["bytes"] for site in saved["sites"])),
+            pluralize(len(saved["sites"]), "app"),
+            decimal_size(sum(app["bytes"] for app in saved["sites"])),
         ]
         for saved in found
     ]
     headers = ("backup", "time", *(["server"] if machines else []), "apps", "size")
     session.output.table(headers, rows, {"size"})
     if newest := next((saved for saved in found if saved["sites"]), None):
-        words = [newest["sites"][0]["name"], *(["--from", place] if place else [])]
+        words = [newest["sites"][0]["name"], *(["--from", repository] if repository else [])]
         words += ["--at", newest["name"], *(["--machine", newest["machine"]] if machines else [])]
         session.output.advise(f"To restore an app: sudo ood restore {shlex.join(words)}")
 
@@ -213,14 +217,14 @@ async def restore(
 
     Without APP, all apps and the settings are restored. Current data is kept as a snapshot.
     """
-    from ood.cli.data.restore import Restoration
+    from ood.cli.data.restore import RestoreRunner
 
     if files and len(sites) != 1:
         raise click.UsageError("--files takes one APP")
     if path and (files or len(sites) != 1 or len(path) != 1 or not path[0]):
         raise click.UsageError("--path takes one APP and one PATH, without --files")
     order = {
-        "place": absolute(place) or "",
+        "place": absolute_source(place) or "",
         "key": read_key_file(key_file),
         "sites": sites,
         "at": at or "",
@@ -228,18 +232,18 @@ async def restore(
         "directory": os.path.abspath(files) if files else "",
     }
     await install_restic(session, place or "")
-    restoration = Restoration(session, order)
+    restoration = RestoreRunner(session, order)
     if path:
-        await restoration.put_path(path[0], yes=yes)
+        await restoration.restore_path(path[0], yes=yes)
     elif files:
-        await restoration.unpack()
+        await restoration.extract_files()
     else:
         await restoration.run(yes=yes, overwrite=overwrite)
 
 
-def _show_new_key(session: CommandContext, place: str) -> None:
+def _show_new_key(session: CommandContext, repository: str) -> None:
     try:
-        key = _read_key(session, place)
+        key = _read_key(session, repository)
     except OodError:
         session.output.advise("Keep the recovery key elsewhere. To show it: sudo ood backup key")
         return
@@ -250,11 +254,15 @@ def _show_new_key(session: CommandContext, place: str) -> None:
     )
 
 
-def _read_key(session: CommandContext, place: str) -> str:
+def _read_key(session: CommandContext, repository: str) -> str:
     if session.is_remote:
         raise OodError("the recovery key is on the remote server")
     try:
-        return recovery_key(session.invocation.home_path, place).read_text(encoding="utf-8").strip()
+        return (
+            recovery_key_path(session.invocation.home_path, repository)
+            .read_text(encoding="utf-8")
+            .strip()
+        )
     except FileNotFoundError:
         raise OodError("there is no recovery key yet", "to create a backup: ood backup") from None
     except OSError as error:
@@ -263,9 +271,9 @@ def _read_key(session: CommandContext, place: str) -> str:
 
 
 async def show_key(session: CommandContext) -> None:
-    place = (await session.client.ask(routes.get_backups()))["place"]
-    key = _read_key(session, place)
-    session.output.result({"place": place, "key": key}, key)
+    repository = (await session.client.ask(routes.get_backups()))["place"]
+    key = _read_key(session, repository)
+    session.output.result({"place": repository, "key": key}, key)
 
 
 def read_key_file(path: str | None) -> str:
@@ -289,7 +297,7 @@ async def _follow_with_gaps(
 ) -> responses.BackupStatus:
     """Run a backup or its test; if it fails for some sites, still show what the others lack."""
     try:
-        return await follow(session, request)
+        return await run_with_progress(session, request)
     except ApiError:
         if not session.output.json:
             with suppress(OodError):
@@ -298,16 +306,16 @@ async def _follow_with_gaps(
         raise
 
 
-async def install_restic(session: CommandContext, place: str) -> None:
+async def install_restic(session: CommandContext, repository: str) -> None:
     """Install any missing programs that a backup location requires."""
     if session.is_remote:
         return  # the service reports what is missing
     for prefix, (name, program) in PROGRAMS.items():
-        if place.startswith(prefix) and shutil.which(program) is None:
-            from ood.cli.packages import Package, install
+        if repository.startswith(prefix) and shutil.which(program) is None:
+            from ood.cli.packages import DebianPackage, install_package
 
             missing = OodError(
                 f"backups need {name}, which is not installed",
                 f"install it: sudo apt install {shlex.quote(name)}",
             )
-            await install(session.output, Package(name, program), missing)
+            await install_package(session.output, DebianPackage(name, program), missing)

@@ -29,16 +29,18 @@ async def ask_with_key(session: CommandContext, request: Request[T], body: dict[
                 body |= ask_question(session.output, error)
 
 
-async def follow(session: CommandContext, request: ProgressRequest[T], body: object = None) -> T:
+async def run_with_progress(
+    session: CommandContext, request: ProgressRequest[T], body: object = None
+) -> T:
     """Run a long operation in the service, and return the result.
 
     :raises OodError: the operation failed.
     """
     from twisted.internet.defer import CancelledError
 
-    from ood.cli.console.progress import Steps
+    from ood.cli.console.progress import StepDisplay
 
-    steps: Steps[T] = Steps(session.output, session.client.clock)
+    steps: StepDisplay[T] = StepDisplay(session.output, session.client.clock)
     try:
         with steps.progress:
             await session.client.follow(request, body, steps)

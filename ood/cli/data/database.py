@@ -13,7 +13,7 @@ from typing import Any
 
 import click
 
-from ood.analyzer.blocking import analyse
+from ood.analyzer.blocking import analyse_blocking
 from ood.cli.apps.relay import READ_BYTES
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
@@ -22,25 +22,25 @@ from ood.cli.console.output import is_terminal
 from ood.cli.console.prompts import choose, is_interactive, require_confirmation
 from ood.cli.data.database_client import is_stream, run_shell, write_dump
 from ood.cli.data.database_url import read_url
-from ood.cli.data.rollback import OVERWRITE, overwriting, show_replaced
+from ood.cli.data.rollback import OVERWRITE, retry_with_overwrite, show_replacement_notes
 from ood.cli.deploying.deploy import run_deployment, show_release
 from ood.cli.deploying.first_deployment import show_readiness
 from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
-from ood.cli.settings.config import note_readiness
+from ood.cli.settings.config import degrade_if_unready
 from ood.cli.status.problems import ask_problems
-from ood.common.atomic import room_bytes
+from ood.common.atomic import unreserved_bytes
 from ood.detect.databases.advice import (
     as_note,
+    database_question,
     is_required,
     local_logins,
-    question,
-    unmet,
+    unmet_needs,
     unmet_suggestion,
 )
-from ood.detect.request import RUNNING, Request, Start
-from ood.errors import ConflictError, NotFoundError, OodError, OtherSourcesError
+from ood.detect.request import RUNNING, AnalysisRequest, StartScript
+from ood.errors import ConflictError, NotFoundError, OodError, SourcesChangedError
 from ood.model.data.engines import TITLES
 from ood.model.logins import NONE
 from ood.net.listen import port_is_free
@@ -147,7 +147,7 @@ async def _create_tables(session: CommandContext, app: str) -> None:
     try:
         steps = await run_deployment(session, routes.deploy_app(app), {"repeat": True})
     except OodError as error:
-        if error.code == OtherSourcesError.code:
+        if error.code == SourcesChangedError.code:
             session.invocation.is_incomplete = True
             session.output.remark(
                 f"The database has no tables yet, because {error.message}. To deploy the current "
@@ -162,7 +162,7 @@ async def _create_tables(session: CommandContext, app: str) -> None:
     if not status["running"]:
         await show_readiness(session, status)
     elif session.output.json:
-        note_readiness(session, status)
+        degrade_if_unready(session, status)
     else:
         show_release(session, status)
 
@@ -186,16 +186,16 @@ async def provide_databases(
 
 def _offer_databases(session: CommandContext, app: str, values: Mapping[str, Any]) -> str:
     """Return the engines that the user accepts; without a terminal, only suggest them."""
-    start = Start(values.get("script", ""), values.get("interpreter", "node"))
+    start = StartScript(values.get("script", ""), values.get("interpreter", "node"))
     infers = values.get("sourceAnalysis") is not False
-    facts = analyse(
-        Request(stage=RUNNING, root=values["cwd"], app=app, reads_code=infers, start=start)
+    facts = analyse_blocking(
+        AnalysisRequest(stage=RUNNING, root=values["cwd"], app=app, reads_code=infers, start=start)
     )
     dead = [login.engine for login in local_logins(facts) if port_is_free(login.port)]
-    needs = [*unmet(facts, values.get("env", {}), dead)]
+    needs = [*unmet_needs(facts, values.get("env", {}), dead)]
     missing = [need.engine for need in needs if is_required(facts.databases, need, dead)]
     if missing and is_interactive(session.output):
-        asked = question(missing)
+        asked = database_question(missing)
         return choose(
             asked.message, [{"value": one.value, "text": one.text} for one in asked.choices]
         )
@@ -313,9 +313,13 @@ async def _find(session: CommandContext, app: str, engine: str | None) -> respon
         which = f" in {engine}" if engine else ""
         hint = f"to add one: ood database add {quote(app)} {quote(engine or 'postgres')}"
         apps = (await session.client.ask(routes.list_apps()))["apps"]
-        parts = [part for one in apps if one["name"] == app for part in one.get("parts", ())]
-        for part in (entry["app"] for entry in answer["databases"] if entry["app"] in parts):
-            hint = f"its component {part} has one; repeat the command with that name"
+        components = [
+            component for one in apps if one["name"] == app for component in one.get("parts", ())
+        ]
+        for component in (
+            entry["app"] for entry in answer["databases"] if entry["app"] in components
+        ):
+            hint = f"its component {component} has one; repeat the command with that name"
         raise NotFoundError(f"{app} has no database{which}", hint)
     return found[0]
 
@@ -353,10 +357,10 @@ def load(
                     body = {"path": path, "overwrite": anyway}
                     return await session.client.ask(request, body)
 
-            replaced = await overwriting(session, overwrite, attempt)
+            replaced = await retry_with_overwrite(session, overwrite, attempt)
             source = "the dump" if file == STDIN else file
             session.output.result(replaced, f"Loaded {source} into the database of {app}.")
-            show_replaced(session, replaced, "Not loaded")
+            show_replacement_notes(session, replaced, "Not loaded")
 
         invocation.run(work)
 
@@ -373,19 +377,19 @@ def _on_disk(file: str, invocation: Invocation) -> Iterator[str]:
         return
     with (
         nullcontext(sys.stdin.buffer) if file == STDIN else open(file, "rb") as source,
-        tempfile.NamedTemporaryFile(dir=SPOOL) as copy,
+        tempfile.NamedTemporaryFile(dir=SPOOL) as spooled,
     ):
         try:
             while piece := source.read(READ_BYTES):
-                if room_bytes(os.fstatvfs(copy.fileno())) < len(piece):
+                if unreserved_bytes(os.fstatvfs(spooled.fileno())) < len(piece):
                     reason = f"there isn't enough disk space for the dump in {SPOOL}"
                     raise ConflictError(reason, "save it as a file on another disk, and load that")
-                copy.write(piece)
+                spooled.write(piece)
         except KeyboardInterrupt:
             invocation.output.remark("Cancelled; nothing was loaded.")
             raise
-        copy.flush()
-        yield copy.name
+        spooled.flush()
+        yield spooled.name
 
 
 @subcommand("remove", "ood database remove wiki.example")
@@ -416,9 +420,9 @@ def remove(
                 request = routes.remove_database_with_copy(app, found["engine"])
                 return await session.client.ask(request, {"overwrite": anyway})
 
-        removed = await overwriting(session, overwrite, attempt)
+        removed = await retry_with_overwrite(session, overwrite, attempt)
         done = f"Detached {what}." if found["external"] else f"Removed {what} with all its data."
         session.output.result(removed, done)
-        show_replaced(session, removed)
+        show_replacement_notes(session, removed)
 
     invocation.run(work)

@@ -20,15 +20,15 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Any
 
-from ood.cli.apps.relay import Stream, own_terminal, relay
+from ood.cli.apps.relay import RelayedStream, open_pty, relay
 from ood.cli.connection import responses
 from ood.cli.console.input import STDIN, read_text
 from ood.common import userfiles
-from ood.common.atomic import remedy
-from ood.common.descriptors import content_of, file_with
+from ood.common.atomic import write_error_remedy
+from ood.common.descriptors import create_memfd, read_memfd
 from ood.common.system import SYSTEM_PATH
 from ood.errors import OodError
-from ood.model.data.altered_tables import ATTEMPTS, altered_tables, doubts
+from ood.model.data.altered_tables import ATTEMPTS, altered_table_warnings, altered_tables
 from ood.model.logins import SECRET_FILE
 
 WITH_SECRET = 'secret=/proc/self/fd/$1; shift; exec "$@" 3<"$secret"'  # noqa: S105
@@ -49,11 +49,11 @@ REDIS_ERROR = re.compile(
 REDIS_ERROR_BYTES_MAX = 1024
 """Output to keep for an error that arrives in two pieces."""
 
-Watch = Callable[[int, bytes], bytes]
+OutputObserver = Callable[[int, bytes], bytes]
 """``watch(target, data)`` sees each piece of a client's output, and returns it."""
 
 
-class ProgramError(OodError):
+class DatabaseClientError(OodError):
     """A database client failed."""
 
     code = "database"
@@ -62,14 +62,14 @@ class ProgramError(OodError):
 def run_shell(program: responses.ClientProgram) -> None:
     """Run a client on this process's terminal, or on the statements in its standard input.
 
-    :raises ProgramError: it has failed, and has shown why.
+    :raises DatabaseClientError: it has failed, and has shown why.
     """
     try:
         status = _run_on_terminal(program) if os.isatty(0) else _run_script(program)
     except BrokenPipeError:
         raise
     except OSError as error:
-        raise ProgramError(f"the database client failed: {error.strerror}") from None
+        raise DatabaseClientError(f"the database client failed: {error.strerror}") from None
     _check(program, status, b"")
 
 
@@ -77,7 +77,7 @@ def write_dump(program: responses.ClientProgram, file: str | None) -> list[str]:
     """Write a dump to a file, which is only replaced by a complete one; None is standard output.
 
     :return: sentences on what it may lack.
-    :raises ProgramError: that failed.
+    :raises DatabaseClientError: that failed.
     """
     try:
         if file is None:
@@ -89,8 +89,10 @@ def write_dump(program: responses.ClientProgram, file: str | None) -> list[str]:
             with _replacing(file) as output:
                 return _dump_undisturbed(program, output)
     except OSError as error:
-        hint = remedy(error, "choose another file")
-        raise ProgramError(f"can't write {file or 'the dump'}: {error.strerror}", hint) from None
+        hint = write_error_remedy(error, "choose another file")
+        raise DatabaseClientError(
+            f"can't write {file or 'the dump'}: {error.strerror}", hint
+        ) from None
     return []
 
 
@@ -112,16 +114,16 @@ def is_stream(file: str) -> bool:
 def _replacing(file: str) -> Iterator[int]:
     """Provide a new file that takes the place of ``file`` once it is on the disk."""
     if userfiles.is_directory(file):
-        raise ProgramError(f"{file} is a directory", "specify a file in it")
+        raise DatabaseClientError(f"{file} is a directory", "specify a file in it")
     directory, final = os.path.split(file)
     new = os.path.join(directory, f".ood-dump-{secrets.token_hex(8)}")
     output = userfiles.open_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
     try:
         yield output
         if os.fstat(output).st_size == 0:
-            raise ProgramError("the database client produced no output")
+            raise DatabaseClientError("the database client produced no output")
         os.fsync(output)
-        with userfiles.entry(new, follow=False) as (above, name):
+        with userfiles.open_parent(new, follow=False) as (above, name):
             os.replace(name, final, src_dir_fd=above, dst_dir_fd=above)
             listing = os.open(".", userfiles.DIRECTORY_FLAGS, dir_fd=above)
         try:
@@ -130,7 +132,7 @@ def _replacing(file: str) -> Iterator[int]:
             os.close(listing)
     finally:
         os.close(output)
-        with suppress(OSError), userfiles.entry(new, follow=False) as (above, name):
+        with suppress(OSError), userfiles.open_parent(new, follow=False) as (above, name):
             os.unlink(name, dir_fd=above)
 
 
@@ -153,7 +155,9 @@ def _run_script(program: responses.ClientProgram) -> int:
 
     status = _run(program, 0, 1, 2, watch)
     if failed and not status:
-        raise ProgramError("a command failed; the Redis client still ran the remaining commands")
+        raise DatabaseClientError(
+            "a command failed; the Redis client still ran the remaining commands"
+        )
     return status
 
 
@@ -162,7 +166,7 @@ def _run(
     stdin: int,
     stdout: int,
     stderr: int,
-    watch: Watch = lambda _, data: data,
+    watch: OutputObserver = lambda _, data: data,
 ) -> int:
     """Run a client without a terminal; return its status. One for SQL can't start programs.
 
@@ -182,14 +186,17 @@ def _run(
     ) as client:
         assert client.stdout is not None and client.stderr is not None, "they were asked for"
         targets = {client.stdout.fileno(): stdout, client.stderr.fileno(): stderr}
-        relay(Stream(source, target, partial(watch, target)) for source, target in targets.items())
+        relay(
+            RelayedStream(source, target, partial(watch, target))
+            for source, target in targets.items()
+        )
         return client.wait()
 
 
 def _dump_once(program: responses.ClientProgram, output: int) -> None:
     if altered := _dump(program, output):
         reason = f"the dump may lack rows: {', '.join(altered)} changed while it was written"
-        raise ProgramError(reason, "try again after the migration, or dump into a FILE")
+        raise DatabaseClientError(reason, "try again after the migration, or dump into a FILE")
 
 
 def _dump_undisturbed(program: responses.ClientProgram, file: int) -> list[str]:
@@ -199,7 +206,7 @@ def _dump_undisturbed(program: responses.ClientProgram, file: int) -> list[str]:
         os.lseek(file, 0, os.SEEK_SET)
         if not (altered := _dump(program, file)):
             break
-    return doubts(altered)
+    return altered_table_warnings(altered)
 
 
 def _dump(program: responses.ClientProgram, output: int) -> list[str]:
@@ -212,15 +219,18 @@ def _dump(program: responses.ClientProgram, output: int) -> list[str]:
 def _layout(program: responses.ClientProgram) -> list[str]:
     if not (query := program.get("layout")):
         return []
-    with open(file_with(query["text"].encode()), "rb") as text, open(file_with(b""), "rb") as lines:
+    with (
+        open(create_memfd(query["text"].encode()), "rb") as text,
+        open(create_memfd(b""), "rb") as lines,
+    ):
         _run_checked({**program, "arguments": query["arguments"]}, text.fileno(), lines.fileno())
-        return content_of(lines.fileno()).decode(errors="replace").splitlines()
+        return read_memfd(lines.fileno()).decode(errors="replace").splitlines()
 
 
 def _run_checked(program: responses.ClientProgram, stdin: int, stdout: int) -> None:
-    errors = file_with(b"")
+    errors = create_memfd(b"")
     try:
-        _check(program, _run(program, stdin, stdout, errors), content_of(errors))
+        _check(program, _run(program, stdin, stdout, errors), read_memfd(errors))
     finally:
         os.close(errors)
 
@@ -231,7 +241,7 @@ def _run_on_terminal(program: responses.ClientProgram) -> int:
     def take_terminal() -> None:
         fcntl.ioctl(0, termios.TIOCSCTTY, 0)
 
-    with own_terminal() as (inner, streams), ExitStack() as stack:
+    with open_pty() as (inner, streams), ExitStack() as stack:
         try:
             ends = {"stdin": inner, "stdout": inner if os.isatty(1) else 1, "stderr": inner}
             client = stack.enter_context(_started(program, preexec_fn=take_terminal, **ends))
@@ -244,7 +254,7 @@ def _run_on_terminal(program: responses.ClientProgram) -> int:
 @contextmanager
 def _started(program: responses.ClientProgram, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
     """Start a client in a session of its own, with its secret in an anonymous file."""
-    secret = file_with(program["secret"].encode())
+    secret = create_memfd(program["secret"].encode())
     try:
         os.fchmod(secret, 0o600)
         env = {"PATH": SYSTEM_PATH, **os.environ}
@@ -271,7 +281,7 @@ def _started(program: responses.ClientProgram, **options: Any) -> Iterator[subpr
             client.kill()
 
 
-def _working_directory(user: userfiles.Identity) -> str:
+def _working_directory(user: userfiles.UserIdentity) -> str:
     """Return the present directory if a user can reach it, for commands such as ``\\copy``."""
     with suppress(OSError), userfiles.acting_as(user):
         os.stat(f"{os.getcwd()}/.")
@@ -283,4 +293,4 @@ def _check(program: responses.ClientProgram, status: int, errors: bytes) -> None
     if status:
         why = " ".join(errors.decode("utf-8", "replace").split())
         name = os.path.basename(program["arguments"][0])
-        raise ProgramError(f"{name}: {why or f'it exited with status {status}'}")
+        raise DatabaseClientError(f"{name}: {why or f'it exited with status {status}'}")

@@ -6,7 +6,7 @@ import re
 import sys
 
 from ood.cli.console.input import STDIN, read_line, read_text
-from ood.cli.settings.env_file import variables_of
+from ood.cli.settings.env_file import parse_env_file
 from ood.errors import Fault, InvalidError
 
 USUAL = "DATABASE_URL"
@@ -29,7 +29,7 @@ def read_url(path: str) -> str:
         if any(_URL.fullmatch(line) for line in lines[1:]):
             raise InvalidError([Fault(place, "has several URLs", "one URL")])
         return bare[2]
-    values = variables_of(text, place) if lines else {}
+    values = parse_env_file(text, place) if lines else {}
     urls = {name: value for name, value in values.items() if "://" in value}
     urls = {name: url for name, url in urls.items() if _DATABASE.match(url)} or urls
     if USUAL in urls:

@@ -11,18 +11,18 @@ import click
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
-from ood.cli.console.text import age, decimal_size, moment
-from ood.cli.data.backup_api import ask_with_key, follow
-from ood.cli.data.rollback import show_replaced
+from ood.cli.console.text import decimal_size, format_age, format_time
+from ood.cli.data.backup_api import ask_with_key, run_with_progress
+from ood.cli.data.rollback import show_replacement_notes
 from ood.cli.omissions import NOT_RESTORED, report_gaps
-from ood.cli.packages import install_any
+from ood.cli.packages import install_first_available
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import shared_remarks
+from ood.cli.status.describe import grouped_remarks
 from ood.common.clock import wall_time
-from ood.errors import OodError, UnsafeError
+from ood.errors import DataLossRiskError, OodError
 
 
-class Restoration:
+class RestoreRunner:
     """:param order: the request for the API."""
 
     def __init__(self, session: CommandContext, order: Mapping[str, Any]) -> None:
@@ -32,29 +32,31 @@ class Restoration:
         self._tried_packages: list[Sequence[str]] = []
         self._declined: list[str] = []
 
-    async def unpack(self) -> None:
+    async def extract_files(self) -> None:
         """Write a site's files into a directory."""
         await self._plan()
-        result = await follow(self._session, routes.restore_backup(), self._order)
+        result = await run_with_progress(self._session, routes.restore_backup(), self._order)
         text = f"{self._order['directory']} contains {result['sites'][0]} {_as_of(result['time'])}."
         self._output.result(result, text)
         report_gaps(self._session.invocation, result["gaps"])
 
-    async def put_path(self, path: str, *, yes: bool) -> None:
+    async def restore_path(self, path: str, *, yes: bool) -> None:
         """Restore one file or directory of a site."""
         self._order["path"] = path
-        (site,) = (await self._plan())["sites"]
-        what = f"{path} of {site['name']} {_as_of(site['time'])}"
+        (app,) = (await self._plan())["sites"]
+        what = f"{path} of {app['name']} {_as_of(app['time'])}"
         if not yes and not is_interactive(self._output):
             raise UnconfirmedError(f"this restores {what}", "confirm it with --yes")
         question = f"Restore {what}? If it still exists, ood moves it aside and restarts the app."
         if not yes and not confirm(question, default=True):
             raise click.Abort
-        result = await follow(self._session, routes.restore_backup(), self._order)
+        result = await run_with_progress(self._session, routes.restore_backup(), self._order)
         self._output.result(result, f"Restored {what}.")
         self._report_gaps(result)
-        replaced = result["results"][site["name"]]
-        show_replaced(self._session, {**replaced, "notes": result["notes"] + replaced["notes"]})
+        replaced = result["results"][app["name"]]
+        show_replacement_notes(
+            self._session, {**replaced, "notes": result["notes"] + replaced["notes"]}
+        )
         _raise_problems(result)
 
     async def run(self, *, yes: bool, overwrite: bool) -> None:
@@ -62,7 +64,7 @@ class Restoration:
         plan = await self._plan()
         if not yes:
             await self._confirm(plan)
-        self._order["overwrite"] = [site["name"] for site in plan["sites"] if overwrite]
+        self._order["overwrite"] = [app["name"] for app in plan["sites"] if overwrite]
         while await self._install(plan["packages"]):
             plan = await self._plan()
         result = await self._attempt()
@@ -86,7 +88,7 @@ class Restoration:
 
         :raises UnconfirmedError: something would be replaced, and the user can't be prompted.
         """
-        replaced = [site["name"] for site in plan["sites"] if site["exists"]]
+        replaced = [app["name"] for app in plan["sites"] if app["exists"]]
         if plan["settings"] and (await self._session.client.ask(routes.list_apps()))["apps"]:
             replaced.append("the settings")
         if not is_interactive(self._output) and not replaced:
@@ -103,10 +105,10 @@ class Restoration:
         """Run the restore; if it is of one site, again once its obstacle is removed."""
         while True:
             try:
-                return await follow(self._session, routes.restore_backup(), self._order)
+                return await run_with_progress(self._session, routes.restore_backup(), self._order)
             except ApiError as error:
                 packages = error.error.get("packages")
-                unsafe = self._order["sites"] if error.code == UnsafeError.code else ()
+                unsafe = self._order["sites"] if error.code == DataLossRiskError.code else ()
                 if not (
                     await self._install([packages] if packages else [])
                     or self._ask_to_overwrite(dict.fromkeys(unsafe, error.message))
@@ -125,7 +127,7 @@ class Restoration:
             self._tried_packages.append(names)
             impossible = OodError(f"can't install {names[0]} from here")
             try:
-                await install_any(self._session.invocation, names, impossible)
+                await install_first_available(self._session.invocation, names, impossible)
                 installed = True
             except OodError as error:
                 self._output.error(error)
@@ -154,9 +156,9 @@ class Restoration:
         self._report_gaps(result)
         # Where directories overlap, the last replacement has to be undone first.
         for replaced in reversed(result["results"].values()):
-            show_replaced(self._session, {**replaced, "gaps": []})
+            show_replacement_notes(self._session, {**replaced, "gaps": []})
         apps = (await self._session.client.ask(routes.list_apps()))["apps"]
-        for text in shared_remarks(app for app in apps if app["name"] in result["sites"]):
+        for text in grouped_remarks(app for app in apps if app["name"] in result["sites"]):
             output.sentence(text)
 
     def _report_gaps(self, result: responses.Restored) -> None:
@@ -177,14 +179,14 @@ def _raise_problems(result: responses.Restored) -> None:
 
 
 def _as_of(time: str) -> str:
-    return f"as of {moment(time)} ({age(time, wall_time())} old)"
+    return f"as of {format_time(time)} ({format_age(time, wall_time())} old)"
 
 
 def _described(plan: responses.RestorePlan) -> Iterator[str]:
     yield f"From the backups of {plan['label']}:"
-    for site in plan["sites"]:
-        part = f", a component of {site['partOf']}" if site["partOf"] else ""
-        yield f"  {site['name']}{part}, {decimal_size(site['bytes'])}, {_as_of(site['time'])}"
+    for app in plan["sites"]:
+        component = f", a component of {app['partOf']}" if app["partOf"] else ""
+        yield f"  {app['name']}{component}, {decimal_size(app['bytes'])}, {_as_of(app['time'])}"
     if plan["settings"]:
         yield f"  the settings, {_as_of(plan['settings'])}"
     if plan["missing"]:
@@ -195,8 +197,8 @@ def _described(plan: responses.RestorePlan) -> Iterator[str]:
 def _restored(times: Mapping[str, str]) -> Iterator[str]:
     """Yield a line for each backup that was used, the newest first."""
     for number, time in enumerate(sorted(set(times.values()), reverse=True)):
-        sites = ", ".join(name for name in times if times[name] == time)
-        yield f"Restored{' from an older backup,' if number else ''} {_as_of(time)}: {sites}"
+        names = ", ".join(name for name in times if times[name] == time)
+        yield f"Restored{' from an older backup,' if number else ''} {_as_of(time)}: {names}"
 
 
 def _unchanged(answer: responses.RestorePlan | responses.Restored) -> Iterator[str]:
@@ -206,10 +208,10 @@ def _unchanged(answer: responses.RestorePlan | responses.Restored) -> Iterator[s
             f"Skipped, because an earlier attempt restored them: {', '.join(answer['done'])}. To "
             "restore one again: ood restore APP"
         )
-    for site, parts in answer["otherParts"].items():
+    for app, components in answer["otherParts"].items():
         yield (
-            f"The components of {site} keep their current data: {', '.join(parts)}. To restore "
-            f"them too: ood restore {shlex.join([site, *parts])}"
+            f"The components of {app} keep their current data: {', '.join(components)}. To restore "
+            f"them too: ood restore {shlex.join([app, *components])}"
         )
 
 

@@ -11,17 +11,17 @@ import click
 
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
-from ood.cli.console.progress import Steps, restarting
+from ood.cli.console.progress import StepDisplay, restart_progress
 from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
-from ood.cli.console.text import age
-from ood.cli.data.snapshots import app_and_parts, ask_snapshots, occasion, taken_at
+from ood.cli.console.text import format_age
+from ood.cli.data.snapshots import app_and_components, ask_snapshots, snapshot_reason, snapshot_time
 from ood.cli.deploying.deploy import show_release
 from ood.cli.names import APP
 from ood.cli.omissions import NOT_RESTORED, report_gaps
 from ood.cli.root import command
 from ood.cli.session import CommandContext
 from ood.common.clock import wall_time
-from ood.errors import NotFoundError, UnsafeError
+from ood.errors import DataLossRiskError, NotFoundError
 from ood.model.copies import FAILED, MANUAL, REPLACED, UNSTARTED, UPDATE
 from ood.model.copies import rollback_command as command_for
 from ood.model.deployment.release import OWN_DIRECTORY
@@ -77,7 +77,7 @@ async def rollback_command(
                 session, app, {"release": release} | ({"overwrite": True} if anyway else {})
             )
 
-        await overwriting(session, overwrite, go_back)
+        await retry_with_overwrite(session, overwrite, go_back)
         return
     snapshots = await ask_snapshots(session, app)
     chosen = _chosen(app, snapshots, release, snapshot)
@@ -88,21 +88,21 @@ async def rollback_command(
             with session.unstoppable("The rollback", app):
                 await _rollback(session, app, {**body, "overwrite": True} if anyway else body)
 
-        await overwriting(session, overwrite, attempt)
+        await retry_with_overwrite(session, overwrite, attempt)
 
 
 async def _rollback(session: CommandContext, app: str, body: Mapping[str, object]) -> None:
     client, what = session.client, f"rolling {app} back"
-    steps: Steps[responses.ChangedStatus] = Steps(session.output, client.clock, what)
-    with restarting(client, session.output.err, app, what, steps.progress):
+    steps: StepDisplay[responses.ChangedStatus] = StepDisplay(session.output, client.clock, what)
+    with restart_progress(client, session.output.err, app, what, steps.progress):
         await client.follow(routes.rollback_app(app), body, steps)
     status = steps.finished()
     show_release(session, status)
     if replaced := status.get("replaced"):
-        show_replaced(session, replaced)
+        show_replacement_notes(session, replaced)
 
 
-async def overwriting(
+async def retry_with_overwrite(
     session: CommandContext, overwrite: bool, attempt: Callable[[bool], Awaitable[T]]
 ) -> T:
     """Make an attempt; if the service finds it unsafe, ask the user, and repeat it.
@@ -112,7 +112,7 @@ async def overwriting(
     try:
         return await attempt(overwrite)
     except ApiError as error:
-        if overwrite or error.code != UnsafeError.code or not is_interactive(session.output):
+        if overwrite or error.code != DataLossRiskError.code or not is_interactive(session.output):
             raise
         session.output.remark(error.message)
     if not confirm("Continue anyway?"):
@@ -120,7 +120,7 @@ async def overwriting(
     return await attempt(True)
 
 
-def show_replaced(
+def show_replacement_notes(
     session: CommandContext, replaced: responses.Replaced, lead: str = NOT_RESTORED
 ) -> None:
     """Show the remarks on a replacement of data, what it has left out, and how to undo it."""
@@ -145,7 +145,7 @@ def _confirmed(
 
     :raises UnconfirmedError: the user can't be prompted.
     """
-    output, apps = session.output, " with ".join(filter(None, app_and_parts(app, snapshot)))
+    output, apps = session.output, " with ".join(filter(None, app_and_components(app, snapshot)))
     release = f"release {snapshot['release']}" if snapshot["release"] else "its own directory"
     what = "its database" if snapshot.get("partial") else f"{release} and its data"
     what = (
@@ -153,10 +153,10 @@ def _confirmed(
         if snapshot.get("partial") or app in (snapshot.get("apps") or [app])
         else "its code and data"
     )
-    reason = f", {occasion(snapshot)}" if snapshot.get("reason") else ""
+    reason = f", {snapshot_reason(snapshot)}" if snapshot.get("reason") else ""
     output.remark(
-        f"{apps} will be rolled back to {what} from {taken_at(snapshot)}{reason}. Data written in "
-        f"the {age(snapshot['time'], wall_time())} since then will be replaced; ood keeps a "
+        f"{apps} will be rolled back to {what} from {snapshot_time(snapshot)}{reason}. Data written in "
+        f"the {format_age(snapshot['time'], wall_time())} since then will be replaced; ood keeps a "
         "snapshot of it. Visitors wait during the switch."
     )
     for gap in snapshot.get("gaps", ()):
@@ -176,19 +176,19 @@ def _confirmed(
         )
     if failed := _failed_before(app, snapshots, snapshot, until={UPDATE, REPLACED}):
         output.remark(
-            f"The failed update at {taken_at(failed)} may have changed that data. For the data "
+            f"The failed update at {snapshot_time(failed)} may have changed that data. For the data "
             f"from before it: {command_for(app, failed['name'])}"
         )
     elif snapshot.get("kind") == FAILED and (
         failed := _failed_before(app, snapshots, snapshot, until={UPDATE})
     ):
         output.remark(
-            f"The update at {taken_at(failed)} also failed. Unless the data was repaired since, "
+            f"The update at {snapshot_time(failed)} also failed. Unless the data was repaired since, "
             f"restore the snapshot from before that update: {command_for(app, failed['name'])}"
         )
     if snapshot["previous"] and (failed := _failed_since(snapshots, snapshot)):
         output.remark(
-            f"A later update failed at {taken_at(failed)}; its workers may have changed data. For "
+            f"A later update failed at {snapshot_time(failed)}; its workers may have changed data. For "
             f"the data from before it: {command_for(app, failed['name'])}"
         )
     if snapshot is not snapshots[0]:

@@ -9,7 +9,7 @@ from shlex import join, quote
 import click
 
 from ood.cli.connection import responses, routes
-from ood.cli.console.progress import Steps
+from ood.cli.console.progress import StepDisplay
 from ood.cli.console.prompts import require_confirmation
 from ood.cli.console.text import decimal_size, local_time
 from ood.cli.names import APP
@@ -52,7 +52,7 @@ async def copies_command(session: CommandContext, app: str) -> None:
 async def take(session: CommandContext, app: str) -> None:
     """Take a snapshot of an app and its components, kept until you remove it."""
     output = session.output
-    steps: Steps[responses.Snapshot] = Steps(
+    steps: StepDisplay[responses.Snapshot] = StepDisplay(
         output, session.client.clock, f"taking a snapshot of {app}"
     )
     session.invocation.if_interrupted = (
@@ -80,7 +80,9 @@ async def remove(session: CommandContext, app: str, name: str, *, yes: bool) -> 
         raise NotFoundError(f"{app} has no snapshot {name}", f"to list them: {_listing(app)}")
     output, snapshot = session.output, by_name[name]
     if not yes:
-        output.remark(f"That snapshot is from {taken_at(snapshot)}, {occasion(snapshot)}.")
+        output.remark(
+            f"That snapshot is from {snapshot_time(snapshot)}, {snapshot_reason(snapshot)}."
+        )
         if snapshot.get("kind") == REPLACED or snapshot.get("hasLosses"):
             output.remark("It may contain data that exists nowhere else.")
         if snapshot["previous"]:
@@ -111,34 +113,36 @@ async def _show(session: CommandContext, app: str) -> None:
 
 
 def _row(app: str, snapshot: responses.Snapshot) -> list[str]:
-    reason, size = occasion(snapshot), decimal_size(snapshot["size"])
+    reason, size = snapshot_reason(snapshot), decimal_size(snapshot["size"])
     if snapshot.get("inProgress"):
         size = "in progress"
     elif snapshot.get("gaps"):
         reason += " (incomplete)"
-    return [snapshot["name"], taken_at(snapshot), reason, _content(app, snapshot), size]
+    return [snapshot["name"], snapshot_time(snapshot), reason, _content(app, snapshot), size]
 
 
 def _content(app: str, snapshot: responses.Snapshot) -> str:
-    own, parts = app_and_parts(app, snapshot)
+    own, components = app_and_components(app, snapshot)
     if snapshot.get("partial"):
-        return f"the database of {parts}" if parts else "its database"
-    return ", ".join(filter(None, (own and (snapshot["release"] or "its own directory"), parts)))
+        return f"the database of {components}" if components else "its database"
+    return ", ".join(
+        filter(None, (own and (snapshot["release"] or "its own directory"), components))
+    )
 
 
-def app_and_parts(app: str, snapshot: responses.Snapshot) -> tuple[str, str]:
+def app_and_components(app: str, snapshot: responses.Snapshot) -> tuple[str, str]:
     """Return the app's name if the snapshot contains it, and the parts that it contains."""
     apps = snapshot.get("apps") or [app]
     return app if app in apps else "", ", ".join(other for other in apps if other != app)
 
 
-def occasion(snapshot: responses.Snapshot) -> str:
+def snapshot_reason(snapshot: responses.Snapshot) -> str:
     if snapshot.get("kind") == MANUAL:
         return "taken manually"
     return f"before {snapshot.get('reason') or 'an update or a restore'}"
 
 
-def taken_at(snapshot: responses.Snapshot) -> str:
+def snapshot_time(snapshot: responses.Snapshot) -> str:
     return f"{local_time(snapshot['time']):%Y-%m-%d %H:%M:%S}"
 
 

@@ -14,19 +14,19 @@ from twisted.internet.defer import CancelledError
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import ProgressRequest
-from ood.cli.console.input import absolute
-from ood.cli.console.progress import Steps
+from ood.cli.console.input import absolute_source
+from ood.cli.console.progress import StepDisplay
 from ood.cli.console.prompts import ask_question, confirm, is_interactive
-from ood.cli.console.text import visible
+from ood.cli.console.text import escape_controls
 from ood.cli.deploying.plan_text import show_changes
 from ood.cli.names import APP
 from ood.cli.packages import install_missing
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation, LocalOnlyError
-from ood.cli.settings.config import note_readiness, show_problems
+from ood.cli.settings.config import degrade_if_unready, show_app_trouble
 from ood.cli.status.describe import one_line_status
 from ood.errors import SnapshotFailedError, UnavailableError
-from ood.model.deployment.clones import Rehearsal, UnisolatedError
+from ood.model.deployment.clones import RehearsalResult, UnisolatedError
 from ood.model.deployment.release import (
     MIGRATING,
     NO_SNAPSHOT_WANTED,
@@ -34,12 +34,12 @@ from ood.model.deployment.release import (
     SNAPSHOT_REQUIRED,
     UNCANCELLABLE_STEPS,
 )
-from ood.model.plan import Entry, PlanChanges
+from ood.model.plan import PlanChanges, PlanEntry
 
 T = TypeVar("T")
 
 
-class DeployProgress(Steps[T]):
+class DeployProgress(StepDisplay[T]):
     """Shows the steps of a deployment, whose result is the app's state.
 
     :param path: the request's path.
@@ -51,7 +51,7 @@ class DeployProgress(Steps[T]):
     """
 
     def __init__(
-        self, session: CommandContext, path: str, order: dict[str, Any], seen: Sequence[Entry]
+        self, session: CommandContext, path: str, order: dict[str, Any], seen: Sequence[PlanEntry]
     ) -> None:
         super().__init__(session.output, session.client.clock, "deploying")
         self.app, self.order = order.get("name") or path.split("/")[2], order
@@ -84,7 +84,7 @@ class DeployProgress(Steps[T]):
             super().on_step(step)
             if self._shows_log and step["line"]:
                 self.progress.clear()
-                self._output.err.write(f"{'':10}{visible(step['line'])}\n")
+                self._output.err.write(f"{'':10}{escape_controls(step['line'])}\n")
             self._is_below_plan = False
             self.migrated |= self.step.startswith(MIGRATING)
 
@@ -102,22 +102,24 @@ class DeployProgress(Steps[T]):
 
 async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
     """:param order: parameters for the API, with the source as it was typed."""
-    request, body = routes.deploy_app(app), with_source(session, order)
+    request, body = routes.deploy_app(app), with_resolved_source(session, order)
     async with AsyncExitStack() as stack:
         if session.invocation.is_by_url and (body["source"] or "").startswith("/"):
-            from ood.cli.deploying.upload import uploaded
+            from ood.cli.deploying.upload import temporary_upload
 
-            body["source"] = await stack.enter_async_context(uploaded(session, body["source"]))
+            body["source"] = await stack.enter_async_context(
+                temporary_upload(session, body["source"])
+            )
         steps = await run_deployment(session, request, body)
     show_release(session, steps.finished()["app"], steps.json_fields())
 
 
-def with_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, Any]:
+def with_resolved_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, Any]:
     """Return ``order`` with a source that the service can find."""
     source = order.get("source")
     return {
         **order,
-        "source": absolute(source) if session.tunnel is None else _remote_source(source),
+        "source": absolute_source(source) if session.tunnel is None else _remote_source(source),
     }
 
 
@@ -126,7 +128,7 @@ async def run_deployment(
     request: ProgressRequest[T],
     body: dict[str, Any],
     *,
-    seen: Sequence[Entry] = (),
+    seen: Sequence[PlanEntry] = (),
     installs: bool = True,
 ) -> DeployProgress[T]:
     """Create a release or plan one, prompting for answers as needed.
@@ -215,7 +217,7 @@ def show_release(
     status: responses.AppStatus,
     json_fields: Mapping[str, object] | None = None,
 ) -> None:
-    note_readiness(session, status)
+    degrade_if_unready(session, status)
     if session.output.json:
         session.output.value({**status, **(json_fields or {})})
         return
@@ -225,7 +227,7 @@ def show_release(
         session.output.say(f"  {release}")
     else:
         session.output.say(f"{one_line_status(status)}  {release}")
-    show_problems(session, status)
+    show_app_trouble(session, status)
 
 
 unisolated_option = click.option(
@@ -358,7 +360,7 @@ async def _rehearse(session: CommandContext, app: str, *, unisolated: bool) -> N
         output.value(steps.finished())
         return
     output.sentence(f"The update works on a clone of {app}:")
-    for line in msgspec.convert(steps.finished(), Rehearsal).lines():
+    for line in msgspec.convert(steps.finished(), RehearsalResult).lines():
         output.sentence(f"  {line}")
     output.sentence(f"{app} was not updated. To update it: ood update {quote(app)}")
 

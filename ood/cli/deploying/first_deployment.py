@@ -10,8 +10,8 @@ import click
 
 from ood.cli.connection import responses, routes
 from ood.cli.console.prompts import ROOT, confirm_root, is_interactive
-from ood.cli.deploying.deploy import run_deployment, with_source
-from ood.cli.deploying.plan_review import Reviewed, review
+from ood.cli.deploying.deploy import run_deployment, with_resolved_source
+from ood.cli.deploying.plan_review import ReviewResult, review_plan
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import job_sentence
 from ood.model.data.engines import SQL, TITLES
@@ -47,21 +47,23 @@ def init_from_source(
     invocation.run(work)
 
 
-async def offer_sleep(session: CommandContext, app: str, status: responses.AppStatus) -> None:
+async def offer_scale_to_zero(
+    session: CommandContext, app: str, status: responses.AppStatus
+) -> None:
     """If memory is short, offer to let a new app sleep while it has no visitors."""
     for advice in status.get("advice", ()):
         if advice["key"] == "instances":
-            from ood.cli.apps.lifecycle import offer
+            from ood.cli.apps.lifecycle import offer_setting
 
-            await offer(session, app, advice)
+            await offer_setting(session, app, advice)
 
 
 async def _init(
     session: CommandContext, app: str, order: Mapping[str, Any], *, reviews: bool
 ) -> None:
     output = session.output
-    body = with_source(session, order)
-    body, seen = await review(session, app, body) if reviews else Reviewed(body)
+    body = with_resolved_source(session, order)
+    body, seen = await review_plan(session, app, body) if reviews else ReviewResult(body)
     steps = await run_deployment(session, routes.init_app_from(app), body, seen=seen)
     status = steps.finished()["app"]
     if output.json:
@@ -73,7 +75,7 @@ async def _init(
     elif status["running"]:
         output.say(f"{app} is running: {' '.join(status['urls'][:1])}")
     else:
-        await offer_sleep(session, app, status)
+        await offer_scale_to_zero(session, app, status)
         await show_readiness(session, status)
 
 
@@ -82,32 +84,37 @@ async def show_readiness(session: CommandContext, status: responses.AppStatus) -
 
     A missing database leaves the exit status at 0: scripts go on with ``&& ood database add``.
     """
-    app, parts = status["name"], status.get("parts", ())
+    app, components = status["name"], status.get("parts", ())
     start = f"ood start {quote(app)}"
-    states = [await _lack(session, name, start, is_part=name != app) for name in (*parts, app)]
+    states = [
+        await _describe_missing(session, name, start, is_component=name != app)
+        for name in (*components, app)
+    ]
     if not session.output.json:
         for state in [*filter(None, states)] or [f"ready. Next: {start}"]:
             session.output.advise(f"{app} is {state}")
 
 
-async def _lack(session: CommandContext, app: str, start: str, *, is_part: bool) -> str:
+async def _describe_missing(
+    session: CommandContext, app: str, start: str, *, is_component: bool
+) -> str:
     """Describe what the build of an app has found missing; empty if nothing."""
     releases = (await session.client.ask(routes.list_releases(app)))["releases"]
     current = next((record for record in releases if record["current"]), None)
     if current is None:
         return ""
-    subject = f"its component {app}" if is_part else "it"
+    subject = f"its component {app}" if is_component else "it"
     # SQL comes last, because adding it builds the app, which may need the others.
     missing = sorted(current.get("missingDatabases", ()), key=lambda engine: engine in SQL)
     if missing:
         known = (await session.client.ask(routes.list_databases()))["databases"]
         added = {database["engine"] for database in known if database["app"] == app}
         missing = [engine for engine in missing if engine not in added]
-    if missing and not is_part:
-        from ood.model.apps.tasks import replace_part_command
+    if missing and not is_component:
+        from ood.model.apps.tasks import component_to_task_command
 
         settings = await session.client.ask(routes.get_app_config(app))
-        if command := replace_part_command(app, settings):
+        if command := component_to_task_command(app, settings):
             return f"deployed, but lacks the database of {settings['partOf']}. Next: {command}"
     if missing:
         titles = " and ".join(TITLES[engine] for engine in missing)
@@ -115,6 +122,6 @@ async def _lack(session: CommandContext, app: str, start: str, *, is_part: bool)
         return f"deployed, but {subject} seems to need {titles}. Next: {adding} && {start}"
     if (setup := current.get("tables")) and setup["failure"]:
         session.invocation.is_incomplete = True
-        tables = f"the tables of {subject}" if is_part else "its tables"
+        tables = f"the tables of {subject}" if is_component else "its tables"
         return f"not ready: {tables} are not set up. If they are created at startup: {start}"
     return ""

@@ -17,9 +17,9 @@ from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import ProgressRequest
 from ood.cli.console.output import Output
-from ood.cli.deploying.deploy import run_deployment, with_source
-from ood.cli.deploying.plan_text import INDENT, plans_in, show_entries, show_suggestions
-from ood.cli.deploying.source_options import given_variables, source_options, with_setting
+from ood.cli.deploying.deploy import run_deployment, with_resolved_source
+from ood.cli.deploying.plan_text import INDENT, dry_run_plans, show_entries, show_suggestions
+from ood.cli.deploying.source_options import source_options, variables_from_options, with_setting
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
@@ -66,7 +66,7 @@ def plan_command(invocation: Invocation, /, app: str, *, current: bool, **option
         apps = {one["name"] for one in (await session.client.ask(routes.list_apps()))["apps"]}
         if name not in apps and options["source"]:
             result = await _dry_run(session, routes.plan_new_app(name), order)
-            _show(session.output, name, plans_in(result), is_new=True)
+            _show(session.output, name, dry_run_plans(result), is_new=True)
         elif name not in apps and (":" in app or "/" in app or os.path.exists(app)):
             await _show_unnamed(session, {**order, "source": app})
         else:
@@ -82,7 +82,7 @@ def _order(options: Mapping[str, Any]) -> dict[str, Any]:
     for key, value in (
         *options["settings"],
         *((key, options[key]) for key in ("ref", "directory", "script", "node") if options[key]),
-        *((f"env.{name}", value) for name, value in given_variables(options).items()),
+        *((f"env.{name}", value) for name, value in variables_from_options(options).items()),
     ):
         order = with_setting(order, key, value)
     return order
@@ -91,7 +91,9 @@ def _order(options: Mapping[str, Any]) -> dict[str, Any]:
 async def _dry_run(
     session: CommandContext, request: ProgressRequest[responses.Plans], order: Mapping[str, Any]
 ) -> responses.Plans:
-    steps = await run_deployment(session, request, with_source(session, order), installs=False)
+    steps = await run_deployment(
+        session, request, with_resolved_source(session, order), installs=False
+    )
     return steps.finished()
 
 
@@ -101,7 +103,7 @@ async def _show_unnamed(session: CommandContext, order: Mapping[str, Any]) -> No
         result = await _dry_run(session, routes.plan_new_app(name), order)
     except ApiError as error:
         raise ApiError(_unnamed(error.error, name)) from None
-    _show(session.output, UNNAMED, plans_in(_unnamed(result, name)), is_new=True)
+    _show(session.output, UNNAMED, dry_run_plans(_unnamed(result, name)), is_new=True)
 
 
 def _unnamed(answer: T, name: str) -> T:
@@ -122,7 +124,7 @@ async def _show_next(session: CommandContext, app: str, order: Mapping[str, Any]
         return
     if not has_release:
         output.remark(f"{app} runs in its own directory. This plan is for: ood deploy {quote(app)}")
-    _show(output, app, plans_in(result))
+    _show(output, app, dry_run_plans(result))
 
 
 async def _show_current(session: CommandContext, app: str) -> None:
@@ -148,8 +150,8 @@ def _show(
     is_current: bool = False,
 ) -> None:
     if output.json:
-        parts = msgspec.to_builtins(plans)
-        output.value({"app": app, "current": is_current, **parts.pop(app), "parts": parts})
+        by_app = msgspec.to_builtins(plans)
+        output.value({"app": app, "current": is_current, **by_app.pop(app), "parts": by_app})
         return
     for name, plan in plans.items():
         if name != app:

@@ -9,9 +9,15 @@ from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
 from ood.cli.console.prompts import ask_line, ask_secret, confirm, interruptible_prompt, is_attended
-from ood.cli.console.text import visible
+from ood.cli.console.text import escape_controls
 from ood.cli.deploying.deploy import run_deployment
-from ood.cli.deploying.plan_text import INDENT, aligned, cells, plans_in, show_suggestions
+from ood.cli.deploying.plan_text import (
+    INDENT,
+    align_rows,
+    dry_run_plans,
+    entry_cells,
+    show_suggestions,
+)
 from ood.cli.deploying.source_options import with_setting
 from ood.cli.session import CommandContext
 from ood.model import logins
@@ -24,8 +30,8 @@ from ood.model.plan import (
     SKIP,
     SKIPPABLE,
     SUGGESTIONS_PRINTED,
-    Entry,
     Plan,
+    PlanEntry,
 )
 from ood.model.schema import APP_KEYS, parse_value
 
@@ -37,16 +43,16 @@ LEFT_TO_INIT = frozenset({"conflict", "no_route"})
 Order = dict[str, Any]
 
 
-class Reviewed(NamedTuple):
+class ReviewResult(NamedTuple):
     """:ivar order: with the user's answers and corrections.
     :ivar entries: those that the user has seen.
     """
 
     order: Order
-    entries: Sequence[Entry] = ()
+    entries: Sequence[PlanEntry] = ()
 
 
-async def review(session: CommandContext, app: str, order: Order) -> Reviewed:
+async def review_plan(session: CommandContext, app: str, order: Order) -> ReviewResult:
     """Show the plan of a new app until the user accepts it."""
     output, request = session.output, routes.plan_new_app(app)
     try:
@@ -54,8 +60,8 @@ async def review(session: CommandContext, app: str, order: Order) -> Reviewed:
     except ApiError as error:
         if error.code not in LEFT_TO_INIT:
             raise
-        return Reviewed(order)
-    plans, asks = plans_in(run.finished()), is_attended()
+        return ReviewResult(order)
+    plans, asks = dry_run_plans(run.finished()), is_attended()
     _show(output, app, plans)
     prompt = "Press Enter to accept, or type a number or a setting to change"
     answer = ""
@@ -69,13 +75,13 @@ async def review(session: CommandContext, app: str, order: Order) -> Reviewed:
             except ApiError as error:
                 output.remark(f"Not changed: {error.message}")
             else:
-                plans = plans_in(run.finished())
+                plans = dry_run_plans(run.finished())
                 _show(output, app, plans)
         answer = ask_line(prompt)
-    return Reviewed(run.order, [entry for plan in plans.values() for entry in plan.entries])
+    return ReviewResult(run.order, [entry for plan in plans.values() for entry in plan.entries])
 
 
-def _changeable(app: str, plans: Mapping[str, Plan]) -> list[Entry]:
+def _changeable(app: str, plans: Mapping[str, Plan]) -> list[PlanEntry]:
     """Return the app's entries, and those of its API that the app's settings reach."""
     return [
         entry
@@ -89,8 +95,8 @@ def _show(output: Output, app: str, plans: Mapping[str, Plan]) -> None:
     numbers = {id(entry): number for number, entry in enumerate(_changeable(app, plans), 1)}
     for name, plan in plans.items():
         output.say("Plan:" if name == app else f"Plan ({name}):")
-        rows = [(f"{numbers.get(id(entry), ''):>2}", *cells(entry)) for entry in plan.entries]
-        for line in aligned(rows):
+        rows = [(f"{numbers.get(id(entry), ''):>2}", *entry_cells(entry)) for entry in plan.entries]
+        for line in align_rows(rows):
             output.say(INDENT + line)
         if plan.suggestions:
             output.say("Not applied:")
@@ -98,7 +104,7 @@ def _show(output: Output, app: str, plans: Mapping[str, Plan]) -> None:
     output.flush()
 
 
-def _corrected(output: Output, order: Order, entries: Sequence[Entry], answer: str) -> Order:
+def _corrected(output: Output, order: Order, entries: Sequence[PlanEntry], answer: str) -> Order:
     """Ask for a new value of the entry or setting that the user has chosen."""
     numbered = {str(number): entry for number, entry in enumerate(entries, 1)}
     if answer in numbered:
@@ -115,7 +121,7 @@ def _corrected(output: Output, order: Order, entries: Sequence[Entry], answer: s
     return order
 
 
-def _with_changed_entry(order: Order, entry: Entry) -> Order:
+def _with_changed_entry(order: Order, entry: PlanEntry) -> Order:
     if entry.kind in SKIPPABLE and confirm(f"Skip {entry.key}?"):
         return _without(order, entry)
     if entry.setting == SKIP:
@@ -127,11 +133,11 @@ def _with_asked_setting(order: Order, key: str, *, is_secret: bool = False) -> O
     skipping = f"{NONE} skips the step, " if key in COMMANDS else ""
     prompt = f"{key} ({skipping}Enter keeps it)"
     with interruptible_prompt():
-        value = ask_secret(f"{visible(prompt)}: ") if is_secret else ask_line(prompt)
+        value = ask_secret(f"{escape_controls(prompt)}: ") if is_secret else ask_line(prompt)
     return with_setting(order, key, value) if value else order
 
 
-def _without(order: Order, entry: Entry) -> Order:
+def _without(order: Order, entry: PlanEntry) -> Order:
     engines = order["answers"].get(logins.DATABASE, "").split(",")
     if entry.kind == DATABASE and entry.name in engines:
         rest = ",".join(engine for engine in engines if engine != entry.name) or logins.NONE

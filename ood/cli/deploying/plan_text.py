@@ -9,8 +9,17 @@ import msgspec
 
 from ood.cli.connection import responses
 from ood.cli.console.output import Output
-from ood.cli.console.text import visible
-from ood.model.plan import DATABASE, KINDS, SETTING, VARIABLE, Entry, Plan, PlanChanges, Suggestion
+from ood.cli.console.text import escape_controls
+from ood.model.plan import (
+    DATABASE,
+    KINDS,
+    SETTING,
+    VARIABLE,
+    Plan,
+    PlanChanges,
+    PlanEntry,
+    Suggestion,
+)
 
 CELL_WIDTH_MAX = 44
 """Characters beyond which a cell shifts only its own line, so that the others fit a terminal."""
@@ -21,23 +30,23 @@ _KIND_WIDTH = max(map(len, KINDS))
 _SEPARATORS = {DATABASE: " -> ", VARIABLE: "=", SETTING: " "}
 
 
-def plans_in(result: responses.Plans) -> dict[str, Plan]:
+def dry_run_plans(result: responses.Plans) -> dict[str, Plan]:
     """Return the plans in the result of a dry run, by app."""
     return msgspec.convert(result["plans"], dict[str, Plan])
 
 
-def summary(entry: Entry) -> str:
+def entry_summary(entry: PlanEntry) -> str:
     text = _SEPARATORS.get(entry.kind, ": ").join(filter(None, (entry.name, entry.value)))
     return f"{text} {PENDING}".lstrip() if entry.pending else text
 
 
-def cells(entry: Entry) -> tuple[str, ...]:
-    return entry.kind.ljust(_KIND_WIDTH), summary(entry), entry.evidence
+def entry_cells(entry: PlanEntry) -> tuple[str, ...]:
+    return entry.kind.ljust(_KIND_WIDTH), entry_summary(entry), entry.evidence
 
 
-def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
+def align_rows(rows: Sequence[Sequence[str]]) -> list[str]:
     """Return the lines of a table. Nothing is cut: the end of a command matters, too."""
-    escaped = [list(map(visible, row)) for row in rows]
+    escaped = [list(map(escape_controls, row)) for row in rows]
     widths = [
         max((len(cell) for cell in column if len(cell) <= CELL_WIDTH_MAX), default=0)
         for column in zip(*escaped, strict=True)
@@ -45,8 +54,8 @@ def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
     return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in escaped]
 
 
-def show_entries(output: Output, entries: Sequence[Entry], indent: str = "") -> None:
-    for line in aligned([cells(entry) for entry in entries]):
+def show_entries(output: Output, entries: Sequence[PlanEntry], indent: str = "") -> None:
+    for line in align_rows([entry_cells(entry) for entry in entries]):
         output.say(indent + line)
 
 
@@ -66,16 +75,16 @@ def show_changes(output: Output, app: str, changes: PlanChanges, *, is_first: bo
 
     :param is_first: whether there was no plan before.
     """
-    of_part = f" ({changes.part})" if changes.part else ""
+    suffix = f" ({changes.part})" if changes.part else ""
     for heading, entries in (
         ("Plan" if is_first else "New in the plan", changes.entries),
         ("No longer in the plan", changes.removed),
     ):
         if entries:
-            output.say(f"{heading}{of_part}:")
+            output.say(f"{heading}{suffix}:")
             show_entries(output, entries, INDENT)
     if changes.suggestions:
-        output.say(f"Not applied{of_part}:")
+        output.say(f"Not applied{suffix}:")
         show_suggestions(output, changes.suggestions)
     if changes.omitted:
         output.advise(f"{INDENT}{changes.omitted} more: ood plan {quote(changes.part or app)}")

@@ -11,7 +11,7 @@ import click
 from ood.cli.connection import responses, routes
 from ood.cli.console.input import STDIN, read_line
 from ood.cli.console.prompts import ask_secret, confirm, is_interactive
-from ood.cli.console.text import moment
+from ood.cli.console.text import format_time
 from ood.cli.deploying.deploy import show_webhook, unisolated_option
 from ood.cli.names import APP
 from ood.cli.root import command, group
@@ -51,7 +51,12 @@ async def list_previews(session: CommandContext, app: str) -> None:
 
 def _row(status: responses.AppStatus) -> list[str]:
     address = next(iter(status["urls"]), status["name"])
-    return [status["previewBranch"], address, status["state"], moment(status["previewExpires"])]
+    return [
+        status["previewBranch"],
+        address,
+        status["state"],
+        format_time(status["previewExpires"]),
+    ]
 
 
 def _login(config: responses.App) -> dict[str, str | None]:

@@ -9,7 +9,7 @@ import click
 
 from ood.cli.names import KeyAndValue
 from ood.cli.root import F
-from ood.cli.settings.env_file import variables_in
+from ood.cli.settings.env_file import read_env_file
 
 ANSWERS = ("directory", "script")
 """Settings that guide detection, so an order has them among its answers."""
@@ -48,8 +48,8 @@ def source_options(function: F) -> F:
     return function
 
 
-def given_variables(options: Mapping[str, Any]) -> dict[str, str]:
-    env = {} if options["env_file"] is None else variables_in(options["env_file"])
+def variables_from_options(options: Mapping[str, Any]) -> dict[str, str]:
+    env = {} if options["env_file"] is None else read_env_file(options["env_file"])
     return env | dict(_variable(text) for text in options["env"])
 
 

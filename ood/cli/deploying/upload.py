@@ -22,7 +22,7 @@ _LIST_IGNORED = ("ls-files", "-z", "--others", "--ignored", "--exclude-standard"
 
 
 @asynccontextmanager
-async def uploaded(session: CommandContext, path: str) -> AsyncIterator[str]:
+async def temporary_upload(session: CommandContext, path: str) -> AsyncIterator[str]:
     """Provide the source by which the service finds a copy of ``path``.
 
     :raises OodError: it can't be read or uploaded.

@@ -5,24 +5,24 @@ from __future__ import annotations
 from collections.abc import Iterator
 from shlex import quote
 
-from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
+from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
 from ood.detect.runtime.scaling import NEEDS_STICKY
-from ood.model.http.upstreams import unverified
-from ood.model.values.networks import is_among
+from ood.model.http.upstreams import unverified_upstreams
+from ood.model.values.networks import is_in_networks
 
 ADDRESSES_SHOWN = 3
 
 
-def check_apps(facts: MachineFacts) -> Iterator[Finding]:
+def check_apps(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that each app can start: its user exists, and its files are present and readable."""
     for name, app in facts.apps.items():
         if app.obstacle:
-            yield Finding(FAIL, "app", f"{name}: {app.obstacle}", app.fix)
+            yield CheckResult(FAIL, "app", f"{name}: {app.obstacle}", app.fix)
         else:
-            yield Finding(OK, "app", f"{name} can be started")
+            yield CheckResult(OK, "app", f"{name} can be started")
 
 
-def check_names(facts: MachineFacts) -> Iterator[Finding]:
+def check_dns(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that each public name resolves to this machine or to a cluster member."""
     addresses, target = facts.addresses, "this server"
     for one in facts.members:
@@ -34,22 +34,24 @@ def check_names(facts: MachineFacts) -> Iterator[Finding]:
     for name, found in facts.names.items():
         fix = f"set an A or AAAA record for it, then check: dig +short {name}"
         if isinstance(found, str):
-            yield Finding(WARN, "dns", f"{name} does not resolve: {found}", fix)
+            yield CheckResult(WARN, "dns", f"{name} does not resolve: {found}", fix)
             continue
         foreign = sorted(found - addresses)
         shown = ", ".join(foreign[:ADDRESSES_SHOWN])
-        if foreign and all(is_among(address, proxies) for address in foreign):
-            yield Finding(OK, "dns", f"{name} points to a trusted proxy")
+        if foreign and all(is_in_networks(address, proxies) for address in foreign):
+            yield CheckResult(OK, "dns", f"{name} points to a trusted proxy")
         elif not foreign:
-            yield Finding(OK, "dns", f"{name} points to {target}")
+            yield CheckResult(OK, "dns", f"{name} points to {target}")
         elif found & addresses:
-            yield Finding(WARN, "dns", f"{name} also points to {shown}, which is not {target}", fix)
+            yield CheckResult(
+                WARN, "dns", f"{name} also points to {shown}, which is not {target}", fix
+            )
         else:
             text = f"{name} points to {shown}, not to {target} (this can be correct behind NAT)"
-            yield Finding(WARN, "dns", text, fix)
+            yield CheckResult(WARN, "dns", text, fix)
 
 
-def check_stickiness(facts: MachineFacts) -> Iterator[Finding]:
+def check_stickiness(facts: MachineFacts) -> Iterator[CheckResult]:
     """Warn about multi-worker apps that need sticky sessions but have them turned off."""
     for name, app in facts.configured.items():
         known = facts.apps.get(name)
@@ -60,13 +62,15 @@ def check_stickiness(facts: MachineFacts) -> Iterator[Finding]:
                 "may reach a worker without their session"
             )
             fix = f"ood config -a {quote(name)} -s sticky cookie"
-            yield Finding(WARN, "socket.io", text, f"{fix}, or have clients use WebSockets only")
+            yield CheckResult(
+                WARN, "socket.io", text, f"{fix}, or have clients use WebSockets only"
+            )
 
 
-def check_upstreams(facts: MachineFacts) -> Iterator[Finding]:
+def check_upstreams(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that the certificates of TLS upstreams are verified."""
     for name, app in facts.configured.items():
-        for address in unverified(app.upstreams):
+        for address in unverified_upstreams(app.upstreams):
             text = (
                 f"{name}: the certificate of {address} is not verified, so others "
                 "could intercept the traffic"
@@ -75,4 +79,4 @@ def check_upstreams(facts: MachineFacts) -> Iterator[Finding]:
                 "specify its CA with caFile=PATH instead of verify=false: "
                 f"ood config -a {quote(name)} -s upstreams ..."
             )
-            yield Finding(WARN, "upstream", text, fix)
+            yield CheckResult(WARN, "upstream", text, fix)

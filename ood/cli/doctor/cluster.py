@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from shlex import quote
 
 from ood.cli.connection import responses
-from ood.cli.console.text import count
-from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
+from ood.cli.console.text import pluralize
+from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
 
 CLOCK_SKEW_MS_MAX = 1000
 """Clock skew to report: it exceeds the response latency, and misorders merged logs."""
@@ -17,7 +17,7 @@ failure.
 """
 
 
-def check_majority(facts: MachineFacts) -> Iterator[Finding]:
+def check_quorum(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that the cluster has a quorum, and would keep it if another machine failed."""
     machines = facts.members
     if facts.cluster is None or not machines:
@@ -25,84 +25,84 @@ def check_majority(facts: MachineFacts) -> Iterator[Finding]:
     total, needed = len(machines), len(machines) // 2 + 1
     unreachable = [one["name"] for one in machines if not one["answers"]]
     answering = total - len(unreachable)
-    summary = f"{answering} of {count(total, 'server')} reachable"
+    summary = f"{answering} of {pluralize(total, 'server')} reachable"
     for one in machines:
-        if one["name"] in unreachable and one["name"] not in facts.subjects("machine"):
+        if one["name"] in unreachable and one["name"] not in facts.problem_subjects("machine"):
             text = f"{one['name']} ({one['address']}) doesn't respond"
-            yield Finding(FAIL, "cluster", text, "start it, then run there: ood doctor")
+            yield CheckResult(FAIL, "cluster", text, "start it, then run there: ood doctor")
     if not facts.cluster["majority"]:
-        text = f"the cluster of {count(total, 'server')} has no quorum: changes are refused"
-        yield Finding(FAIL, "cluster", text, f"start servers until {needed} are reachable")
+        text = f"the cluster of {pluralize(total, 'server')} has no quorum: changes are refused"
+        yield CheckResult(FAIL, "cluster", text, f"start servers until {needed} are reachable")
     elif answering > needed:
-        yield Finding(OK, "cluster", f"{summary}; the cluster can survive a failure")
+        yield CheckResult(OK, "cluster", f"{summary}; the cluster can survive a failure")
     else:
         text = f"{summary}: if one more fails, changes are refused"
         add = "add a server; a witness is enough: ood help cluster join"
-        yield Finding(
+        yield CheckResult(
             WARN, "cluster", text, f"start {', '.join(unreachable)}" if unreachable else add
         )
 
 
-def check_data(facts: MachineFacts) -> Iterator[Finding]:
+def check_local_data(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that no app that runs on several machines keeps data in local files."""
     servers = [one["name"] for one in facts.members if not one["witness"]]
     for name, app in facts.configured.items():
         if app.is_program and app.shared and len(app.machines or servers) > 1:
             text = f"{name} has separate files on each server: {', '.join(app.shared)}"
             fix = f"to run it on one: ood config -a {quote(name)} -s machines {quote(servers[0])}"
-            yield Finding(WARN, "data", text, fix)
+            yield CheckResult(WARN, "data", text, fix)
 
 
-def check_machines(facts: MachineFacts) -> Iterator[Finding]:
+def check_machines(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that cluster programs run everywhere, clocks and versions agree, and member
     certificates aren't about to expire.
     """
     for one in facts.members:
-        listed = one["name"] in facts.subjects("cluster")
+        listed = one["name"] in facts.problem_subjects("cluster")
         for text in () if listed else one.get("troubles", ()):
             fix = f"on {one['name']}, see: journalctl -u ood -n 50"
-            yield Finding(FAIL, "cluster", f"{one['name']}: {text}", fix)
+            yield CheckResult(FAIL, "cluster", f"{one['name']}: {text}", fix)
         if "time" in one:
             yield from _clock(one)
             yield from _version(one, facts)
             yield from _certificate(one, facts.days_until(one["certificateNotAfter"]))
 
 
-def check_floating(facts: MachineFacts) -> Iterator[Finding]:
+def check_floating_ips(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that each floating address is held by exactly one machine."""
     for one in facts.floating:
         address, machines = one["address"], one["machines"]
         if len(machines) == 1:
-            yield Finding(OK, "address", f"{address} is on {machines[0]}")
+            yield CheckResult(OK, "address", f"{address} is on {machines[0]}")
         elif machines:
             text = f"{address} is on {' and '.join(machines)}: visitors may reach either"
-            yield Finding(
+            yield CheckResult(
                 FAIL, "address", text, "check that they can reach each other: ood cluster"
             )
         else:
-            yield Finding(
+            yield CheckResult(
                 FAIL, "address", f"{address} is not assigned to any server", "ood cluster address"
             )
 
 
-def _clock(one: responses.MachineListMachine) -> Iterator[Finding]:
+def _clock(one: responses.MachineListMachine) -> Iterator[CheckResult]:
     ahead = one["clockAheadMs"]
     if abs(ahead) > CLOCK_SKEW_MS_MAX:
         how = "ahead of" if ahead > 0 else "behind"
         text = f"the clock of {one['name']} is {abs(ahead) / 1000:.1f} s {how} this server's"
-        yield Finding(WARN, "clock", text, "on both servers: timedatectl set-ntp true")
+        yield CheckResult(WARN, "clock", text, "on both servers: timedatectl set-ntp true")
 
 
-def _version(one: responses.MachineListMachine, facts: MachineFacts) -> Iterator[Finding]:
+def _version(one: responses.MachineListMachine, facts: MachineFacts) -> Iterator[CheckResult]:
     if facts.service_version and one["version"] != facts.service_version:
         text = (
             f"{one['name']} runs ood {one['version']}, but this server runs {facts.service_version}"
         )
-        yield Finding(WARN, "version", text, "install the same version on all servers")
+        yield CheckResult(WARN, "version", text, "install the same version on all servers")
 
 
-def _certificate(one: responses.MachineListMachine, days: int) -> Iterator[Finding]:
+def _certificate(one: responses.MachineListMachine, days: int) -> Iterator[CheckResult]:
     if days < EXPIRY_WARNING_DAYS:
-        text = f"the cluster certificate of {one['name']} expires in {count(days, 'day')}"
+        text = f"the cluster certificate of {one['name']} expires in {pluralize(days, 'day')}"
         fix = f"on {one['name']}, restart ood; if that doesn't renew it: journalctl -u ood -n 50"
-        yield Finding(WARN if days >= 1 else FAIL, "certificate", text, fix)
+        yield CheckResult(WARN if days >= 1 else FAIL, "certificate", text, fix)

@@ -11,22 +11,22 @@ from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output, adapt_sudo
-from ood.cli.console.text import count
+from ood.cli.console.text import pluralize
 from ood.cli.doctor import apps, cluster, confinement, exposure, firewall, machine, service
-from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts, ServiceAnswers
-from ood.cli.doctor.gather import gather
+from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts, ServiceAnswers
+from ood.cli.doctor.gather import gather_facts
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import OodError
 
 T = TypeVar("T")
 
-CHECKS: tuple[Callable[[MachineFacts], Iterator[Finding]], ...] = (
+CHECKS: tuple[Callable[[MachineFacts], Iterator[CheckResult]], ...] = (
     service.check_service,
     service.check_unit,
     service.check_problems,
-    cluster.check_majority,
-    cluster.check_floating,
+    cluster.check_quorum,
+    cluster.check_floating_ips,
     service.check_document,
     service.check_permissions,
     service.check_privileges,
@@ -35,28 +35,28 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[Finding]], ...] = (
     machine.check_node,
     machine.check_npm,
     apps.check_apps,
-    service.check_states,
+    service.check_app_states,
     service.check_error_pages,
     service.check_notify,
     service.check_backups,
-    service.check_connections,
+    service.check_database_connections,
     exposure.check_exposure,
-    confinement.check_confinement,
+    confinement.check_sandbox,
     apps.check_stickiness,
     apps.check_upstreams,
-    apps.check_names,
+    apps.check_dns,
     service.check_certificates,
     machine.check_disk,
-    machine.check_files,
+    machine.check_open_files_limit,
     machine.check_clock,
     cluster.check_machines,
-    cluster.check_data,
+    cluster.check_local_data,
     machine.check_kernel,
 )
 """All checks, the most important first."""
 
 
-def examine(facts: MachineFacts) -> list[Finding]:
+def run_checks(facts: MachineFacts) -> list[CheckResult]:
     return [finding for check in CHECKS for finding in check(facts)]
 
 
@@ -84,7 +84,7 @@ class UnhealthyError(OodError):
     code = "unhealthy"
 
 
-def ask(invocation: Invocation) -> tuple[ServiceAnswers, OodError | None]:
+def query_service(invocation: Invocation) -> tuple[ServiceAnswers, OodError | None]:
     """Query the service; return its answers, and the error if the query failed."""
     answers: ServiceAnswers = {}
 
@@ -121,12 +121,12 @@ def ask(invocation: Invocation) -> tuple[ServiceAnswers, OodError | None]:
     return answers, None
 
 
-def report(output: Output, facts: MachineFacts) -> None:
+def report_findings(output: Output, facts: MachineFacts) -> None:
     """Show the findings.
 
     :raises UnhealthyError: a check failed.
     """
-    findings = examine(facts)
+    findings = run_checks(facts)
     failed = sum(one.level == FAIL for one in findings)
     warned = sum(one.level == WARN for one in findings)
     if output.json:
@@ -137,14 +137,16 @@ def report(output: Output, facts: MachineFacts) -> None:
             _write(output, finding)
         output.say()
     if failed:
-        raise UnhealthyError(f"{count(failed, 'failure')} and {count(warned, 'warning')}")
+        raise UnhealthyError(f"{pluralize(failed, 'failure')} and {pluralize(warned, 'warning')}")
     if not output.json:
-        output.say(f"No failures, {count(warned, 'warning')}." if warned else "No problems found.")
+        output.say(
+            f"No failures, {pluralize(warned, 'warning')}." if warned else "No problems found."
+        )
 
 
-def _write(output: Output, finding: Finding) -> None:
+def _write(output: Output, finding: CheckResult) -> None:
     label = LABELS.get(finding.check, finding.check)
-    output.painted(
+    output.say_coloured(
         adapt_sudo(f"{finding.level:<4}  {label:<11}  {finding.text}"),
         COLOURS[finding.level],
     )
@@ -159,5 +161,5 @@ def doctor_command(invocation: Invocation) -> None:
     Also works while the service is down. The exit status is 1 if a check fails.
     """
     invocation.require_local("doctor")
-    answers, fault = ask(invocation)
-    report(invocation.output, gather(invocation.home_path, answers, fault))
+    answers, fault = query_service(invocation)
+    report_findings(invocation.output, gather_facts(invocation.home_path, answers, fault))

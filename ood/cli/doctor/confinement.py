@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from shlex import quote
 
-from ood.cli.doctor.facts import OK, WARN, Finding, MachineFacts
+from ood.cli.doctor.facts import OK, WARN, CheckResult, MachineFacts
 from ood.cli.systemd import UNIT_NAME
 from ood.common.landlock import REFER_SINCE, TRUNCATE_SINCE
 from ood.model.document import App
@@ -16,8 +16,8 @@ from ood.model.security.sandbox import (
     NOT_ROOT,
     OFF,
     PENDING,
-    AppConfinement,
-    ConfinementStatus,
+    AppSandboxStatus,
+    SandboxStatus,
 )
 
 CHECK = "confinement"
@@ -37,9 +37,9 @@ FIXES = {
 }
 
 
-def check_confinement(facts: MachineFacts) -> Iterator[Finding]:
+def check_sandbox(facts: MachineFacts) -> Iterator[CheckResult]:
     """Report the active protections, and suggest the sandbox for apps that could use it."""
-    status = facts.confinement
+    status = facts.sandbox
     if status is None:
         return
     if any(app.state != OFF for app in status.apps):
@@ -53,69 +53,71 @@ def check_confinement(facts: MachineFacts) -> Iterator[Finding]:
                 "runs"
             )
             fix = f"unless your users need such files: {NO_FORWARDING[facts.forwarder]}"
-            yield Finding(WARN, CHECK, text, fix)
+            yield CheckResult(WARN, CHECK, text, fix)
     is_whole = bool(status.landlock) and not status.ports_fault and not facts.forwarder
     for app in status.apps:
         yield _app(app, facts, is_whole=is_whole)
 
 
-def _files(status: ConfinementStatus) -> Finding:
+def _files(status: SandboxStatus) -> CheckResult:
     if not status.landlock:
         text = (
             "the kernel has no Landlock: sandboxed apps can write and run anything that their "
             "user can"
         )
         fix = "use Linux 5.13 or newer, with landlock in /sys/kernel/security/lsm"
-        return Finding(WARN, CHECK, text, fix)
+        return CheckResult(WARN, CHECK, text, fix)
     text = f"Landlock {status.landlock} restricts sandboxed apps to their own files and programs"
     if status.landlock < TRUNCATE_SINCE:
         text += "; before Linux 6.2 they can still truncate any file that their user can write"
     if status.landlock < REFER_SINCE:
         text += "; before 5.19, moving a file copies it"
-    return Finding(OK, CHECK, text)
+    return CheckResult(OK, CHECK, text)
 
 
-def _machine(status: ConfinementStatus, *, has_unit: bool) -> Iterator[Finding]:
+def _machine(status: SandboxStatus, *, has_unit: bool) -> Iterator[CheckResult]:
     if status.ports_fault:
         text = f"sandboxed apps can bypass other apps' access rules ({status.ports_fault})"
-        yield Finding(WARN, CHECK, text, NFTABLES_FIX)
+        yield CheckResult(WARN, CHECK, text, NFTABLES_FIX)
     else:
-        yield Finding(OK, CHECK, "sandboxed apps can't connect to other apps' ports")
+        yield CheckResult(OK, CHECK, "sandboxed apps can't connect to other apps' ports")
     if fault := status.clones_fault:
         text = f"clones may be able to reach production's databases ({fault})"
-        yield Finding(WARN, CHECK, text, FIXES.get(fault, NFTABLES_FIX))
+        yield CheckResult(WARN, CHECK, text, FIXES.get(fault, NFTABLES_FIX))
     if status.shares_processors:
-        yield Finding(OK, CHECK, "apps get equal CPU shares under load")
+        yield CheckResult(OK, CHECK, "apps get equal CPU shares under load")
     else:
         text = "CPU is shared per process; sharing per app requires cgroup v2 and ood.service"
-        yield Finding(OK, CHECK, text)
+        yield CheckResult(OK, CHECK, text)
     if status.hides_processes:
-        yield Finding(OK, CHECK, "apps see only their own processes, except in systemctl status")
+        yield CheckResult(
+            OK, CHECK, "apps see only their own processes, except in systemctl status"
+        )
     else:
         fix = (
             f"unless an app has to list them: systemctl edit {UNIT_NAME}, add "
             f"ProtectProc=invisible below [Service], then: systemctl restart {UNIT_NAME}"
         )
         text = "apps see each other's processes and arguments"
-        yield Finding(WARN if has_unit else OK, CHECK, text, fix if has_unit else "")
+        yield CheckResult(WARN if has_unit else OK, CHECK, text, fix if has_unit else "")
 
 
-def _temporary(status: ConfinementStatus, *, has_unit: bool) -> Iterator[Finding]:
+def _temporary(status: SandboxStatus, *, has_unit: bool) -> Iterator[CheckResult]:
     if fault := status.temporary_fault:
         text, fix = f"sandboxed apps have no private /tmp: {fault}", FIXES.get(fault)
         if fix and has_unit:
-            yield Finding(WARN, CHECK, text, fix)
+            yield CheckResult(WARN, CHECK, text, fix)
         else:
-            yield Finding(OK, CHECK, f"{text} (to get one: {fix})" if fix else text)
+            yield CheckResult(OK, CHECK, f"{text} (to get one: {fix})" if fix else text)
     elif fault is not None:
-        yield Finding(OK, CHECK, "sandboxed apps have a private /tmp, /var/tmp and /dev/shm")
+        yield CheckResult(OK, CHECK, "sandboxed apps have a private /tmp, /var/tmp and /dev/shm")
         for app in status.apps:
             if app.state != OFF and app.host_temporary:
                 text = f"no private {' or '.join(app.host_temporary)} for {app.name}"
-                yield Finding(OK, CHECK, f"{text}: it needs a path there (ood help sandbox)")
+                yield CheckResult(OK, CHECK, f"{text}: it needs a path there (ood help sandbox)")
 
 
-def _sharing(name: str, apps: Mapping[str, App]) -> list[str]:
+def _apps_with_same_user(name: str, apps: Mapping[str, App]) -> list[str]:
     """Return the apps of other sites that run as the user of the app ``name``."""
     own = apps.get(name)
     return [
@@ -125,34 +127,34 @@ def _sharing(name: str, apps: Mapping[str, App]) -> list[str]:
     ]
 
 
-def _app(app: AppConfinement, facts: MachineFacts, *, is_whole: bool) -> Finding:
+def _app(app: AppSandboxStatus, facts: MachineFacts, *, is_whole: bool) -> CheckResult:
     """:param is_whole: whether the machine leaves no gap."""
     name = app.name
     if app.state == OFF:
         text = f"{name} is not sandboxed"
         if not (app.released and app.own_user):
-            return Finding(
+            return CheckResult(
                 OK, CHECK, f"{text}: that requires a deployed release and a dedicated user"
             )
         fix = f"ood config -a {quote(name)} -s confine true && ood restart {quote(name)}"
-        return Finding(WARN, CHECK, f"{text}: an intruder could install programs", fix)
+        return CheckResult(WARN, CHECK, f"{text}: an intruder could install programs", fix)
     if app.state == PENDING:
         fix = f"ood restart {quote(name)}; if that fails, its old workers keep running"
-        return Finding(WARN, CHECK, f"{name} still has workers that are not sandboxed", fix)
+        return CheckResult(WARN, CHECK, f"{name} still has workers that are not sandboxed", fix)
     if not app.own_user:
         text = f"{name} is only partly sandboxed: it shares its user, and can reach other apps"
         fix = f"ood config -a {quote(name)} -s user new && ood restart {quote(name)}"
-        return Finding(WARN, CHECK, text, fix)
-    if others := _sharing(name, facts.configured):
+        return CheckResult(WARN, CHECK, text, fix)
+    if others := _apps_with_same_user(name, facts.configured):
         text = f"{name} is only partly sandboxed: it shares its user with {', '.join(others)}"
         fixes = (f"ood config -a {quote(other)} -s user new" for other in others)
-        return Finding(WARN, CHECK, text, " && ".join(fixes))
+        return CheckResult(WARN, CHECK, text, " && ".join(fixes))
     if not app.sealed:
         text = f"{name} is only partly sandboxed: it can modify its own code"
-        return Finding(WARN, CHECK, text, f"ood deploy {quote(name)}")
+        return CheckResult(WARN, CHECK, text, f"ood deploy {quote(name)}")
     if name in facts.configured and (user := facts.configured[name].user) in facts.ssh_users:
         text = f"{name} is only partly sandboxed: it can add an SSH key for its user"
-        return Finding(WARN, CHECK, text, f"usermod --expiredate 1 {user}")
+        return CheckResult(WARN, CHECK, text, f"usermod --expiredate 1 {user}")
     how = "sandboxed" if is_whole else "partly sandboxed (see above)"
     exceptions = f", except for {'; '.join(app.exceptions)}" if app.exceptions else ""
-    return Finding(OK, CHECK, f"{name} is {how}{exceptions}")
+    return CheckResult(OK, CHECK, f"{name} is {how}{exceptions}")

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from shlex import quote
 
-from ood.cli.doctor.facts import WARN, Finding, MachineFacts
+from ood.cli.doctor.facts import WARN, CheckResult, MachineFacts
 from ood.model.remarks import EXPOSED, advice_code
 
 
-def check_exposure(facts: MachineFacts) -> Iterator[Finding]:
+def check_exposure(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that other machines can't connect to workers."""
     for status in facts.statuses:
         name = status["name"]
         for advice in status.get("advice", ()):
             if advice_code(advice) == EXPOSED:
-                yield Finding(
+                yield CheckResult(
                     WARN, "app", f"{name}: {advice['text']}", f"then: ood restart {quote(name)}"
                 )

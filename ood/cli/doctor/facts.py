@@ -11,13 +11,13 @@ from ood.cli.connection import responses
 from ood.cli.console.text import local_time
 from ood.common.clock import wall_time
 from ood.model.document import App, Document
-from ood.model.security.sandbox import ConfinementStatus
+from ood.model.security.sandbox import SandboxStatus
 
 OK, WARN, FAIL = "ok", "warn", "fail"
 
 
 @dataclass(frozen=True)
-class Finding:
+class CheckResult:
     """:ivar level: :data:`OK`, :data:`WARN` or :data:`FAIL`.
     :ivar check: what was checked, in a word.
     :ivar text: one sentence.
@@ -82,21 +82,21 @@ class AppFacts:
 
 
 @dataclass(frozen=True)
-class Unit:
+class UnitState:
     """The systemd unit of the service.
 
     :ivar installed: whether it exists.
     :ivar active: its state, such as ``active`` or ``failed``.
     :ivar enabled: whether it starts at boot.
     :ivar pid: its main process, which may not answer yet; 0 if there is none.
-    :ivar keeps: whether systemd holds sockets for it.
+    :ivar holds_sockets: whether systemd holds sockets for it.
     """
 
     installed: bool
     active: str = ""
     enabled: str = ""
     pid: int = 0
-    keeps: bool = False
+    holds_sockets: bool = False
 
 
 class ServiceAnswers(TypedDict, total=False):
@@ -135,7 +135,7 @@ class MachineFacts:
     :ivar backups: the state of the backups, from the service; may be empty.
     :ivar gaps: what they lack.
     :ivar connections: the sites' connections to shared database servers.
-    :ivar confinement: what of it is in force, from the service.
+    :ivar sandbox: what of it is in force, from the service.
     :ivar forwarder: the mail server that obeys ``.forward`` in users' homes; may be empty.
     :ivar ssh_users: the users who aren't closed to log-ins, if there is an SSH server.
     :ivar notify_programs: why each notification program can't be run; empty if it can.
@@ -176,7 +176,7 @@ class MachineFacts:
     backups: responses.BackupStatus | None = None
     gaps: tuple[responses.Gap, ...] = ()
     connections: tuple[responses.Connections, ...] = ()
-    confinement: ConfinementStatus | None = None
+    sandbox: SandboxStatus | None = None
     forwarder: str = ""
     ssh_users: frozenset[str] = frozenset()
     notify_programs: Mapping[str, str] = field(default_factory=dict)
@@ -198,7 +198,7 @@ class MachineFacts:
     ktls_at_boot: bool = False
     ip_vs: bool = False
     synchronised: bool | None = None
-    unit: Unit | None = None
+    unit: UnitState | None = None
     now: datetime = field(default_factory=wall_time)
 
     @property
@@ -211,7 +211,7 @@ class MachineFacts:
         """The cluster's members; none on a standalone server."""
         return self.cluster["machines"] if self.cluster else ()
 
-    def subjects(self, kind: str) -> set[str]:
+    def problem_subjects(self, kind: str) -> set[str]:
         """Return the subjects of one kind of problems, which other checks needn't repeat."""
         return {problem["subject"] for problem in self.problems if problem["kind"] == kind}
 

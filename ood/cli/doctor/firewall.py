@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from ood.cli.doctor.facts import WARN, Finding, MachineFacts
+from ood.cli.doctor.facts import WARN, CheckResult, MachineFacts
 from ood.model.deployment.public_url import USUAL_PORTS
 
 _UFW_CLOSED = re.compile(r"^Default: (?:deny|reject) \(incoming\)", re.MULTILINE)
@@ -24,7 +24,7 @@ Chains = Mapping[str, Sequence[Sequence[Mapping[str, Any]]]]
 """The rules of a table's chains, as libnftables-json(5) describes them."""
 
 
-def check_firewall(facts: MachineFacts) -> Iterator[Finding]:
+def check_firewall(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that visitors can reach ood, or the web server in front of it."""
     ports = set(facts.ports.values())
     if facts.document is not None and facts.document.settings.listen == "loopback":
@@ -42,8 +42,8 @@ def check_firewall(facts: MachineFacts) -> Iterator[Finding]:
                 yield _closed("nftables", port, fix)
 
 
-def _closed(firewall: str, port: int, fix: str) -> Finding:
-    return Finding(WARN, "firewall", f"{firewall} closes port {port} to visitors", fix)
+def _closed(firewall: str, port: int, fix: str) -> CheckResult:
+    return CheckResult(WARN, "firewall", f"{firewall} closes port {port} to visitors", fix)
 
 
 def _ufw_closes(facts: MachineFacts, port: int) -> bool:

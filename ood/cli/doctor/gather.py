@@ -29,7 +29,7 @@ from ood.cli.doctor.facts import (
     MachineFacts,
     Ownership,
     ServiceAnswers,
-    Unit,
+    UnitState,
 )
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import (
@@ -44,18 +44,18 @@ from ood.common.paths import (
 )
 from ood.common.programs import run_program
 from ood.common.system import SYSTEM_PATH
-from ood.common.userfiles import Identity, user_of
+from ood.common.userfiles import UserIdentity, user_of
 from ood.errors import OodError
 from ood.model.apps.types import PROXY, STATIC
 from ood.model.cluster.members import Machine, runs_on
 from ood.model.conflicts import check_listeners
-from ood.model.deployment.release import placed
+from ood.model.deployment.release import resolve_app
 from ood.model.document import App, Document
 from ood.model.schema.checks import read_document
-from ood.model.security.sandbox import ConfinementStatus
+from ood.model.security.sandbox import SandboxStatus
 from ood.model.values.hostnames import LOCAL_SUFFIXES
-from ood.net.interfaces import addresses
-from ood.system.command import NodeRuntime, command, package
+from ood.net.interfaces import machine_addresses
+from ood.system.command import NodeRuntime, read_manifest, resolve_command
 
 RESOLVE_SECONDS = 4.0
 """Timeout for resolving all names; an unresponsive resolver is reported as a finding."""
@@ -75,19 +75,19 @@ TIMEX_BYTES = 512
 """Upper bound on the size of the kernel's struct timex."""
 
 
-def gather(home: Path, answers: ServiceAnswers, fault: OodError | None) -> MachineFacts:
+def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) -> MachineFacts:
     """:param answers: the service's answers: ``version``, ``settings``, ``apps``, ``certificates``,
         ``cluster``, ``addresses``, ``backups``, ``gaps``, ``connections``, ``confinement``.
     :param fault: why there are none.
     """
-    document, document_fault = document_of(home / DOCUMENT_FILE)
+    document, document_fault = try_read_document(home / DOCUMENT_FILE)
     names = public_names(document.apps if document else {})
     machine = local_machine(home / MEMBER_FILE)
     if document and machine:  # apps on other machines are checked there
         here = {name: app for name, app in document.apps.items() if runs_on(app, machine)}
         document = msgspec.structs.replace(document, apps=here)
     ports = service_ports(document or Document(), answers.get("settings"))
-    listening = listeners()
+    listening = listening_ports()
     pids = _service_pids(home / ADDRESS_FILE, listening.get(ports["apiPort"])) if answers else ()
     apps = document.apps if document else {}
     runtime = NodeRuntime(versions=home / NODES_DIRECTORY)
@@ -110,11 +110,11 @@ def gather(home: Path, answers: ServiceAnswers, fault: OodError | None) -> Machi
         certificates=tuple(answers.get("certificates", ())),
         backups=answers.get("backups"),
         connections=tuple(answers.get("connections", ())),
-        confinement=msgspec.convert(answers.get("confinement"), ConfinementStatus | None),
+        sandbox=msgspec.convert(answers.get("confinement"), SandboxStatus | None),
         forwarder=_forwarder(),
         ssh_users=_ssh_users(),
         gaps=tuple(answers.get("gaps", ())),
-        notify_programs=notify_programs(document or Document()),
+        notify_programs=notify_program_faults(document or Document()),
         node=_node(runtime),
         npm=_npm(runtime),
         ports=ports,
@@ -124,11 +124,11 @@ def gather(home: Path, answers: ServiceAnswers, fault: OodError | None) -> Machi
         nftables=_nftables(),
         first_free_port=_number("/proc/sys/net/ipv4/ip_unprivileged_port_start", 1024),
         apps={name: app_facts(home, name, app, runtime) for name, app in apps.items()},
-        addresses=frozenset(addresses()),
-        names=resolved(names),
+        addresses=frozenset(machine_addresses()),
+        names=resolve_names(names),
         disks=_disk_space(home),
         open_files=_open_files(pids[0] if pids else os.getpid()),
-        owned=owned(home, (".", TOKEN_FILE, DOCUMENT_FILE, RUN_DIRECTORY)),
+        owned=file_ownerships(home, (".", TOKEN_FILE, DOCUMENT_FILE, RUN_DIRECTORY)),
         ktls="tls" in _read("/proc/sys/net/ipv4/tcp_available_ulp").split(),
         ktls_at_boot=loads_at_boot("tls"),
         ip_vs=Path("/proc/net/ip_vs").exists(),
@@ -152,7 +152,7 @@ def _is_hidden(path: Path) -> bool:
         return True
 
 
-def document_of(path: Path) -> tuple[Document | None, str]:
+def try_read_document(path: Path) -> tuple[Document | None, str]:
     try:
         document = read_document(path.read_bytes())
         check_listeners(document.settings, root=os.geteuid() == 0)
@@ -213,7 +213,7 @@ def process_tree(pid: int | None) -> tuple[int, ...]:
     return (pid, *(child.pid for child in children)) if pid else ()
 
 
-def _output(*words: str, user: Identity | None = None) -> str:
+def _output(*words: str, user: UserIdentity | None = None) -> str:
     """Return a program's output; empty if it fails."""
     try:
         done = run_program(words, user=user, timeout=PROGRAM_SECONDS)
@@ -265,7 +265,7 @@ def _npm(runtime: NodeRuntime) -> str:
         return ""
 
 
-def notify_programs(document: Document) -> dict[str, str]:
+def notify_program_faults(document: Document) -> dict[str, str]:
     """Return why each notification program can't be run; empty if it can."""
     programs = [target.command[0] for target in document.settings.notify if target.command]
     return {program: _obstacle(program) for program in programs}
@@ -278,7 +278,7 @@ def _obstacle(program: str) -> str:
     return "is not executable" if "/" in path and os.path.exists(path) else "doesn't exist"
 
 
-def listeners() -> dict[int, ListeningPort]:
+def listening_ports() -> dict[int, ListeningPort]:
     found: dict[int, ListeningPort] = {}
     try:
         connections = psutil.net_connections("tcp")
@@ -304,16 +304,16 @@ def app_facts(home: Path, name: str, app: App, runtime: NodeRuntime) -> AppFacts
     """Return whether an app could be started, and its dependencies."""
     if app.type == PROXY:
         return _upstream_facts(name, app)
-    here = placed(str(home / APPS_DIRECTORY), name, app)
+    here = resolve_app(str(home / APPS_DIRECTORY), name, app)
     if app.type == STATIC:
         if os.path.isdir(here.cwd):
             return AppFacts()
         fix = f"set the right one: ood config -a {quote(name)} -s cwd DIR"
         return AppFacts(f"cwd: {here.cwd} is not a directory", fix)
-    packages = package(here.cwd).get("dependencies")
+    packages = read_manifest(here.cwd).get("dependencies")
     known = frozenset(packages) if isinstance(packages, dict) else frozenset()
     try:
-        command(here, runtime, os.environ.get("PATH"))
+        resolve_command(here, runtime, os.environ.get("PATH"))
     except OodError as error:
         error.name_app(name)
         return AppFacts(error.message, error.hint, known)
@@ -342,7 +342,7 @@ def _is_private(name: str) -> bool:
     return name.endswith(PRIVATE_SUFFIXES) or name.replace(".", "").isdigit()
 
 
-def resolved(names: Iterable[str]) -> dict[str, frozenset[str] | str]:
+def resolve_names(names: Iterable[str]) -> dict[str, frozenset[str] | str]:
     """Resolve names concurrently; return their addresses, or why there are none."""
     found: dict[str, frozenset[str] | str] = {}
 
@@ -392,7 +392,7 @@ def _open_files(pid: int) -> int:
         return resource.getrlimit(resource.RLIMIT_NOFILE)[1]
 
 
-def owned(home: Path, names: Iterable[str]) -> dict[str, Ownership]:
+def file_ownerships(home: Path, names: Iterable[str]) -> dict[str, Ownership]:
     """Return the owner and mode of existing files in the home."""
     found = {}
     for name in names:
@@ -437,14 +437,14 @@ def _synchronised() -> bool | None:
     return None if state < 0 else state != TIME_ERROR
 
 
-def service_unit() -> Unit | None:
+def service_unit() -> UnitState | None:
     if not Path("/run/systemd/system").exists():
         return None
     properties = "LoadState,ActiveState,UnitFileState,MainPID,NFileDescriptorStore"
     lines = _output("systemctl", "show", UNIT_NAME, f"--property={properties}").splitlines()
     values = dict(line.split("=", 1) for line in lines if "=" in line)
     installed = values.get("LoadState") not in {None, "not-found"}
-    return Unit(
+    return UnitState(
         installed,
         values.get("ActiveState", ""),
         values.get("UnitFileState", ""),

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator
 from shlex import quote
 
-from ood.cli.console.text import size
-from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
-from ood.model.values.node_versions import GUARDED_SINCE, parse_version, shortcoming
+from ood.cli.console.text import binary_size
+from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
+from ood.model.values.node_versions import PRELOAD_MAJOR_MIN, parse_version, security_warning
 
 FREE_FRACTION_FAIL = 0.02
 """A disk with less than this fraction free counts as full."""
@@ -25,104 +25,106 @@ KTLS_AT_BOOT = (
 )
 
 
-def check_node(facts: MachineFacts) -> Iterator[Finding]:
+def check_node(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that the apps have a Node, either system-wide or downloaded."""
     yield from _end_of_life(facts)
     if facts.node is None:
-        yield Finding(OK, "node", f"Node.js is not installed; {DOWNLOADED}")
+        yield CheckResult(OK, "node", f"Node.js is not installed; {DOWNLOADED}")
         return
     path, version = facts.node
     found = re.match(r"v?(\d+)", version)
     if found is None:
         fix = f"try it: {path} --version"
         needed = any(app.interpreter in {"node", "npm"} for app in facts.configured.values())
-        yield Finding(FAIL if needed else WARN, "node", f"{path} doesn't report its version", fix)
-    elif int(found[1]) < GUARDED_SINCE:
-        yield Finding(OK, "node", f"Node.js {version} in {path} is too old; {DOWNLOADED}")
+        yield CheckResult(
+            FAIL if needed else WARN, "node", f"{path} doesn't report its version", fix
+        )
+    elif int(found[1]) < PRELOAD_MAJOR_MIN:
+        yield CheckResult(OK, "node", f"Node.js {version} in {path} is too old; {DOWNLOADED}")
     else:
-        yield Finding(OK, "node", f"Node.js {version} in {path}")
+        yield CheckResult(OK, "node", f"Node.js {version} in {path}")
 
 
-def check_npm(facts: MachineFacts) -> Iterator[Finding]:
+def check_npm(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check for npm, which deployments use to install packages."""
     if facts.npm:
-        yield Finding(OK, "npm", f"npm in {facts.npm}")
+        yield CheckResult(OK, "npm", f"npm in {facts.npm}")
     elif facts.node is not None:
-        yield Finding(OK, "npm", f"npm is not installed; {DOWNLOADED}")
+        yield CheckResult(OK, "npm", f"npm is not installed; {DOWNLOADED}")
 
 
-def _end_of_life(facts: MachineFacts) -> Iterator[Finding]:
+def _end_of_life(facts: MachineFacts) -> Iterator[CheckResult]:
     """Report each end-of-life Node version once, with the apps that use it."""
     apps: dict[str, list[str]] = {}
     for name, app in facts.configured.items():
         version = parse_version(app.node_version())
-        fault = shortcoming(version, None, facts.now.date()) if version and app.running else ""
+        fault = security_warning(version, None, facts.now.date()) if version and app.running else ""
         if fault:
             apps.setdefault(f"Node.js {app.node_version()} has had {fault}", []).append(name)
     for text, names in apps.items():
         fix = f"try a newer version: ood config -a {quote(names[0])} -s node lts"
-        yield Finding(WARN, "node", f"{', '.join(names)}: {text}", fix)
+        yield CheckResult(WARN, "node", f"{', '.join(names)}: {text}", fix)
 
 
-def check_kernel(facts: MachineFacts) -> Iterator[Finding]:
+def check_kernel(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check for the kernel features that ood's performance depends on."""
     services = bool(facts.document and facts.document.services)
     engine = facts.document.settings.balancer_engine if facts.document else "auto"
     if facts.ktls and (facts.ktls_at_boot or facts.unit is None):
-        yield Finding(OK, "kernel", "the kernel supports TLS (kTLS)")
+        yield CheckResult(OK, "kernel", "the kernel supports TLS (kTLS)")
     elif facts.ktls:
         text = "the kernel supports TLS (kTLS), but the tls module is not loaded at boot"
-        yield Finding(WARN, "kernel", text, KTLS_AT_BOOT)
+        yield CheckResult(WARN, "kernel", text, KTLS_AT_BOOT)
     else:
         level = WARN if facts.ports.get("httpsPort") and facts.statuses else OK
         text = "kernel TLS (kTLS) is not available: HTTPS works, but ood has to do all encryption"
         fix = f"modprobe tls; {KTLS_AT_BOOT}"
-        yield Finding(level, "kernel", text, fix)
+        yield CheckResult(level, "kernel", text, fix)
     if facts.ip_vs:
-        yield Finding(OK, "kernel", "the kernel supports IPVS (ood lb)")
+        yield CheckResult(OK, "kernel", "the kernel supports IPVS (ood lb)")
     elif services and engine == "ipvs":
         text = "balancerEngine is ipvs, but IPVS is not available in the kernel"
-        yield Finding(FAIL, "kernel", text, "modprobe ip_vs")
+        yield CheckResult(FAIL, "kernel", text, "modprobe ip_vs")
     elif services and engine == "auto":
         text = "IPVS is not available in the kernel, so the load balancer relays connections itself"
-        yield Finding(WARN, "kernel", text, "modprobe ip_vs")
+        yield CheckResult(WARN, "kernel", text, "modprobe ip_vs")
 
 
-def check_disk(facts: MachineFacts) -> Iterator[Finding]:
+def check_disk(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that there is space for logs and releases."""
-    if facts.subjects("disk"):
+    if facts.problem_subjects("disk"):
         return
     for what, disk in facts.disks.items():
         free, total = disk.free_bytes, max(disk.total_bytes, 1)
         full = free < FREE_BYTES_FAIL or free / total < FREE_FRACTION_FAIL
         low = free < FREE_BYTES_WARN or free / total < FREE_FRACTION_WARN
-        text = f"{size(free)} free for {what}"
+        text = f"{binary_size(free)} free for {what}"
         fix = f"free some space, for example by deleting releases in {facts.home}/apps/APP/releases"
         if full or low:
-            yield Finding(FAIL if full else WARN, "disk", text, fix)
+            yield CheckResult(FAIL if full else WARN, "disk", text, fix)
         elif disk.total_files and disk.free_files / disk.total_files < FREE_FRACTION_FAIL:
             text = f"the disk for {what} has room for only {disk.free_files} more files"
-            yield Finding(FAIL, "disk", text, fix)
+            yield CheckResult(FAIL, "disk", text, fix)
         else:
-            yield Finding(OK, "disk", text)
+            yield CheckResult(OK, "disk", text)
 
 
-def check_files(facts: MachineFacts) -> Iterator[Finding]:
+def check_open_files_limit(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that the limit on open files is high enough for a busy site."""
     subject = "the service" if facts.service_pids else "a service started here"
     text = f"{subject} can open {facts.open_files} files"
     if facts.open_files >= OPEN_FILES_WARN:
-        yield Finding(OK, "files", text)
+        yield CheckResult(OK, "files", text)
         return
     level = FAIL if facts.open_files < OPEN_FILES_FAIL else WARN
     fix = "sudo ood install sets LimitNOFILE; in a shell: ulimit -n 65536"
-    yield Finding(level, "files", f"{text}, too few for a busy app", fix)
+    yield CheckResult(level, "files", f"{text}, too few for a busy app", fix)
 
 
-def check_clock(facts: MachineFacts) -> Iterator[Finding]:
+def check_clock(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that the clock is synchronized, as certificates require."""
     if facts.synchronised:
-        yield Finding(OK, "clock", "the clock is synchronized")
+        yield CheckResult(OK, "clock", "the clock is synchronized")
     elif facts.synchronised is False:
         text = "the clock is not synchronized: certificates may seem expired or not yet valid"
-        yield Finding(WARN, "clock", text, "timedatectl set-ntp true")
+        yield CheckResult(WARN, "clock", text, "timedatectl set-ntp true")

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from shlex import quote
 
 from ood.cli.connection import responses
-from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, ListeningPort, MachineFacts
+from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, ListeningPort, MachineFacts
 from ood.cli.omissions import gap_text
 from ood.cli.status.command import backup_sentence, backups_failing
-from ood.cli.status.describe import is_healthy, unlisted
-from ood.cli.status.problems import cause_of, is_listed
+from ood.cli.status.describe import apps_without_problems, is_healthy
+from ood.cli.status.problems import cause_of, is_reported
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import DOCUMENT_FILE, SYSTEM_HOME, TOKEN_FILE
 from ood.model.apps.types import PROGRAMS
@@ -27,7 +27,7 @@ WARNING_KINDS = frozenset({"backup", "balancer", "certificate", "hole", "process
 """Kinds of problems that don't stop apps from working."""
 
 
-def check_problems(facts: MachineFacts) -> Iterator[Finding]:
+def check_problems(facts: MachineFacts) -> Iterator[CheckResult]:
     """Report the service's list of problems."""
     unusable = {
         certificate["name"]
@@ -41,19 +41,19 @@ def check_problems(facts: MachineFacts) -> Iterator[Finding]:
         level, text = FAIL if grave else WARN, cause_of(problem)
         if problem["silencedUntil"]:
             level, text = WARN, f"{text} (silenced)"
-        yield Finding(level, problem["kind"], text, problem["command"])
+        yield CheckResult(level, problem["kind"], text, problem["command"])
 
 
-def check_service(facts: MachineFacts) -> Iterator[Finding]:
+def check_service(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that the service responds and runs the installed version."""
     if not facts.service_version:
         level = WARN if facts.forbidden else FAIL
-        yield Finding(level, "service", facts.service_fault, _install(facts) or _start(facts))
+        yield CheckResult(level, "service", facts.service_fault, _install(facts) or _start(facts))
     elif facts.service_version != facts.version:
         text = f"ood {facts.service_version} is running, but {facts.version} is installed"
-        yield Finding(WARN, "service", text, _restart(facts))
+        yield CheckResult(WARN, "service", text, _restart(facts))
     else:
-        yield Finding(
+        yield CheckResult(
             OK, "service", f"ood {facts.version} is running (state directory: {facts.home})"
         )
 
@@ -77,70 +77,74 @@ def _restart(facts: MachineFacts) -> str:
     return "restart the service"
 
 
-def check_unit(facts: MachineFacts) -> Iterator[Finding]:
+def check_unit(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that systemd starts the service at boot."""
     unit = facts.unit
     if unit is None:
         return
     if not unit.installed:
         text = "ood is not installed as a service: it won't start at boot"
-        yield Finding(WARN, "systemd", text, "sudo ood install")
+        yield CheckResult(WARN, "systemd", text, "sudo ood install")
     elif unit.enabled not in {"enabled", "enabled-runtime"}:
         text = f"{UNIT_NAME} is {unit.enabled or 'not enabled'}: it won't start at boot"
-        yield Finding(WARN, "systemd", text, _install(facts) or f"systemctl enable {UNIT_NAME}")
+        yield CheckResult(WARN, "systemd", text, _install(facts) or f"systemctl enable {UNIT_NAME}")
     elif unit.active != "active":
         fix = f"systemctl start {UNIT_NAME}; why: journalctl -u {UNIT_NAME} -n 50"
-        yield Finding(FAIL, "systemd", f"{UNIT_NAME} is {unit.active}", fix)
+        yield CheckResult(FAIL, "systemd", f"{UNIT_NAME} is {unit.active}", fix)
     else:
-        yield Finding(OK, "systemd", f"{UNIT_NAME} is active and starts at boot")
+        yield CheckResult(OK, "systemd", f"{UNIT_NAME} is active and starts at boot")
 
 
-def check_document(facts: MachineFacts) -> Iterator[Finding]:
+def check_document(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that the configuration is readable."""
     if facts.document is not None:
         names = ", ".join(facts.document.apps) or "none yet"
-        yield Finding(OK, "config", f"the configuration in {facts.home} is valid; apps: {names}")
+        yield CheckResult(
+            OK, "config", f"the configuration in {facts.home} is valid; apps: {names}"
+        )
         return
     level = FAIL if facts.root else WARN
     fix = f"sudo ood doctor, or restore an earlier version from {facts.home}/versions"
-    yield Finding(level, "config", facts.document_fault, fix)
+    yield CheckResult(level, "config", facts.document_fault, fix)
 
 
-def check_permissions(facts: MachineFacts) -> Iterator[Finding]:
+def check_permissions(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that other users can't read secrets or modify trusted files."""
     for name, owned in facts.owned.items():
         path = f"{facts.home}/{name}".rstrip("/.")
         others = 0o077 if name in {TOKEN_FILE, DOCUMENT_FILE} else 0o022
         if not owned.ours and owned.owner != "root":
             text = f"{path} belongs to {owned.owner}"
-            yield Finding(WARN, "rights", text, f"chown {quote(facts.user)} {quote(path)}")
+            yield CheckResult(WARN, "rights", text, f"chown {quote(facts.user)} {quote(path)}")
         elif owned.mode & others:
             what = "read" if others & 0o044 else "change"
             text = f"other users can {what} {path} (mode {owned.mode:o})"
-            yield Finding(FAIL, "rights", text, f"chmod go-rwx {quote(path)}")
+            yield CheckResult(FAIL, "rights", text, f"chmod go-rwx {quote(path)}")
         else:
-            yield Finding(OK, "rights", f"{path} is protected ({owned.owner}, mode {owned.mode:o})")
+            yield CheckResult(
+                OK, "rights", f"{path} is protected ({owned.owner}, mode {owned.mode:o})"
+            )
 
 
-def check_ports(facts: MachineFacts) -> Iterator[Finding]:
+def check_ports(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that the service holds its ports, or can bind them."""
     for key, port in facts.ports.items():
         holder = facts.listeners.get(port)
         free = _free_fix(facts, key, port)
         if holder is not None and not _is_service(facts, holder):
             text = f"port {port} ({key}) is in use by {holder}"
-            yield Finding(FAIL, "ports", text, f"stop that program, or {free}")
+            yield CheckResult(FAIL, "ports", text, f"stop that program, or {free}")
         elif holder is not None:
             who = "ood" if facts.service_version else "systemd, for ood,"
-            yield Finding(OK, "ports", f"{who} listens on port {port} ({key})")
+            yield CheckResult(OK, "ports", f"{who} listens on port {port} ({key})")
         elif port < facts.first_free_port and not facts.root and not facts.service_version:
             text = f"{facts.user} is not allowed to listen on port {port} ({key})"
-            yield Finding(FAIL, "ports", text, f"sudo ood install, or {free}")
+            yield CheckResult(FAIL, "ports", text, f"sudo ood install, or {free}")
         elif facts.service_version:
             text = f"nothing listens on port {port} ({key})"
-            yield Finding(WARN if key == "httpPort" else OK, "ports", text, _restart(facts))
+            yield CheckResult(WARN if key == "httpPort" else OK, "ports", text, _restart(facts))
         else:
-            yield Finding(OK, "ports", f"port {port} ({key}) is free")
+            yield CheckResult(OK, "ports", f"port {port} ({key}) is free")
 
 
 def _free_fix(facts: MachineFacts, key: str, port: int) -> str:
@@ -160,41 +164,41 @@ def _is_service(facts: MachineFacts, holder: ListeningPort) -> bool:
     if holder.pid is None:
         return bool(facts.service_version)
     unit = facts.unit
-    if unit is not None and unit.keeps and holder.pid in (SYSTEMD_PID, unit.pid):
+    if unit is not None and unit.holds_sockets and holder.pid in (SYSTEMD_PID, unit.pid):
         return True  # it is restarting, and visitors wait for that
     return holder.pid in facts.service_pids
 
 
-def check_privileges(facts: MachineFacts) -> Iterator[Finding]:
+def check_privileges(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that ood has the privileges it needs, and no more."""
     if facts.root:
-        yield Finding(OK, "user", "the service runs as root, so each app can have its own user")
+        yield CheckResult(OK, "user", "the service runs as root, so each app can have its own user")
         users = {one["name"]: one["user"] for one in facts.statuses}
         for name, app in facts.configured.items():
             if app.is_program and users.get(name, app.user) in {None, "root", "0"}:
                 text = f"{name} runs as root: a vulnerability in it would expose the whole server"
                 fix = f"ood config -a {quote(name)} --unset user"
-                yield Finding(WARN, "user", text, fix)
+                yield CheckResult(WARN, "user", text, fix)
         return
     other = [name for name, app in facts.configured.items() if app.user not in {None, facts.user}]
     if other:
         text = f"only root can run {', '.join(other)} as another user"
         command = " && ".join(f"ood config -a {quote(name)} --unset user" for name in other)
-        yield Finding(FAIL, "user", text, f"sudo ood install, or: {command}")
+        yield CheckResult(FAIL, "user", text, f"sudo ood install, or: {command}")
     else:
-        yield Finding(OK, "user", f"ood and all apps run as {facts.user}")
+        yield CheckResult(OK, "user", f"ood and all apps run as {facts.user}")
 
 
-def check_certificates(facts: MachineFacts) -> Iterator[Finding]:
+def check_certificates(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that no certificate is missing or about to expire."""
-    listed = facts.subjects("certificate")
+    listed = facts.problem_subjects("certificate")
     for one in facts.certificates:
         if one["name"] in listed:
             continue
         end = one.get("notAfter")
         level, text = _certificate(one, facts.days_until(end) if end else None)
         fix = f"ood cert show {quote(one['name'])}" if level != OK else ""
-        yield Finding(level, "certificate", text, fix)
+        yield CheckResult(level, "certificate", text, fix)
 
 
 def _certificate(one: responses.CertificateStatus, days: int | None) -> tuple[str, str]:
@@ -215,10 +219,12 @@ def _certificate(one: responses.CertificateStatus, days: int | None) -> tuple[st
     return WARN if problem else OK, f"the certificate of {name} is valid for {days} days{problem}"
 
 
-def check_states(facts: MachineFacts) -> Iterator[Finding]:
+def check_app_states(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that every started app responds."""
     common = _unused_error_pages(facts)
-    unexplained = {status["name"] for status in unlisted(facts.statuses, facts.problems)}
+    unexplained = {
+        status["name"] for status in apps_without_problems(facts.statuses, facts.problems)
+    }
     for status in facts.statuses:
         name = status["name"]
         # Certificates and the service's error pages have their own checks.
@@ -228,10 +234,10 @@ def check_states(facts: MachineFacts) -> Iterator[Finding]:
             problems = "; ".join(trouble)
             text = f"{name} is {status['state']}{f': {problems}' if problems else ''}"
             why = f"; ood why {quote(name)}" if status["type"] in PROGRAMS else ""
-            yield Finding(FAIL, "app", text, f"ood status {quote(name)}" + why)
+            yield CheckResult(FAIL, "app", text, f"ood status {quote(name)}" + why)
         elif status["pendingRestart"]:
             text = f"{name} needs a restart to use its new settings"
-            yield Finding(WARN, "app", text, f"ood restart {quote(name)}")
+            yield CheckResult(WARN, "app", text, f"ood restart {quote(name)}")
 
 
 def _unused_error_pages(facts: MachineFacts) -> dict[str, str]:
@@ -246,15 +252,15 @@ def _unused_error_pages(facts: MachineFacts) -> dict[str, str]:
     }
 
 
-def check_error_pages(facts: MachineFacts) -> Iterator[Finding]:
+def check_error_pages(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that the service can read its error pages."""
     for text, key in _unused_error_pages(facts).items():
         fix = f"put the file there, readable by all, or: ood config --unset {quote(key)}"
-        if not is_listed(text, facts.problems):
-            yield Finding(FAIL, "error page", text, fix)
+        if not is_reported(text, facts.problems):
+            yield CheckResult(FAIL, "error page", text, fix)
 
 
-def check_notify(facts: MachineFacts) -> Iterator[Finding]:
+def check_notify(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that somebody is notified of problems, and that notification programs can be run."""
     if facts.document is not None and facts.document.apps:
         yield from _check_audience(facts.document)
@@ -262,36 +268,36 @@ def check_notify(facts: MachineFacts) -> Iterator[Finding]:
         if obstacle:
             text = f"{program} {obstacle}, so it gets no notifications"
             fix = "install it, or correct the setting: ood config -g notify"
-            yield Finding(FAIL if facts.root else WARN, "notify", text, fix)
+            yield CheckResult(FAIL if facts.root else WARN, "notify", text, fix)
         else:
-            yield Finding(OK, "notify", f"{program} can be run")
+            yield CheckResult(OK, "notify", f"{program} can be run")
 
 
-def _check_audience(document: Document) -> Iterator[Finding]:
+def _check_audience(document: Document) -> Iterator[CheckResult]:
     told = [target for target in document.settings.notify if target.hears_problems]
     fix = "ood notify add you@example.org"
     if not told:
-        yield Finding(WARN, "notify", "nobody is notified of problems", fix)
+        yield CheckResult(WARN, "notify", "nobody is notified of problems", fix)
     elif all(target.apps for target in told):
         others = sorted(document.apps.keys() - {app for target in told for app in target.apps})
         text = "nobody is notified of problems with the server"
-        yield Finding(
+        yield CheckResult(
             WARN, "notify", f"{text} or with {', '.join(others)}" if others else text, fix
         )
     else:
         names = ", ".join(target.shown for target in told)
-        yield Finding(OK, "notify", f"alerts are sent to {names}")
+        yield CheckResult(OK, "notify", f"alerts are sent to {names}")
 
 
-def check_connections(facts: MachineFacts) -> Iterator[Finding]:
+def check_database_connections(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that no site uses nearly all the database connections that it may."""
-    for site in facts.connections:
-        if site["used"] >= site["limit"] * CONNECTIONS_SHARE:
+    for usage in facts.connections:
+        if usage["used"] >= usage["limit"] * CONNECTIONS_SHARE:
             text = (
-                f"{site['app']} uses {site['used']} of its {site['limit']} connections "
-                f"to {site['title']}"
+                f"{usage['app']} uses {usage['used']} of its {usage['limit']} connections "
+                f"to {usage['title']}"
             )
-            yield Finding(
+            yield CheckResult(
                 WARN,
                 "database",
                 text,
@@ -299,11 +305,13 @@ def check_connections(facts: MachineFacts) -> Iterator[Finding]:
             )
 
 
-def check_backups(facts: MachineFacts) -> Iterator[Finding]:
+def check_backups(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that backups work, and contain everything that the sites need."""
     if facts.backups and facts.backups["state"] in {"good", "waiting"}:
-        yield Finding(OK, "backup", backup_sentence(facts.backups, facts.now))
+        yield CheckResult(OK, "backup", backup_sentence(facts.backups, facts.now))
     elif facts.backups and backups_failing(facts.backups, facts.problems):
-        yield Finding(WARN, "backup", backup_sentence(facts.backups, facts.now), "sudo ood backup")
+        yield CheckResult(
+            WARN, "backup", backup_sentence(facts.backups, facts.now), "sudo ood backup"
+        )
     for gap in facts.gaps:
-        yield Finding(WARN, "backup", gap_text(gap), gap["hint"])
+        yield CheckResult(WARN, "backup", gap_text(gap), gap["hint"])

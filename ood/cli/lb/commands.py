@@ -21,14 +21,14 @@ from ood.cli.lb.options import (
     SERVER_ID,
     SERVICE,
     SERVICE_FIELDS,
-    fields,
-    merged_check,
+    given_fields,
+    merge_health_check,
     server_and_service,
     server_fields,
     service_fields,
     service_id,
 )
-from ood.cli.lb.tables import draining_status, show_server_table, show_table
+from ood.cli.lb.tables import draining_status, show_server_table, show_service_table
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 
@@ -64,7 +64,7 @@ subcommand = partial(command, parent=lb)
 async def show_services(session: CommandContext) -> None:
     """Show all services and servers with their counters."""
     services = await _ask(session, routes.list_services().with_query(STATISTICS))
-    show_table(session.output, services, await _draining(session))
+    show_service_table(session.output, services, await _draining(session))
 
 
 @subcommand("show-service", "ood lb show-service tcp-203_0_113_10-80")
@@ -180,7 +180,7 @@ def add_server(invocation: Invocation, **given: Any) -> None:
 def set_server(invocation: Invocation, **given: Any) -> None:
     """Change a server; with weight 0 it keeps its connections and gets no new ones."""
     name, service = server_and_service(given)
-    body = fields(given)
+    body = given_fields(given)
     if not body:
         raise click.UsageError("nothing to change: use an option such as -w 0")
     invocation.run(lambda session: _change_server(session, service, name, body))
@@ -243,7 +243,7 @@ async def watch(session: CommandContext, interval: float, count: int | None) -> 
         else:
             if session.output.terminal:
                 session.output.out.write(CLEAR_SCREEN)
-            show_table(session.output, services, await _draining(session))
+            show_service_table(session.output, services, await _draining(session))
         session.output.flush()
         shown += 1
         if shown == count:
@@ -291,7 +291,9 @@ async def _change_service(
     current = None if whole else await _ask(session, routes.get_service(service))
     changed: dict[str, Any] = {**(current or {}), **body}
     if changed.get("check"):
-        changed["check"] = merged_check(current.get("check") if current else None, changed["check"])
+        changed["check"] = merge_health_check(
+            current.get("check") if current else None, changed["check"]
+        )
     answer = await _ask(session, routes.set_service(service), changed)
     session.output.result(answer, f"Changed {answer['id']}.")
 
@@ -351,7 +353,7 @@ async def _show_service(session: CommandContext, name: str) -> None:
     if session.output.json:
         session.output.value(service)
     else:
-        show_table(session.output, [service], await _draining(session, service["id"]))
+        show_service_table(session.output, [service], await _draining(session, service["id"]))
 
 
 async def _show_servers(session: CommandContext, service: str, name: str = "") -> None:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ood.cli.connection import routes
-from ood.cli.console.text import count
+from ood.cli.console.text import pluralize
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import InvalidError, OodError
 from ood.model.schema.services import read_service
@@ -15,7 +15,7 @@ Fields = dict[str, Any]
 
 
 @dataclass
-class Imported:
+class ImportedServices:
     """Services in the API's format, and what couldn't be imported.
 
     :ivar notes: line numbers with descriptions.
@@ -44,7 +44,7 @@ class NothingToImportError(OodError):
 
 
 def import_services(
-    invocation: Invocation, file: str, imported: Imported, *, dry_run: bool
+    invocation: Invocation, file: str, imported: ImportedServices, *, dry_run: bool
 ) -> None:
     """Add the services in ``file``, replacing any with the same id.
 
@@ -63,7 +63,7 @@ def import_services(
     invocation.run(lambda session: _add(session, imported.services))
 
 
-def _notes(file: str, imported: Imported) -> list[str]:
+def _notes(file: str, imported: ImportedServices) -> list[str]:
     """Return the notes without duplicates, each with all its lines."""
     lines: dict[str, list[int]] = {}
     for line, text in sorted(imported.notes):
@@ -87,5 +87,5 @@ async def _add(session: CommandContext, services: list[Fields]) -> None:
         if service["id"] in new:
             word = "Replaced" if service["id"] in by_id else "Added"
             session.output.say(
-                f"{word} {service['id']}: {count(len(service['servers']), 'server')}"
+                f"{word} {service['id']}: {pluralize(len(service['servers']), 'server')}"
             )

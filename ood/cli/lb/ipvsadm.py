@@ -7,7 +7,7 @@ import shlex
 import socket
 from collections.abc import Iterator
 
-from ood.cli.lb.importing import Fields, Imported
+from ood.cli.lb.importing import Fields, ImportedServices
 
 _LONG = {
     "--add-service": "-A",
@@ -46,8 +46,8 @@ def is_ipvsadm(text: str) -> bool:
     return _COMMAND.search(text) is not None
 
 
-def read_ipvsadm(text: str) -> Imported:
-    imported = Imported()
+def read_ipvsadm(text: str) -> ImportedServices:
+    imported = ImportedServices()
     services: dict[tuple[str, str], tuple[int, Fields]] = {}
     for number, line in enumerate(text.splitlines(), 1):
         try:

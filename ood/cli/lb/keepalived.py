@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from ood.cli.lb.importing import Fields, Imported
+from ood.cli.lb.importing import Fields, ImportedServices
 
 _TOKEN = re.compile(r'"([^"]*)"|([{}])|([^\s{}"#!]+)|([#!].*)')
 _DEFINITION = re.compile(r"\s*\$(\w+)=(.*)")
@@ -44,7 +44,7 @@ class Statement:
         return self.words[1] if len(self.words) > 1 else ""
 
 
-def read_statements(text: str, imported: Imported) -> list[Statement]:
+def read_statements(text: str, imported: ImportedServices) -> list[Statement]:
     """Parse a file; directives of the preprocessor are reported, not executed."""
     blocks: list[list[Statement]] = [[]]
     for number, line in _lines(text, imported):
@@ -66,7 +66,7 @@ def read_statements(text: str, imported: Imported) -> list[Statement]:
     return blocks[0]
 
 
-def _lines(text: str, imported: Imported) -> Iterator[tuple[int, str]]:
+def _lines(text: str, imported: ImportedServices) -> Iterator[tuple[int, str]]:
     """Yield the lines with definitions expanded."""
     values: dict[str, str] = {}
     continued = False
@@ -110,7 +110,7 @@ _RETRIES = {"DNS_CHECK": 3, "MISC_CHECK": 0}
 _QUERY_TYPES = {"A": 1, "NS": 2, "CNAME": 5, "SOA": 6, "MX": 15, "TXT": 16, "AAAA": 28}
 
 
-def number(text: str | int) -> float | int:
+def parse_number(text: str | int) -> float | int:
     """Parse a number; return 0 for anything else, which is refused with its service."""
     try:
         value = float(text)
@@ -119,12 +119,12 @@ def number(text: str | int) -> float | int:
     return int(value) if value == int(value) else value
 
 
-def check_value(statement: Statement) -> str | float:
+def check_field_value(statement: Statement) -> str | float:
     """Return the value of one of :data:`CHECK_FIELDS`."""
-    return statement.value if statement.name == "virtualhost" else number(statement.value)
+    return statement.value if statement.name == "virtualhost" else parse_number(statement.value)
 
 
-def read_check(checker: Statement, inherited: Fields, imported: Imported) -> Fields | None:
+def read_check(checker: Statement, inherited: Fields, imported: ImportedServices) -> Fields | None:
     """Return the check of a real server; None if ood doesn't support it."""
     read = CHECKERS[checker.name]
     if read is None:
@@ -136,9 +136,9 @@ def read_check(checker: Statement, inherited: Fields, imported: Imported) -> Fie
     rest = []
     for one in checker.block:
         if one.name in CHECK_FIELDS:
-            check[CHECK_FIELDS[one.name]] = check_value(one)
+            check[CHECK_FIELDS[one.name]] = check_field_value(one)
         elif one.name == "connect_port":
-            check["port"] = number(one.value)
+            check["port"] = parse_number(one.value)
         else:
             rest.append(one)
     host = check.pop("host", "")
@@ -162,7 +162,7 @@ def _pop(rest: list[Statement], name: str) -> Statement | None:
     return found
 
 
-def _http(checker: Statement, rest: list[Statement], imported: Imported) -> Fields:
+def _http(checker: Statement, rest: list[Statement], imported: ImportedServices) -> Fields:
     """HTTP_GET and SSL_GET: only the first URL is supported."""
     _pop(rest, "enable_sni")
     check: Fields = {"type": "https" if checker.name == "SSL_GET" else "http", "status": [200, 299]}
@@ -174,7 +174,7 @@ def _http(checker: Statement, rest: list[Statement], imported: Imported) -> Fiel
             check["host"] = one.value
         elif one.name == "status_code":
             lowest, _, highest = one.value.partition("-")
-            check["status"] = [number(lowest), number(highest or lowest)]
+            check["status"] = [parse_number(lowest), parse_number(highest or lowest)]
             if one.words[2:]:
                 text = f"only {one.value} of status_code is used: a check can have one range"
                 imported.note(one.line, text)
@@ -183,17 +183,17 @@ def _http(checker: Statement, rest: list[Statement], imported: Imported) -> Fiel
     return check
 
 
-def _tcp(_checker: Statement, _rest: list[Statement], _imported: Imported) -> Fields:
+def _tcp(_checker: Statement, _rest: list[Statement], _imported: ImportedServices) -> Fields:
     return {"type": "tcp"}
 
 
-def _smtp(_checker: Statement, rest: list[Statement], _imported: Imported) -> Fields:
+def _smtp(_checker: Statement, rest: list[Statement], _imported: ImportedServices) -> Fields:
     """SMTP_CHECK: wait for the server's greeting, which is as good as its answer to HELO."""
     _pop(rest, "helo_name")
     return {"type": "tcp", "expect": "220 "}
 
 
-def _dns(_checker: Statement, rest: list[Statement], _imported: Imported) -> Fields:
+def _dns(_checker: Statement, rest: list[Statement], _imported: ImportedServices) -> Fields:
     """DNS_CHECK: a query, and an answer that repeats it."""
     kind, name = _pop(rest, "type"), _pop(rest, "name")
     labels = name.value.split(".") if name else []
@@ -204,7 +204,7 @@ def _dns(_checker: Statement, rest: list[Statement], _imported: Imported) -> Fie
     return {"type": "udp", "send": _escaped(head + question), "expect": _escaped(question)}
 
 
-def _udp(_checker: Statement, rest: list[Statement], imported: Imported) -> Fields:
+def _udp(_checker: Statement, rest: list[Statement], imported: ImportedServices) -> Fields:
     payload, reply = _pop(rest, "payload"), _pop(rest, "require_reply")
     if reply is None:
         if payload is not None:
@@ -231,17 +231,17 @@ def _escaped(data: bytes) -> str:
     return "".join(f"\\x{byte:02x}" for byte in data)
 
 
-def _script(_checker: Statement, rest: list[Statement], _imported: Imported) -> Fields:
+def _script(_checker: Statement, rest: list[Statement], _imported: ImportedServices) -> Fields:
     """MISC_CHECK: exit status 0 means alive, as in ood."""
     path, timeout = _pop(rest, "misc_path"), _pop(rest, "misc_timeout")
     check: Fields = {"type": "script", "script": shlex.split(path.value) if path else []}
     if timeout is not None:
-        check["timeout"] = number(timeout.value)
+        check["timeout"] = parse_number(timeout.value)
     return check
 
 
-Reader = Callable[[Statement, list[Statement], Imported], Fields]
-CHECKERS: dict[str, Reader | None] = {
+CheckParser = Callable[[Statement, list[Statement], ImportedServices], Fields]
+CHECKERS: dict[str, CheckParser | None] = {
     "HTTP_GET": _http,
     "SSL_GET": _http,
     "TCP_CHECK": _tcp,
@@ -278,9 +278,9 @@ _IGNORED_BLOCKS = {
 }
 
 
-def read_keepalived(text: str) -> Imported:
+def read_keepalived(text: str) -> ImportedServices:
     """Parse a configuration into services, noting each line that couldn't be imported."""
-    imported = Imported()
+    imported = ImportedServices()
     statements = read_statements(text, imported)
     groups = {one.value: one.block for one in statements if one.name == "virtual_server_group"}
     for one in statements:
@@ -293,10 +293,10 @@ def read_keepalived(text: str) -> Imported:
 
 
 def _add_service(
-    statement: Statement, groups: dict[str, list[Statement]], imported: Imported
+    statement: Statement, groups: dict[str, list[Statement]], imported: ImportedServices
 ) -> None:
     """Add a virtual server, once for each of its addresses."""
-    service = VirtualServer(imported).read(statement)
+    service = VirtualServerParser(imported).read(statement)
     if service is None:
         return
     entries = [Statement(statement.line, statement.words[1:])]
@@ -332,10 +332,10 @@ def _addresses(words: list[str]) -> Iterator[Fields]:
         yield {"host": host, "port": int(words[1])}
 
 
-class VirtualServer:
+class VirtualServerParser:
     """A virtual server; its settings are the defaults of its real servers."""
 
-    def __init__(self, imported: Imported) -> None:
+    def __init__(self, imported: ImportedServices) -> None:
         self._imported = imported
         self._service: Fields = {"type": "tcp", "servers": []}
         self._forwarder = "m"
@@ -364,7 +364,7 @@ class VirtualServer:
         elif one.name == "protocol":
             self._service["type"] = one.value.lower()
         elif one.name == "persistence_timeout":
-            self._service["persistence"] = int(number(one.value or _PERSISTENCE_SECONDS))
+            self._service["persistence"] = int(parse_number(one.value or _PERSISTENCE_SECONDS))
         elif one.name in _FLAGS:
             self._service.setdefault("flags", []).append(_FLAGS[one.name])
         elif one.name in _METHODS:
@@ -380,14 +380,14 @@ class VirtualServer:
 
     def _server(self, statement: Statement) -> None:
         """Add a real server, and record its check."""
-        port = int(number((statement.words[2:] or ["0"])[0]))
+        port = int(parse_number((statement.words[2:] or ["0"])[0]))
         server: Fields = {"host": statement.value, "port": port, "forwarder": self._forwarder}
         inherited, checks = dict(self._check), []
         for one in statement.block:
             if one.name in _NUMBERS and not one.value:
                 self._imported.note(one.line, f"{one.name} ignored: it has no number")
             elif one.name in _NUMBERS:
-                server[_NUMBERS[one.name]] = int(number(one.value))
+                server[_NUMBERS[one.name]] = int(parse_number(one.value))
             elif one.name in _METHODS:
                 server["forwarder"] = self._method(one)
             elif one.name in CHECKERS:
@@ -421,7 +421,7 @@ def _check_setting(one: Statement, check: Fields) -> bool:
     if one.name == "inhibit_on_failure":
         check["on_failure"] = "remove" if one.value in {"false", "no", "off"} else "quiesce"
     elif one.name in CHECK_FIELDS:
-        check[CHECK_FIELDS[one.name]] = check_value(one)
+        check[CHECK_FIELDS[one.name]] = check_field_value(one)
     else:
         return False
     return True

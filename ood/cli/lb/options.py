@@ -21,7 +21,7 @@ Options = dict[str, Any]
 ADDRESS_AND_PORT = re.compile(r"([^:]+|\[.+\]):(\d+)")
 
 
-def options(*decorators: Callable[[F], F]) -> Callable[[F], F]:
+def combine_options(*decorators: Callable[[F], F]) -> Callable[[F], F]:
     def decorate(function: F) -> F:
         for decorator in reversed(decorators):
             function = decorator(function)
@@ -67,7 +67,7 @@ JSON_LIST = click.option(
     required=True,
     help="The complete list.",
 )
-SERVICE = options(
+SERVICE = combine_options(
     click.argument("service", required=False),
     click.option(
         "-O", "--service-host", "host", metavar="ADDRESS", help="Address that clients connect to."
@@ -86,7 +86,7 @@ SERVICE = options(
     ),
 )
 CHECK_PREFIX = "check_"
-CHECK_FIELDS = options(
+CHECK_FIELDS = combine_options(
     click.option(
         "--check",
         "check_type",
@@ -127,7 +127,7 @@ CHECK_FIELDS = options(
         help="quiesce keeps a failed server's connections.",
     ),
 )
-SERVICE_FIELDS = options(
+SERVICE_FIELDS = combine_options(
     click.option("-s", "--scheduler", metavar="X", help="rr, wrr, lc, wlc, sh, ..."),
     click.option(
         "-e",
@@ -154,7 +154,7 @@ SERVICE_FIELDS = options(
 INTERFACE = click.option(
     "--interface", metavar="NAME", help="Use this interface's address instead of -O."
 )
-SERVER = options(
+SERVER = combine_options(
     click.option(
         "-o", "--server-host", "server_host", metavar="ADDRESS", help="Address of the server."
     ),
@@ -170,7 +170,7 @@ SERVER = options(
     click.option("--app", type=APP, metavar="APP", help="An ood app instead of an address."),
 )
 SERVER_ID = click.argument("server", required=False)
-SERVER_FIELDS = options(
+SERVER_FIELDS = combine_options(
     click.option(
         "-f", "--forwarder", metavar="g|i|m|r", help="Forwarding method (default: automatic)."
     ),
@@ -195,7 +195,7 @@ SERVER_FIELDS = options(
 
 
 def service_id(given: Options) -> str:
-    from ood.model.services import Service, shortest
+    from ood.model.services import Service, normalize_ip
 
     host, port = given.pop("host", None), given.pop("port", None)
     kind, named = given.pop("type", None), given.pop("service", None)
@@ -204,13 +204,13 @@ def service_id(given: Options) -> str:
     if named is not None and (host is not None or port is not None):
         raise click.UsageError("specify the service by its ID or with -O and -R, not both")
     if named is None:
-        named = Service(host=shortest(host), port=port, type=kind or "tcp").id
+        named = Service(host=normalize_ip(host), port=port, type=kind or "tcp").id
     return str(named)
 
 
 def server_name(given: Options) -> str:
     """Return the id of the selected server."""
-    from ood.model.services import Server, shortest
+    from ood.model.services import Server, normalize_ip
 
     host, port = given.pop("server_host", None), given.pop("server_port", None)
     app, named = given.pop("app", None), given.pop("server", None)
@@ -218,10 +218,10 @@ def server_name(given: Options) -> str:
         raise click.UsageError("missing server: specify its ID, or its address with -o and -p")
     if named is not None:
         return str(named)
-    return Server(host=shortest(host or ""), port=port or 0, app=app or "").id
+    return Server(host=normalize_ip(host or ""), port=port or 0, app=app or "").id
 
 
-def fields(given: Options) -> Options:
+def given_fields(given: Options) -> Options:
     """Return the given fields; options override those of ``-j``."""
     value = given.pop("value", None)
     if value is None:
@@ -244,13 +244,13 @@ def service_fields(given: Options) -> Options:
     flags = given.pop("flags")
     if flags is not None:
         given["flags"] = [flag for flag in flags.split(",") if flag]
-    found = fields(given)
+    found = given_fields(given)
     if not isinstance(found.get("check") or {}, dict):
         raise click.UsageError("-j: expected a JSON object for check")
     if check.get("type") == "none":
         return {**found, "check": None}
     if check:
-        found["check"] = merged_check(found.get("check"), check)
+        found["check"] = merge_health_check(found.get("check"), check)
     return found
 
 
@@ -274,7 +274,7 @@ COMMON_CHECK_FIELDS = frozenset({"interval", "timeout", "retries", "rise", "port
 """Fields that remain when a check's type changes."""
 
 
-def merged_check(current: responses.L4Check | None, check: Options) -> Options:
+def merge_health_check(current: responses.L4Check | None, check: Options) -> Options:
     """Apply changes to a check."""
     before = dict(current or {})
     if check.get("type", before.get("type", "tcp")) != before.get("type", "tcp"):
@@ -284,7 +284,7 @@ def merged_check(current: responses.L4Check | None, check: Options) -> Options:
 
 def server_fields(given: Options) -> Options:
     given["host"], given["port"] = given.pop("server_host"), given.pop("server_port")
-    found = fields(given)
+    found = given_fields(given)
     if "app" not in found and not {"host", "port"} <= set(found):
         raise click.UsageError("missing server: use -o and -p, --app, or -j")
     return found

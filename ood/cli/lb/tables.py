@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from ood.cli.connection import responses
 from ood.cli.console.output import Output
-from ood.cli.console.text import count, size
+from ood.cli.console.text import binary_size, pluralize
 
 COLUMNS = (
     "service",
@@ -32,7 +32,7 @@ NUMBERS = {*COLUMNS[4:-1]}
 """Right-aligned columns."""
 
 
-def show_table(
+def show_service_table(
     output: Output,
     services: Sequence[responses.L4Service],
     draining: Sequence[responses.L4Draining] = (),
@@ -57,7 +57,7 @@ def show_table(
 
 def draining_status(server: responses.L4Draining) -> str:
     """Describe the remaining connections of a server that is being drained."""
-    connections, seconds = count(server["connections"], "connection"), server["seconds_left"]
+    connections, seconds = pluralize(server["connections"], "connection"), server["seconds_left"]
     return f"{server['service']} is draining: {connections} left, for up to {seconds} s"
 
 
@@ -110,10 +110,10 @@ def _traffic(numbers: responses.L4ServiceStatistics) -> dict[str, str]:
     return {
         "conns": str(numbers.get("connections", 0)),
         "conns/s": str(numbers.get("connections_per_second", 0)),
-        "in": size(numbers.get("bytes_in", 0)),
-        "out": size(numbers.get("bytes_out", 0)),
-        "in/s": size(numbers.get("bytes_in_per_second", 0)),
-        "out/s": size(numbers.get("bytes_out_per_second", 0)),
+        "in": binary_size(numbers.get("bytes_in", 0)),
+        "out": binary_size(numbers.get("bytes_out", 0)),
+        "in/s": binary_size(numbers.get("bytes_in_per_second", 0)),
+        "out/s": binary_size(numbers.get("bytes_out_per_second", 0)),
     }
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 from ood.cli.manual import commands_page, settings_page
 
 GENERATED = {
-    "docs/reference/commands.md": commands_page.page,
-    "docs/reference/settings.md": settings_page.page,
+    "docs/reference/commands.md": commands_page.generate_page,
+    "docs/reference/settings.md": settings_page.generate_page,
 }
 
 if __name__ == "__main__":

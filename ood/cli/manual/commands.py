@@ -10,7 +10,7 @@ from click.shell_completion import get_completion_class
 
 from ood.cli.console.output import is_terminal
 from ood.cli.help import OodGroup
-from ood.cli.root import VARIABLE, command, ood
+from ood.cli.root import COMPLETION_VARIABLE, command, ood
 from ood.cli.session import Invocation
 from ood.cli.topics import GUIDES, find_page
 
@@ -21,9 +21,11 @@ def _show(page: Path, footer: str) -> None:
     if not is_terminal(sys.stdout):
         click.echo(text, nl=False)
         return
-    from ood.cli.manual.rendering import render
+    from ood.cli.manual.rendering import render_page
 
-    click.echo_via_pager(render(text, page.parent.name))  # less shows colours only if it is told to
+    click.echo_via_pager(
+        render_page(text, page.parent.name)
+    )  # less shows colours only if it is told to
 
 
 @command(
@@ -64,6 +66,6 @@ def completion_command(_: Invocation, shell: str) -> None:
     """
     kind = get_completion_class(shell)
     assert kind is not None, shell
-    completion = kind(ood, {}, "ood", VARIABLE)
+    completion = kind(ood, {}, "ood", COMPLETION_VARIABLE)
     # Not completion.source(): it runs bash to check its version.
     click.echo(completion.source_template % completion.source_vars())

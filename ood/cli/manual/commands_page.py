@@ -38,19 +38,19 @@ def subcommands(ctx: click.Context) -> list[click.Context]:
     ]
 
 
-def walk(ctx: click.Context) -> Iterator[click.Context]:
+def walk_commands(ctx: click.Context) -> Iterator[click.Context]:
     yield ctx
     for child in subcommands(ctx):
-        yield from walk(child)
+        yield from walk_commands(child)
 
 
-def escape(text: str) -> str:
+def escape_markdown(text: str) -> str:
     """Return plain text as one line of Markdown."""
     return re.sub(r"[\\*|]", r"\\\g<0>", " ".join(text.split())).replace("<", "&lt;")
 
 
 def _definitions(rows: Iterable[tuple[str, str]]) -> str:
-    return "".join(f"- `{term.strip()}`: {escape(text)}\n" for term, text in rows)
+    return "".join(f"- `{term.strip()}`: {escape_markdown(text)}\n" for term, text in rows)
 
 
 class MarkdownFormatter(click.HelpFormatter):
@@ -77,7 +77,7 @@ class MarkdownFormatter(click.HelpFormatter):
             if paragraph.startswith(VERBATIM):
                 self.write(paragraph.removeprefix(VERBATIM))
             else:
-                self.buffer.append(f"\n{escape(paragraph)}\n")
+                self.buffer.append(f"\n{escape_markdown(paragraph)}\n")
 
     def write_dl(self, rows: Iterable[tuple[str, str]], *_: int, **__: int) -> None:
         if own := [row for row in rows if row not in self._common and "--help" not in row[0]]:
@@ -99,7 +99,7 @@ def _section(ctx: click.Context, common: Iterable[tuple[str, str]]) -> str:
     return f"#{'#' * len(words)} {' '.join(words)}\n{formatter.getvalue()}"
 
 
-def page() -> str:
+def generate_page() -> str:
     root = root_context()
     options = [option for option in root.command.params if option.name != "version"]
     common = [record for option in options if (record := option.get_help_record(root))]
@@ -109,5 +109,5 @@ def page() -> str:
     common += ((name, key.doc) for keys in (APP_KEYS, SETTINGS_KEYS) for name, key in keys.items())
     for title, names in SECTIONS.items():
         blocks.append(f"## {title}\n")
-        blocks += (_section(ctx, common) for name in names for ctx in walk(commands[name]))
+        blocks += (_section(ctx, common) for name in names for ctx in walk_commands(commands[name]))
     return "\n".join(blocks)

@@ -47,7 +47,7 @@ class _Page(Markdown):
     }
 
 
-def render(markdown: str, folder: str) -> str:
+def render_page(markdown: str, folder: str) -> str:
     # No background colour: it would clash with many terminal themes.
     theme = Theme({"markdown.code": "bold", "markdown.code_block": "none"})
     console = Console(width=min(Console().width, WIDTH_MAX), theme=theme)

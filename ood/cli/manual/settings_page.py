@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from ood.cli.manual.commands_page import escape
+from ood.cli.manual.commands_page import escape_markdown
 from ood.model.document import App, Settings
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
-from ood.model.schema.key import every_key
+from ood.model.schema.key import values_with_defaults
 from ood.model.settings.key import Group, keys_where
 from ood.model.values import kinds
 from ood.model.values.units import format_duration_ms, format_size_bytes
@@ -106,7 +106,7 @@ def _default(value: object, entry: Key) -> str:
 
 def _tables(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str]:
     """Yield the lines of one table for each subject."""
-    defaults = every_key(kind(), keys)
+    defaults = values_with_defaults(kind(), keys)
     for group in Group:
         listed = {
             name: key for name, key in keys.items() if key.group is group and not key.internal
@@ -117,10 +117,10 @@ def _tables(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str
             yield "|---|---|---|---|"
         for name, key in listed.items():
             default = _default(defaults[name], key)
-            yield f"| `{name}` | {escape(key.doc)} | {escape(key.kind.allowed)} | {default} |"
+            yield f"| `{name}` | {escape_markdown(key.doc)} | {escape_markdown(key.kind.allowed)} | {default} |"
 
 
-def page() -> str:
+def generate_page() -> str:
     lines = [
         (HEAD + LIMITS + APP_HEAD).rstrip(),
         *_tables(APP_KEYS, App),

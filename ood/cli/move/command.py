@@ -13,7 +13,7 @@ from ood.cli.session import Invocation
 _HOME = re.compile(r"(?!ssh://)(.+?):(/.*)")
 
 
-def server_of(text: str) -> tuple[str, str]:
+def parse_destination(text: str) -> tuple[str, str]:
     """Split an scp-style ``SERVER[:PATH]`` into the ssh destination and the remote ood's home."""
     home = _HOME.fullmatch(text)
     return (home[1], home[2]) if home else (text, "")
@@ -37,14 +37,14 @@ def move(invocation: Invocation, app: str, server: str, address: str | None) -> 
     The app keeps running while most data is copied; then visitors wait a few seconds. This server
     forwards them until you change the DNS records. USER is the user that ood runs as on SERVER.
     """
-    from ood.cli.connection.ssh import UnreadableTokenError, tunnel
-    from ood.cli.move.moving import Peer, move
+    from ood.cli.connection.ssh import UnreadableTokenError, open_tunnel
+    from ood.cli.move.moving import MoveDestination, move_app
 
     invocation.require_local("move")
-    host, remote_home = server_of(server)
+    host, remote_home = parse_destination(server)
     try:
-        with tunnel(host, remote_home) as (ssh, access):
-            peer = Peer(ssh, access, address or ssh.address())
-            invocation.run(lambda session: move(session, peer, app))
+        with open_tunnel(host, remote_home) as (ssh, access):
+            peer = MoveDestination(ssh, access, address or ssh.address())
+            invocation.run(lambda session: move_app(session, peer, app))
     except UnreadableTokenError as error:  # --home refers to the local ood
         raise UnreadableTokenError(error.message, f"as in {host}:/srv/ood") from None

@@ -18,14 +18,14 @@ from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiAccess, ApiError
 from ood.cli.connection.client import ApiClient, connect
 from ood.cli.connection.ssh import SshTunnel
-from ood.cli.console.progress import Steps
+from ood.cli.console.progress import StepDisplay
 from ood.cli.console.text import decimal_size
-from ood.cli.move.transfer import full_copy, incremental_copy, send
+from ood.cli.move.transfer import full_copy_arguments, incremental_copy_arguments, send_files
 from ood.cli.omissions import gap_lines, report_gaps
 from ood.cli.packages import install_over_ssh
 from ood.cli.session import CommandContext
-from ood.common.clock import Periodic
-from ood.errors import NotFoundError, OodError, UnavailableError, UnsafeError
+from ood.common.clock import PeriodicCall
+from ood.errors import DataLossRiskError, NotFoundError, OodError, UnavailableError
 from ood.model.data.moves import (
     ABANDON,
     ALIVE,
@@ -41,7 +41,7 @@ from ood.model.data.moves import (
     LOAD,
     RECEIVE,
 )
-from ood.model.values.networks import is_among
+from ood.model.values.networks import is_in_networks
 
 CONNECT_SECONDS = 10.0
 """Timeout for connecting to the other machine's public port."""
@@ -62,14 +62,14 @@ class UnreachableError(OodError):
     code = "unreachable"
 
 
-class UncertainError(OodError):
+class UncertainCutoverError(OodError):
     """ood exited during the cutover, so it is unknown which machine has the site."""
 
     code = "uncertain"
 
 
 @dataclass(frozen=True)
-class Peer:
+class MoveDestination:
     """The other machine.
 
     :ivar access: port and token of its API.
@@ -81,7 +81,7 @@ class Peer:
     address: str
 
 
-async def move(session: CommandContext, peer: Peer, app: str) -> None:
+async def move_app(session: CommandContext, peer: MoveDestination, app: str) -> None:
     """Move a site.
 
     :raises OodError: the move failed, and the site stays where it was.
@@ -89,14 +89,14 @@ async def move(session: CommandContext, peer: Peer, app: str) -> None:
     from twisted.internet import reactor
 
     there = connect(reactor, peer.access, peer.ssh)
-    steps: Steps[responses.MoveState] = Steps(session.output, session.client.clock)
-    move = _Move(session, peer, app, steps, there)
+    steps: StepDisplay[responses.MoveState] = StepDisplay(session.output, session.client.clock)
+    move = _MoveCoordinator(session, peer, app, steps, there)
     with steps.progress:
-        copy = await move.run()
-    await _show_result(session, peer, app, copy)
+        result = await move.run()
+    await _show_result(session, peer, app, result)
 
 
-class Side:
+class MoveParticipant:
     """One machine's side of a move, which lasts while the response to its first request is open.
 
     :param steps: shows progress.
@@ -104,7 +104,7 @@ class Side:
     """
 
     def __init__(
-        self, client: ApiClient, steps: Steps[responses.MoveState], app: str, host: str = ""
+        self, client: ApiClient, steps: StepDisplay[responses.MoveState], app: str, host: str = ""
     ) -> None:
         self._client = client
         self._steps = steps
@@ -169,7 +169,7 @@ class Side:
             return UnavailableError(f"the connection to {self._host} was lost", "try again")
         packages = error.error.get("packages")
         error.message = f"{self._host}: {error.message}"
-        if error.code == UnsafeError.code:
+        if error.code == DataLossRiskError.code:
             error.hint = (
                 "a move never overwrites data: resolve the conflict on the destination server, "
                 "then try again"
@@ -187,13 +187,13 @@ class Side:
             self._stream.cancel()
 
 
-class _Move:
+class _MoveCoordinator:
     def __init__(
         self,
         session: CommandContext,
-        peer: Peer,
+        peer: MoveDestination,
         app: str,
-        steps: Steps[responses.MoveState],
+        steps: StepDisplay[responses.MoveState],
         there: ApiClient,
     ) -> None:
         self._session = session
@@ -201,11 +201,11 @@ class _Move:
         self._app = app
         self._progress = steps.progress
         self._client = there
-        self._here = Side(session.client, steps, app)
-        self._there = Side(there, steps, app, peer.ssh.host)
+        self._here = MoveParticipant(session.client, steps, app)
+        self._there = MoveParticipant(there, steps, app, peer.ssh.host)
         self._has_cut_over = False
         self._gaps: Sequence[responses.Gap] = ()
-        self._heartbeat = Periodic(session.client.clock, ALIVE_SECONDS, self._send_heartbeat)
+        self._heartbeat = PeriodicCall(session.client.clock, ALIVE_SECONDS, self._send_heartbeat)
 
     async def run(self) -> responses.MoveState:
         """Run all steps, unless either machine drops out; return the final copy, with notes."""
@@ -264,14 +264,14 @@ class _Move:
         if status["urls"]:
             source = await deferToThread(check_reachable, self._peer.address, target)
             seen = await deferToThread(ssh.client_address)
-        self._progress.now(f"sending {decimal_size(first['size'])} to {ssh.host}")
-        await send(ssh, full_copy(first), f"{target['directory']}/{FIRST}")
+        self._progress.set_text(f"sending {decimal_size(first['size'])} to {ssh.host}")
+        await send_files(ssh, full_copy_arguments(first), f"{target['directory']}/{FIRST}")
         await self._check()
         last = await here.step(HOLD)
-        await send(ssh, incremental_copy(last), f"{target['directory']}/{LAST}")
+        await send_files(ssh, incremental_copy_arguments(last), f"{target['directory']}/{LAST}")
         loaded = await there.step(LOAD)
         name = PASSTHROUGH if config["tls"] == PASSTHROUGH else _name(status)
-        upstream = await deferToThread(upstream_of, self._peer.address, target, name)
+        upstream = await deferToThread(forwarding_upstream, self._peer.address, target, name)
         trusted = await self._gain_trust(seen) if source else []
         await there.step(EXPECT)
         await self._cut_over(upstream)
@@ -282,8 +282,8 @@ class _Move:
         except OodError as error:  # the site has moved, even if some settings are missing
             self._session.output.error(error, "some settings may not have been copied: ")
             self._session.invocation.is_incomplete = True
-        untrusted = "" if not source or is_among(source, trusted) else source
-        notes = [*loaded.get("notes", ()), *_guard_notes(config, untrusted)]
+        untrusted = "" if not source or is_in_networks(source, trusted) else source
+        notes = [*loaded.get("notes", ()), *_access_rule_notes(config, untrusted)]
         unloaded = [gap for gap in loaded.get("gaps", ()) if gap not in last["gaps"]]
         return {**last, "notes": notes, "gaps": [*last["gaps"], *unloaded]}
 
@@ -304,7 +304,7 @@ class _Move:
     async def _cut_over(self, upstream: str) -> None:
         """Cut over: make this machine forward its visitors to the other one.
 
-        :raises UncertainError: it is unknown whether the cutover happened.
+        :raises UncertainCutoverError: it is unknown whether the cutover happened.
         """
         self._has_cut_over = True
         try:
@@ -313,7 +313,7 @@ class _Move:
             if isinstance(error, ApiError) and error.code != INTERNAL:
                 self._has_cut_over = False
                 raise
-            raise UncertainError(
+            raise UncertainCutoverError(
                 f"{error.message} while {self._app} was switching servers",
                 f"check where the app runs: ood status {quote(self._app)}; if it still runs here, "
                 "delete it there",
@@ -322,7 +322,7 @@ class _Move:
     async def _gain_trust(self, address: str) -> list[str]:
         """Make the other machine trust ``address`` as a proxy; return all that it trusts."""
         known = (await self._client.ask(routes.get_settings()))["trustedProxies"]
-        if not address or is_among(address, known):
+        if not address or is_in_networks(address, known):
             return known
         try:
             await self._client.ask(routes.change_settings(), {"trustedProxies": [*known, address]})
@@ -340,7 +340,7 @@ class _Move:
             await self._client.ask(routes.change_settings(), changes)
 
 
-def _guard_notes(config: responses.App, untrusted: str) -> Iterator[str]:
+def _access_rule_notes(config: responses.App, untrusted: str) -> Iterator[str]:
     """Describe how the site's guards treat forwarded visitors differently.
 
     :param untrusted: the address from which they are forwarded, unless it is trusted there.
@@ -379,7 +379,7 @@ def check_reachable(address: str, target: responses.MoveState) -> str:
         ) from None
 
 
-def upstream_of(address: str, target: responses.MoveState, name: str) -> str:
+def forwarding_upstream(address: str, target: responses.MoveState, name: str) -> str:
     """Return the upstream to forward visitors to; HTTPS if the site has a trusted certificate.
 
     :param name: a name in the site's certificate; may be empty, or :data:`PASSTHROUGH`.
@@ -396,18 +396,20 @@ def upstream_of(address: str, target: responses.MoveState, name: str) -> str:
 
 
 async def _show_result(
-    session: CommandContext, peer: Peer, app: str, copy: responses.MoveState
+    session: CommandContext, peer: MoveDestination, app: str, result: responses.MoveState
 ) -> None:
     status = await session.client.ask(routes.get_app(app))
     output = session.output
     if output.json:
-        report_gaps(session.invocation, copy["gaps"])
-        output.value({**status, "gaps": copy["gaps"], "notes": copy["notes"], "undo": copy["undo"]})
+        report_gaps(session.invocation, result["gaps"])
+        output.value(
+            {**status, "gaps": result["gaps"], "notes": result["notes"], "undo": result["undo"]}
+        )
         return
     host = peer.ssh.host
     output.sentence(f"{app} is on {host} now.")
-    report_gaps(session.invocation, copy["gaps"], NOT_MOVED)
-    for note in copy["notes"]:
+    report_gaps(session.invocation, result["gaps"], NOT_MOVED)
+    for note in result["notes"]:
         output.sentence(f"On {host}: {note}")
     for part in status["parts"]:
         output.sentence(
@@ -420,7 +422,7 @@ async def _show_result(
             f"and once no more visitors arrive here, run: ood delete {quote(app)} --purge"
         )
     output.advise(
-        f"To run the app here again, losing data written on the new server: {copy['undo']}"
+        f"To run the app here again, losing data written on the new server: {result['undo']}"
     )
 
 

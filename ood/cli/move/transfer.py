@@ -40,19 +40,19 @@ class TransferError(OodError):
     code = "transfer"
 
 
-def full_copy(copy: responses.MoveState) -> tuple[str, ...]:
+def full_copy_arguments(state: responses.MoveState) -> tuple[str, ...]:
     """Return tar's arguments for the initial, full copy."""
-    return f"--directory={copy['directory']}", "."
+    return f"--directory={state['directory']}", "."
 
 
-def incremental_copy(copy: responses.MoveState) -> tuple[str, ...]:
+def incremental_copy_arguments(state: responses.MoveState) -> tuple[str, ...]:
     """Return tar's arguments for an incremental copy."""
-    lists = copy["lists"]
+    lists = state["lists"]
     names = ("--null", "--no-recursion", f"--files-from={lists}/{CHANGED}")
-    return f"--directory={copy['directory']}", *names, f"--directory={lists}", UNCHANGED
+    return f"--directory={state['directory']}", *names, f"--directory={lists}", UNCHANGED
 
 
-async def send(tunnel: SshTunnel, what: tuple[str, ...], directory: str) -> None:
+async def send_files(tunnel: SshTunnel, what: tuple[str, ...], directory: str) -> None:
     """Write files into a directory of the other machine.
 
     :param what: arguments of tar.
@@ -70,7 +70,7 @@ def _wait_for_progress(source: subprocess.Popen[bytes], target: subprocess.Popen
 
     :raises TransferError: the transfer has stalled.
     """
-    sending = activity.Activity(source.pid, time.monotonic())
+    sending = activity.StallDetector(source.pid, time.monotonic())
     while not sending.has_stalled(time.monotonic()):
         with suppress(subprocess.TimeoutExpired):
             target.wait(ACTIVITY_SECONDS)

@@ -26,7 +26,9 @@ _UNUSUAL = re.compile(
 _DOMAIN = re.compile(r"\w[\w-]*(?:\.[\w-]+)+")
 
 
-def arrangements(settings: Settings, home: Path, taken: Container[int], dump: str) -> Iterator[str]:
+def port_conflict_advice(
+    settings: Settings, home: Path, taken: Container[int], dump: str
+) -> Iterator[str]:
     """Yield the lines that offer both arrangements; commands are indented.
 
     :param dump: the output of ``nginx -T``; empty if another program has the ports.

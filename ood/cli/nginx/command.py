@@ -14,7 +14,7 @@ from ood.cli.session import CommandContext, Invocation
 from ood.errors import ConflictError
 from ood.model.document import App
 from ood.model.http.rules import Redirect
-from ood.model.values.networks import is_among
+from ood.model.values.networks import is_in_networks
 
 GUIDE = "see: ood help behind-nginx"
 SERVER_BLOCK = """\
@@ -63,7 +63,7 @@ def nginx_command(invocation: Invocation, app: str) -> None:
 async def _print_server_block(session: CommandContext, name: str) -> None:
     config = await session.client.ask(routes.get_app_config(name))
     settings = await session.client.ask(routes.get_settings())
-    if not (settings["httpPort"] and is_among(LOOPBACK, settings["trustedProxies"])):
+    if not (settings["httpPort"] and is_in_networks(LOOPBACK, settings["trustedProxies"])):
         raise ConflictError(
             f"behind nginx, ood needs an httpPort, and {LOOPBACK} in trustedProxies", GUIDE
         )

@@ -15,16 +15,16 @@ import click
 from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.prompts import ROOT
-from ood.cli.pm2.convert import Imported, translate
-from ood.cli.pm2.files import entries_of, gather, is_dump, load, non_app_notes
+from ood.cli.pm2.convert import ImportedApp, convert_entry
+from ood.cli.pm2.files import app_entries, is_dump, load_pm2_file, merge_dump_entries, non_app_notes
 from ood.cli.root import command
 from ood.cli.runtime_facts import runtime_facts
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import OodError
-from ood.model.apps.types import JOB, NODE, PROGRAMS, SITES, WORKER
+from ood.model.apps.types import HTTP_TYPES, JOB, NODE, PROGRAMS, WORKER
 
 
-async def _add(session: CommandContext, one: Imported) -> None:
+async def _add(session: CommandContext, one: ImportedApp) -> None:
     """Add an app, stopped, since PM2 may still be running it. Fall back to another Node if the
     requested one is unavailable.
     """
@@ -41,7 +41,7 @@ async def _add(session: CommandContext, one: Imported) -> None:
         await session.client.ask(routes.stop_app(one.name))
 
 
-def _deduplicate_names(found: Sequence[Imported]) -> None:
+def _deduplicate_names(found: Sequence[ImportedApp]) -> None:
     """Append numbers to app names that collide after conversion."""
     taken: set[str] = set()
     for one in found:
@@ -55,7 +55,7 @@ def _deduplicate_names(found: Sequence[Imported]) -> None:
         taken.add(name)
 
 
-def _detect_runtime(one: Imported) -> None:
+def _detect_runtime(one: ImportedApp) -> None:
     """Recognize a background worker."""
     facts = runtime_facts(one.name, one.values)
     if "type" not in one.values and facts.worker:
@@ -66,11 +66,11 @@ def _detect_runtime(one: Imported) -> None:
         )
 
 
-def _next_steps(found: Sequence[Imported]) -> Iterator[str]:
+def _next_steps(found: Sequence[ImportedApp]) -> Iterator[str]:
     """Yield follow-up steps for the added apps that PM2 didn't require."""
     yield "To start one: ood start APP"
     kinds = [(one, one.values.get("type", NODE)) for one in found]
-    if any(kind in SITES and "." not in one.name for one, kind in kinds):
+    if any(kind in HTTP_TYPES and "." not in one.name for one, kind in kinds):
         yield "To set an app's domain: ood config -a APP -s domains blog.example"
     as_root = [
         one.name for one, kind in kinds if kind in PROGRAMS and one.values.get("user") in ROOT
@@ -86,7 +86,7 @@ def _program(name: str, cwd: str) -> str | None:
 
 def _report(
     invocation: Invocation,
-    found: Sequence[Imported],
+    found: Sequence[ImportedApp],
     refused: dict[str, OodError],
     *,
     dry_run: bool = False,
@@ -123,13 +123,13 @@ def import_command(invocation: Invocation, file: str, choice: str | None, dry_ru
     """Add the apps from PM2's ecosystem file or dump, and list what can't be imported."""
     invocation.require_local("import")
     path = Path(os.path.abspath(Path(file).expanduser()))
-    processors = len(os.sched_getaffinity(0))
-    plain = load(path, shutil.which("node"))
-    entries: Sequence[Mapping[str, Any]] = entries_of(path, plain)
+    cpus = len(os.sched_getaffinity(0))
+    plain = load_pm2_file(path, shutil.which("node"))
+    entries: Sequence[Mapping[str, Any]] = app_entries(path, plain)
     if is_dump(entries):
-        entries = gather(entries, os.environ)
+        entries = merge_dump_entries(entries, os.environ)
     found = [
-        translate(entry, path.parent, choice=choice, processors=processors, find=_program)
+        convert_entry(entry, path.parent, choice=choice, cpus=cpus, find=_program)
         for entry in entries
     ]
     _deduplicate_names(found)

@@ -15,7 +15,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from ood.cli.pm2.scripts import Find, interpreter_of, normalized, package_script
+from ood.cli.pm2.scripts import FindProgram, interpreter_of, normalize_entry, package_script
 from ood.model.apps.types import JOB, STATIC
 from ood.model.http.passwords import SALT_BYTES, make_hash
 from ood.model.schema.apptypes import UNSUPPORTED_KEYS
@@ -84,7 +84,7 @@ _DUMP_STATE = re.compile(
 
 
 @dataclass
-class Imported:
+class ImportedApp:
     """A converted entry.
 
     :ivar name: the app's name, adapted to host names.
@@ -99,19 +99,21 @@ class Imported:
     changed: bool = False
 
 
-def _instances(value: Any, processors: int) -> Any:
+def _instances(value: Any, cpus: int) -> Any:
     if value in {0, "0", "max"}:
         return "max"
     if isinstance(value, int) and value < 0:
-        return max(1, processors + value)
+        return max(1, cpus + value)
     return value
 
 
-def _environment(result: Imported, entry: Mapping[str, Any], choice: str | None) -> dict[str, str]:
+def _environment(
+    result: ImportedApp, entry: Mapping[str, Any], choice: str | None
+) -> dict[str, str]:
     merged: dict[str, Any] = {}
     for key in ("env", f"env_{choice}"):
-        part = entry.get(key)
-        merged.update(part if isinstance(part, dict) else {})
+        variables = entry.get(key)
+        merged.update(variables if isinstance(variables, dict) else {})
     found: dict[str, str] = {}
     for name, value in merged.items():
         if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", name):
@@ -119,7 +121,7 @@ def _environment(result: Imported, entry: Mapping[str, Any], choice: str | None)
         elif value is None:
             result.notes.append(f"env.{name}: has no value")
         else:
-            found[name] = as_text(value)
+            found[name] = format_env_value(value)
     return found
 
 
@@ -127,36 +129,38 @@ def _no_program(_name: str, _cwd: str) -> str | None:
     return None
 
 
-def translate(
+def convert_entry(
     entry: Mapping[str, Any],
     base: Path,
     *,
     choice: str | None = None,
-    processors: int = 1,
-    find: Find = _no_program,
-) -> Imported:
+    cpus: int = 1,
+    find: FindProgram = _no_program,
+) -> ImportedApp:
     """Convert a PM2 entry.
 
     :param base: the directory of relative paths.
     :param choice: the ``env_<choice>`` to merge into the environment.
-    :param processors: for negative values of ``instances``.
+    :param cpus: for negative values of ``instances``.
     :param find: finds programs.
     """
-    entry = normalized(entry)
+    entry = normalize_entry(entry)
     is_dump = "pm_exec_path" in entry
     name = str(entry.get("name") or Path(str(entry.get("script", "app"))).stem)
-    result = Imported(valid_name(name), {})
+    result = ImportedApp(to_app_name(name), {})
     if result.name != name:
         result.notes.append(f"name: {name} became {result.name}")
-    if is_serve(entry):
-        result.values, notes = site_of(name, entry, _environment(result, entry, choice), base)
+    if is_pm2_file_server(entry):
+        result.values, notes = static_site_settings(
+            name, entry, _environment(result, entry, choice), base
+        )
         result.notes += notes
         return result
     for key, value in entry.items():
         if value is not None:
             _convert_key(result, key, value, choice, is_dump=is_dump)
     if entry.get("instances") is not None:
-        result.values["instances"] = _instances(entry["instances"], processors)
+        result.values["instances"] = _instances(entry["instances"], cpus)
     environment = _environment(result, entry, choice)
     number = entry.get("instance_var")
     if isinstance(number, str) and number not in ("", "NODE_APP_INSTANCE"):
@@ -183,7 +187,7 @@ def translate(
     return result
 
 
-def _convert_job(result: Imported) -> None:
+def _convert_job(result: ImportedApp) -> None:
     """Convert an app with a schedule and without restarts to a job."""
     values = result.values
     if "cronRestart" in values and values.get("autorestart") is False:
@@ -193,7 +197,7 @@ def _convert_job(result: Imported) -> None:
         result.notes.append("cron_restart: without autorestart, this is a cron job")
 
 
-def _convert_program(result: Imported, entry: Mapping[str, Any], find: Find) -> None:
+def _convert_program(result: ImportedApp, entry: Mapping[str, Any], find: FindProgram) -> None:
     """Determine what runs the script: node, npm, another interpreter, or itself."""
     package = package_script(entry)
     if package is not None:
@@ -221,7 +225,7 @@ def _convert_program(result: Imported, entry: Mapping[str, Any], find: Find) -> 
             )
 
 
-def _convert_values(result: Imported) -> None:
+def _convert_values(result: ImportedApp) -> None:
     """Convert values to ood's notation."""
     values = result.values
     for key in ("user", "group"):
@@ -238,7 +242,7 @@ def _convert_values(result: Imported) -> None:
 
 
 def _convert_key(
-    result: Imported, key: str, value: Any, choice: str | None, *, is_dump: bool
+    result: ImportedApp, key: str, value: Any, choice: str | None, *, is_dump: bool
 ) -> None:
     """Convert a key, or report why it is lost."""
     target = RENAMED.get(key)
@@ -261,7 +265,7 @@ def _convert_key(
         result.notes.append(f"{key}: ood has no such setting")
 
 
-def _convert_watch(result: Imported) -> None:
+def _convert_watch(result: ImportedApp) -> None:
     """Drop patterns that are regular expressions: ood uses globs."""
     patterns = result.values.pop("ignoreWatch", [])
     if not isinstance(patterns, list):
@@ -293,7 +297,7 @@ WHOLE_DIGITS_MAX = 21
 """Whole numbers with more digits get an exponent."""
 
 
-def as_text(value: Any) -> str:
+def format_env_value(value: Any) -> str:
     """Format a value as PM2 does for an app's environment."""
     if isinstance(value, str):
         return value
@@ -336,7 +340,7 @@ _LETTERS = str.maketrans(
 """Transliterations of letters that aren't allowed in host names."""
 
 
-def valid_name(text: str) -> str:
+def to_app_name(text: str) -> str:
     """Convert ``text`` to a valid app name."""
     latin = unicodedata.normalize("NFC", text.lower()).translate(_LETTERS)
     bare = (one for one in unicodedata.normalize("NFKD", latin) if not unicodedata.combining(one))
@@ -351,13 +355,13 @@ HOMEPAGE = "index.html"
 _PROGRAM = re.compile(r"serve|.*/pm2/lib/API/Serve\.js")
 
 
-def is_serve(entry: Mapping[str, Any]) -> bool:
+def is_pm2_file_server(entry: Mapping[str, Any]) -> bool:
     """Whether an entry is PM2's own file server."""
     script = entry.get("script") or entry.get("pm_exec_path")
     return isinstance(script, str) and _PROGRAM.fullmatch(script) is not None
 
 
-def site_of(
+def static_site_settings(
     name: str, entry: Mapping[str, Any], env: Mapping[str, str], base: Path
 ) -> tuple[dict[str, Any], list[str]]:
     """Return the site's settings, and what was lost.

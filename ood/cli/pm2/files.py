@@ -21,7 +21,7 @@ from ood.cli.pm2.convert import SERVE_PREFIX
 from ood.cli.pm2.scripts import KEY_ALIASES
 from ood.common.programs import run_program
 from ood.common.system import SYSTEM_ENVIRONMENT
-from ood.common.userfiles import Identity, user_of
+from ood.common.userfiles import UserIdentity, user_of
 from ood.errors import Fault, InvalidError
 from ood.text.encoding import decode, encoding_of
 from ood.text.jsontext import parse_as_node
@@ -63,7 +63,7 @@ _PASSED = re.compile(r"PORT|HOST|HOSTNAME|NODE_ENV|TZ|LANG|LC_\w+")
 _ERROR = re.compile(r"\w*Error\b")
 
 
-def load(path: Path, node: str | None) -> Any:
+def load_pm2_file(path: Path, node: str | None) -> Any:
     """Load an ecosystem file or a dump.
 
     :raises InvalidError: the file can't be read.
@@ -103,12 +103,12 @@ def _yaml(path: Path, text: str) -> Any:
         raise _refused(path, f"is not valid YAML: {' '.join(str(error).split())}") from None
 
 
-def entries_of(path: Path, plain: Any) -> list[Mapping[str, Any]]:
+def app_entries(path: Path, plain: Any) -> list[Mapping[str, Any]]:
     """Return the entries in the content of ``path``.
 
     :raises InvalidError: there are none.
     """
-    static = entries_of_static(plain.get("static")) if isinstance(plain, dict) else []
+    static = static_site_entries(plain.get("static")) if isinstance(plain, dict) else []
     entries = plain.get("apps", [] if static else [plain]) if isinstance(plain, dict) else plain
     entries = [entries] if isinstance(entries, dict) else entries
     entries = [*entries, *static] if isinstance(entries, list) else entries
@@ -124,15 +124,15 @@ def entries_of(path: Path, plain: Any) -> list[Mapping[str, Any]]:
     return entries
 
 
-def entries_of_static(static: object) -> list[dict[str, Any]]:
+def static_site_entries(static: object) -> list[dict[str, Any]]:
     """Convert the key ``static`` of an ecosystem file to apps."""
-    parts = static if isinstance(static, list) else [static]
-    return [_entry(part) for part in parts if isinstance(part, dict)]
+    servers = static if isinstance(static, list) else [static]
+    return [_entry(server) for server in servers if isinstance(server, dict)]
 
 
-def _entry(part: Mapping[str, Any]) -> dict[str, Any]:
-    login = part.get("basic_auth")
-    env = {"PATH": part.get("path"), "SPA": part.get("spa"), "FTP": part.get("ftp")}
+def _entry(server: Mapping[str, Any]) -> dict[str, Any]:
+    login = server.get("basic_auth")
+    env = {"PATH": server.get("path"), "SPA": server.get("spa"), "FTP": server.get("ftp")}
     if isinstance(login, dict):
         env |= {
             "BASIC_AUTH": True,
@@ -140,7 +140,7 @@ def _entry(part: Mapping[str, Any]) -> dict[str, Any]:
             "BASIC_AUTH_PASSWORD": login.get("password"),
         }
     return {
-        "name": part.get("name") or f"static-page-server-{part.get('port')}",
+        "name": server.get("name") or f"static-page-server-{server.get('port')}",
         "script": "serve",
         "env": {SERVE_PREFIX + key: value for key, value in env.items() if value is not None},
     }
@@ -160,7 +160,7 @@ def _refused(path: Path, why: str) -> InvalidError:
     return InvalidError([Fault(str(path), why, allowed)])
 
 
-def evaluation_environment(user: Identity | None) -> dict[str, str]:
+def evaluation_environment(user: UserIdentity | None) -> dict[str, str]:
     """Return the environment in which an ecosystem file is evaluated.
 
     :param user: the user to evaluate it as; None for the current user.
@@ -212,19 +212,21 @@ SESSION = re.compile(
 ALWAYS_KEPT = re.compile(r"NODE_ENV|PM2_SERVE_\w+")
 """Variables that belong to the apps even if every app has the same value."""
 
-Entry = Mapping[str, Any]
+Pm2Entry = Mapping[str, Any]
 
 
-def is_dump(entries: Sequence[Entry]) -> bool:
+def is_dump(entries: Sequence[Pm2Entry]) -> bool:
     return any("pm_exec_path" in one for one in entries)
 
 
-def gather(entries: Sequence[Entry], shell: Mapping[str, str]) -> list[dict[str, Any]]:
+def merge_dump_entries(
+    entries: Sequence[Pm2Entry], shell: Mapping[str, str]
+) -> list[dict[str, Any]]:
     """Return one entry per app, with ``env`` reduced to the variables that are probably its own.
 
     :param shell: the current environment; matching variables are assumed to be inherited.
     """
-    groups: dict[str, list[Entry]] = {}
+    groups: dict[str, list[Pm2Entry]] = {}
     for one in entries:
         key = json.dumps([one.get(name) for name in ("name", "pm_exec_path", "pm_cwd")])
         groups.setdefault(key, []).append(one)
@@ -240,12 +242,12 @@ def gather(entries: Sequence[Entry], shell: Mapping[str, str]) -> list[dict[str,
     return apps
 
 
-def _environment(app: Entry) -> Mapping[str, Any]:
+def _environment(app: Pm2Entry) -> Mapping[str, Any]:
     environment = app.get("env")
     return environment if isinstance(environment, dict) else {}
 
 
-def _common(apps: Sequence[Entry]) -> dict[str, Any]:
+def _common(apps: Sequence[Pm2Entry]) -> dict[str, Any]:
     """Return the variables that all apps have with the same value."""
     first, *others = map(_environment, apps)
     return {
@@ -256,7 +258,7 @@ def _common(apps: Sequence[Entry]) -> dict[str, Any]:
 
 
 def _app_variables(
-    app: Entry, common: Mapping[str, Any], shell: Mapping[str, str]
+    app: Pm2Entry, common: Mapping[str, Any], shell: Mapping[str, str]
 ) -> dict[str, Any]:
     return {
         name: value

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import PurePath
 from typing import Any
 
-Find = Callable[[str, str], "str | None"]
+FindProgram = Callable[[str, str], "str | None"]
 """``find(name, cwd)`` returns the program ``name`` in PATH; None if it is a file in ``cwd``."""
 
 KEY_ALIASES: Mapping[str, str] = {
@@ -58,7 +58,7 @@ class PackageScript:
     args: tuple[str, ...]
 
 
-def words_of(args: Any) -> list[str]:
+def split_arguments(args: Any) -> list[str]:
     """Return the arguments in ``args``, a string or a list.
 
     :raises ValueError: a quotation mark is not closed.
@@ -66,7 +66,7 @@ def words_of(args: Any) -> list[str]:
     return shlex.split(args) if isinstance(args, str) else [str(one) for one in args or ()]
 
 
-def normalized(entry: Mapping[str, Any]) -> dict[str, Any]:
+def normalize_entry(entry: Mapping[str, Any]) -> dict[str, Any]:
     """Return an entry with canonical key names and a single-word ``script``."""
     plain: dict[str, Any] = {}
     for key, value in entry.items():
@@ -92,7 +92,7 @@ def _split(entry: dict[str, Any]) -> None:
         entry["cwd"] = str(PurePath(entry.get("cwd") or ".", chdir[1]))
         script = entry["script"] = chdir[2]
     if _SHELL_SYNTAX.search(script):
-        command = " ".join((script, shlex.join(words_of(entry.get("args")))))
+        command = " ".join((script, shlex.join(split_arguments(entry.get("args")))))
         entry["script"], entry["args"] = "bash", ["-c", command.strip()]
         return
     if " " in script.strip():
@@ -100,9 +100,9 @@ def _split(entry: dict[str, Any]) -> None:
         while len(words) > 1 and (variable := _ASSIGNMENT.fullmatch(words[0])):
             entry["env"] = {**(entry.get("env") or {}), variable[1]: variable[2]}
             del words[0]
-        entry["script"], entry["args"] = words[0], [*words[1:], *words_of(entry.get("args"))]
+        entry["script"], entry["args"] = words[0], [*words[1:], *split_arguments(entry.get("args"))]
     if PurePath(entry["script"]).name in {"node", "nodejs"} and entry.get("args"):
-        _split_node_command(entry, words_of(entry["args"]))
+        _split_node_command(entry, split_arguments(entry["args"]))
 
 
 def _split_node_command(entry: dict[str, Any], words: Sequence[str]) -> None:
@@ -111,7 +111,7 @@ def _split_node_command(entry: dict[str, Any], words: Sequence[str]) -> None:
     while at < len(words) and words[at].startswith("-"):
         at += 2 if words[at] in _WITH_VALUE else 1
     if at < len(words) and not {"-e", "-p", "--eval", "--print"} & set(words[:at]):
-        flags = [*words_of(entry.get("node_args")), *words[:at]]
+        flags = [*split_arguments(entry.get("node_args")), *words[:at]]
         entry["script"], entry["args"] = words[at], list(words[at + 1 :])
         entry["node_args"] = flags
 
@@ -124,7 +124,7 @@ def package_script(entry: Mapping[str, Any]) -> PackageScript | None:
     if runner not in _RUNNERS:
         return None
     try:
-        words = words_of(entry.get("args"))
+        words = split_arguments(entry.get("args"))
     except ValueError:
         return None
     if words[:1] in (["run"], ["run-script"]):

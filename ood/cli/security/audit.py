@@ -10,13 +10,13 @@ import msgspec
 
 from ood.cli.connection import routes
 from ood.cli.console.output import Output
-from ood.cli.console.text import count, shortened
+from ood.cli.console.text import pluralize, shorten_middle
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, DegradedError
 from ood.errors import NotFoundError
 from ood.model.apps.types import PROGRAMS
-from ood.model.security.vulnerabilities import AuditReport, Hole, after_malware
+from ood.model.security.vulnerabilities import AuditReport, Vulnerability, malware_advice
 
 COLUMNS = ("severity", "package", "version", "fixed in", "advisory", "title")
 TITLE_CHARACTERS = 70
@@ -69,7 +69,10 @@ async def audit_command(
         session.output.value({"audits": msgspec.to_builtins(reports)})
     elif not reports:
         session.output.say("There are no apps with packages.")
-    if any(report.fault or any(hole.is_urgent for hole in report.holes) for report in reports):
+    if any(
+        report.fault or any(vulnerability.is_urgent for vulnerability in report.holes)
+        for report in reports
+    ):
         raise DegradedError
 
 
@@ -80,7 +83,9 @@ async def _programs(session: CommandContext) -> list[str]:
 
 async def _acknowledge(session: CommandContext, app: str, typed: Sequence[str]) -> None:
     report = msgspec.convert(await session.client.ask(routes.get_audit(app)), AuditReport)
-    known = {hole.advisory.lower(): hole.advisory for hole in report.holes}
+    known = {
+        vulnerability.advisory.lower(): vulnerability.advisory for vulnerability in report.holes
+    }
     for name in typed:
         if name.lower() not in known:
             raise NotFoundError(
@@ -100,14 +105,14 @@ async def _acknowledge(session: CommandContext, app: str, typed: Sequence[str]) 
 
 
 def _show(output: Output, report: AuditReport) -> None:
-    app, packages = report.app, count(report.packages, "package")
-    found = [hole for hole in report.holes if hole.is_open]
+    app, packages = report.app, pluralize(report.packages, "package")
+    found = [vulnerability for vulnerability in report.holes if vulnerability.is_open]
     if report.fault:
         output.sentence(f"{app}: {report.unchecked}.")
     elif not report.packages:
         output.sentence(f"{app}: no packages are installed.")
     elif report.holes:
-        total = count(len(found), "open vulnerability", "open vulnerabilities")
+        total = pluralize(len(found), "open vulnerability", "open vulnerabilities")
         output.sentence(f"{app}: {total} in {packages}.")
     else:
         output.sentence(f"{app}: no known vulnerabilities in {packages}.")
@@ -116,21 +121,40 @@ def _show(output: Output, report: AuditReport) -> None:
         output.sentence(
             f"{app}: {scopes} not scanned, because the registry provides no advisories."
         )
-    if rows := [_row(hole) for hole in report.holes if not hole.development]:
+    if rows := [
+        _row(vulnerability) for vulnerability in report.holes if not vulnerability.development
+    ]:
         output.table(COLUMNS, rows)
-    for hole in found:
-        if hole.is_urgent and hole.remedy:
-            output.sentence(f"{hole.package}: {hole.remedy}. {hole.url}".rstrip())
-    if tools := sorted({hole.package for hole in report.holes if hole.development}):
+    for vulnerability in found:
+        if vulnerability.is_urgent and vulnerability.remedy:
+            output.sentence(
+                f"{vulnerability.package}: {vulnerability.remedy}. {vulnerability.url}".rstrip()
+            )
+    if tools := sorted(
+        {vulnerability.package for vulnerability in report.holes if vulnerability.development}
+    ):
         output.sentence(f"Not counted (development dependencies only): {', '.join(tools)}.")
     if report.fixes:
         names = ", ".join(dict.fromkeys(fix.package for fix in report.fixes))
         output.sentence(f"To update {names}: ood update {quote(app)} --security")
-    if any(hole.malware for hole in found):
-        output.sentence(f"Once the malware is gone, {after_malware(app)}.")
+    if any(vulnerability.malware for vulnerability in found):
+        output.sentence(f"Once the malware is gone, {malware_advice(app)}.")
 
 
-def _row(hole: Hole) -> list[str]:
-    severity = "acknowledged" if hole.acknowledged else "malware" if hole.malware else hole.severity
-    title = shortened(hole.title, TITLE_CHARACTERS)
-    return [severity, hole.package, hole.version, hole.fixed_in, hole.advisory, title]
+def _row(vulnerability: Vulnerability) -> list[str]:
+    severity = (
+        "acknowledged"
+        if vulnerability.acknowledged
+        else "malware"
+        if vulnerability.malware
+        else vulnerability.severity
+    )
+    title = shorten_middle(vulnerability.title, TITLE_CHARACTERS)
+    return [
+        severity,
+        vulnerability.package,
+        vulnerability.version,
+        vulnerability.fixed_in,
+        vulnerability.advisory,
+        title,
+    ]

@@ -30,7 +30,7 @@ async def dismiss_command(session: CommandContext, app: str, *, expected: bool) 
     A program that reappears is reported again, unless you use --expected.
     """
     answer = await session.client.ask(routes.dismiss_signs(app), {"expected": expected})
-    lines = [f"Dismissed: {app} {sign['cause']}" for sign in answer["signs"]]
+    lines = [f"Dismissed: {app} {alert['cause']}" for alert in answer["signs"]]
     session.output.result(answer, *(lines or [f"{app} has no intrusion alerts."]))
 
 

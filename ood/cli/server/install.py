@@ -20,17 +20,17 @@ import click
 import ood
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output, adapt_sudo
-from ood.cli.doctor.facts import ListeningPort, Unit
+from ood.cli.doctor.facts import ListeningPort, UnitState
 from ood.cli.doctor.gather import (
-    document_of,
-    listeners,
+    listening_ports,
     nginx_dump,
     process_tree,
     service_ports,
     service_unit,
+    try_read_document,
 )
 from ood.cli.doctor.service import SYSTEMD_PID
-from ood.cli.nginx.arrangements import arrangements
+from ood.cli.nginx.arrangements import port_conflict_advice
 from ood.cli.root import command
 from ood.cli.server import polkit
 from ood.cli.server.switchover import REFUSALS, bring_up
@@ -43,12 +43,12 @@ from ood.cli.systemd import (
     UNIT_NAME,
     WRITTEN,
     Installation,
-    start_line,
+    exec_start_line,
     unit_text,
 )
 from ood.common.atomic import replace_file
 from ood.common.paths import DOCUMENT_FILE, NODES_DIRECTORY, SYSTEM_HOME, VERSIONS_DIRECTORY
-from ood.common.system import EDGE_USER, SYSTEM_PATH
+from ood.common.system import PROXY_USER, SYSTEM_PATH
 from ood.errors import OodError, StartupError, StoreError
 from ood.model.deployment.public_url import USUAL_PORTS
 from ood.model.document import Document
@@ -101,7 +101,7 @@ def _find_node() -> Path | None:
     return Path(found) if found else None
 
 
-def code_of(package: Path) -> str:
+def installation_stamp(package: Path) -> str:
     """Identify the ood in a directory by its version and installation time."""
     files = (path for path in package.rglob("*") if path.suffix != ".pyc" and path.is_file())
     newest = max(path.stat().st_mtime for path in files)
@@ -133,7 +133,7 @@ class Machine:
     listeners: Callable[[], Mapping[int, ListeningPort]] = listeners
     packaged_units: Path = Path("/usr/lib/systemd/system")
     policies: Path = polkit.DIRECTORY
-    unit_state: Callable[[], Unit | None] = service_unit
+    unit_state: Callable[[], UnitState | None] = service_unit
     nginx_dump: Callable[[], str] = nginx_dump
 
     @property
@@ -143,7 +143,9 @@ class Machine:
     def packaged_unit(self, installation: Installation) -> Path | None:
         """Return the package's unit for this installation, if any."""
         path = self.packaged_units / UNIT_NAME
-        matches = path.exists() and start_line(installation) in path.read_text("utf-8").splitlines()
+        matches = (
+            path.exists() and exec_start_line(installation) in path.read_text("utf-8").splitlines()
+        )
         return path if matches else None
 
     def has_systemd(self) -> bool:
@@ -167,12 +169,12 @@ class Machine:
         """Create the account for the edges, which otherwise run as ``nobody``."""
         useradd = _system_program("useradd")
         try:
-            pwd.getpwnam(EDGE_USER)
+            pwd.getpwnam(PROXY_USER)
         except KeyError:
             if useradd is not None:
                 home = ("--no-create-home", "--home-dir", "/nonexistent")
                 shell = ("--shell", "/usr/sbin/nologin", "--comment", "ood (connections)")
-                _run(useradd, "--system", "--user-group", *home, *shell, EDGE_USER)
+                _run(useradd, "--system", "--user-group", *home, *shell, PROXY_USER)
 
     def load_module(self) -> bool:
         """Load the kernel's module for TLS; return whether that worked."""
@@ -221,7 +223,7 @@ def _check_document(home: Path) -> Document:
         version of ood; the running service is left alone.
     """
     path = home / DOCUMENT_FILE
-    document, fault = document_of(path)
+    document, fault = try_read_document(path)
     if fault and os.access(path, os.R_OK):  # root can read it, or it is not root's to judge
         earlier = home / VERSIONS_DIRECTORY
         hint = f"nothing was changed; correct it, or restore an earlier version from {earlier}"
@@ -237,8 +239,8 @@ def _check_ports(output: Output, home: Path, document: Document, machine: Machin
     """
     if machine.unit.exists():
         return  # the service itself, or systemd, listens there
-    listening, unit = machine.listeners(), machine.unit_state() or Unit(installed=False)
-    own = {*process_tree(unit.pid), *([SYSTEMD_PID] if unit.keeps else [])}
+    listening, unit = machine.listeners(), machine.unit_state() or UnitState(installed=False)
+    own = {*process_tree(unit.pid), *([SYSTEMD_PID] if unit.holds_sockets else [])}
     taken = {port: holder for port, holder in listening.items() if holder.pid not in own}
     for key, port in service_ports(document, None).items():
         if port not in taken:
@@ -248,7 +250,7 @@ def _check_ports(output: Output, home: Path, document: Document, machine: Machin
         hint = f"stop that program, or use another port: ood config --set {quote(key)} PORT"
         if port in USUAL_PORTS and not output.json:
             dump = machine.nginx_dump() if taken[port].name == "nginx" else ""
-            for line in arrangements(document.settings, home, taken, dump):
+            for line in port_conflict_advice(document.settings, home, taken, dump):
                 output.remark(line)
             hint = "stop that program, or choose one of the above; see: ood help behind-nginx"
         raise StartupError(f"port {port} ({key}) is in use by {taken[port]}", hint)
@@ -260,7 +262,9 @@ def install(invocation: Invocation, machine: Machine) -> None:
     invocation.require_local("install")
     _check(machine, "ood install", home)
     known = _check_document(home)
-    installation = Installation(_find_twistd(), home, _find_node(), code_of(machine.package))
+    installation = Installation(
+        _find_twistd(), home, _find_node(), installation_stamp(machine.package)
+    )
     packaged = machine.packaged_unit(installation)
     unit = packaged or machine.unit
     text = packaged.read_text("utf-8") if packaged else unit_text(installation)

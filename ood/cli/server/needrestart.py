@@ -10,7 +10,7 @@ from ood.cli.connection import routes
 from ood.cli.connection.access import service_pid
 from ood.cli.console.output import Output
 from ood.cli.server.install import Machine
-from ood.cli.server.switchover import Service
+from ood.cli.server.switchover import ServiceSwitcher
 from ood.cli.session import Invocation, run_coroutine
 from ood.cli.systemd import UNIT_NAME
 from ood.errors import OodError
@@ -35,7 +35,7 @@ def _outdated_programs() -> list[str]:
     """Return the names of the unit's outdated processes, except for edges that are draining."""
     names = {
         process.name
-        for pid, process in processes.table().items()
+        for pid, process in processes.read_table().items()
         if f"/{UNIT_NAME}".encode() in _read(pid, "cgroup") and _is_outdated(pid)
     }
     return sorted(name for name in names if not name.startswith("ood"))
@@ -44,13 +44,13 @@ def _outdated_programs() -> list[str]:
 async def _refresh(invocation: Invocation) -> None:
     from twisted.internet import reactor
 
-    service, output = Service(reactor, invocation), invocation.output
+    service, output = ServiceSwitcher(reactor, invocation), invocation.output
     pid = service_pid(invocation.home_path)
     if pid is None or _is_outdated(pid):
-        await service.switch(lambda: Machine().systemctl("restart", UNIT_NAME), renewable=True)
+        await service.switch(lambda: Machine().systemctl("restart", UNIT_NAME), in_place=True)
     for app in (await service.ask(routes.list_apps()))["apps"]:
         pids = [worker["pid"] for worker in app["workers"] if worker["pid"]]
-        family = processes.family(processes.table(), pids)
+        family = processes.family(processes.read_table(), pids)
         if not app.get("job") and any(_is_outdated(process.pid) for process in family):
             try:
                 await service.ask(routes.restart_app(app["name"]))

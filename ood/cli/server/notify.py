@@ -22,7 +22,7 @@ from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.monitoring.mail import ADDRESS, CA_CHARACTERS_MAX, NO_TLS, TLS_MODES, is_loopback
-from ood.model.monitoring.notify import mask
+from ood.model.monitoring.notify import mask_url
 
 TO_ADD = "ood notify add you@example.org"
 NOBODY = "No notification channels are configured, so nobody is notified of problems."
@@ -259,7 +259,7 @@ async def remove(session: CommandContext, target: str) -> None:
         if "://" not in target:
             shown = ADDRESS.parse(target)
         elif "/***#" not in target:
-            shown = mask(target)
+            shown = mask_url(target)
     found = {
         other["id"]: other["target"]
         for other in targets

@@ -11,7 +11,7 @@ from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError, find_access, service_pid
 from ood.cli.connection.client import NEW_VERSION, connect
 from ood.cli.connection.requests import Request
-from ood.cli.console.progress import Progress
+from ood.cli.console.progress import ProgressLine
 from ood.cli.session import Invocation, run_coroutine
 from ood.common.clock import MonotonicClock
 from ood.common.paths import ADDRESS_FILE
@@ -42,11 +42,11 @@ STATUS_SECONDS_MAX = 10.0
 """Timeout for fetching the apps' status."""
 
 
-def bring_up(invocation: Invocation, restart: Callable[[], None], renewable: bool) -> list[str]:
+def bring_up(invocation: Invocation, restart: Callable[[], None], in_place: bool) -> list[str]:
     """Switch the service to this ood; return the apps that were online and no longer are.
 
     :param restart: restarts the service.
-    :param renewable: whether a running service may be upgraded in place, keeping its apps running.
+    :param in_place: whether a running service may be upgraded in place, keeping its apps running.
     :raises OodError: the service stalls without responding, or it refuses
         the update (:data:`REFUSALS`), in which case the old version keeps running.
     """
@@ -56,13 +56,13 @@ def bring_up(invocation: Invocation, restart: Callable[[], None], renewable: boo
     async def switch() -> None:
         from twisted.internet import reactor
 
-        lost.extend(await Service(reactor, invocation).switch(restart, renewable))
+        lost.extend(await ServiceSwitcher(reactor, invocation).switch(restart, in_place))
 
     run_coroutine(switch)
     return lost
 
 
-class Service:
+class ServiceSwitcher:
     """The service of a home, looked up for each request because it may have restarted."""
 
     def __init__(self, reactor: Any, invocation: Invocation) -> None:
@@ -75,15 +75,15 @@ class Service:
         client = connect(self._reactor, find_access(self._home))
         return await client.ask(request, timeout=timeout)
 
-    async def switch(self, restart: Callable[[], None], renewable: bool) -> list[str]:
+    async def switch(self, restart: Callable[[], None], in_place: bool) -> list[str]:
         """See :func:`bring_up`."""
-        before = await self.online()
-        if not (renewable and await self.renew()):
+        before = await self.online_apps()
+        if not (in_place and await self.upgrade_in_place()):
             restart()
         await self.wait_until_up()
-        return await self.back_online(before)
+        return await self.wait_for_apps(before)
 
-    async def online(self) -> set[str]:
+    async def online_apps(self) -> set[str]:
         """Return the apps that are online; none if there is no service to ask."""
         try:
             apps = (await self.ask(routes.list_apps(), STATUS_SECONDS_MAX))["apps"]
@@ -91,14 +91,14 @@ class Service:
             return set()
         return {app["name"] for app in apps if app["state"] == "online"}
 
-    async def renew(self) -> bool:
+    async def upgrade_in_place(self) -> bool:
         """Switch to the installed ood while apps continue; return False if it has to be restarted.
 
         :raises ApiError: the old version refuses, and keeps running.
         """
         before = self._announced()
         try:
-            await self._request_renewal()
+            await self._request_upgrade()
         except OodError as error:
             if isinstance(error, ApiError) and error.code in REFUSALS:
                 raise
@@ -108,9 +108,9 @@ class Service:
             await deferLater(self._reactor, RETRY_SECONDS)
         return True
 
-    async def _request_renewal(self) -> None:
+    async def _request_upgrade(self) -> None:
         deadline = self._clock.seconds() + BUSY_SECONDS_MAX
-        with Progress(self._err, self._clock, "waiting for ood to accept the update"):
+        with ProgressLine(self._err, self._clock, "waiting for ood to accept the update"):
             while True:
                 try:
                     await self.ask(routes.renew_service())
@@ -137,7 +137,7 @@ class Service:
         :raises OodError: the wait timed out; includes the last error.
         """
         timer = StallTimer(service_pid(self._home), self._clock.seconds)
-        with Progress(self._err, self._clock, "waiting for ood to respond"):
+        with ProgressLine(self._err, self._clock, "waiting for ood to respond"):
             while True:
                 try:
                     await self.ask(routes.get_health(), IDLE_SECONDS_MAX)
@@ -147,10 +147,12 @@ class Service:
                         raise
                 await deferLater(self._reactor, RETRY_SECONDS)
 
-    async def back_online(self, apps: set[str]) -> list[str]:
+    async def wait_for_apps(self, apps: set[str]) -> list[str]:
         """Wait for these apps to come back online; return those that don't make it in time."""
         deadline = self._clock.seconds() + APPS_SECONDS_MAX
-        with Progress(self._err, self._clock, "waiting for the apps to respond"):
-            while (missing := apps - await self.online()) and self._clock.seconds() <= deadline:
+        with ProgressLine(self._err, self._clock, "waiting for the apps to respond"):
+            while (
+                missing := apps - await self.online_apps()
+            ) and self._clock.seconds() <= deadline:
                 await deferLater(self._reactor, RETRY_SECONDS)
         return sorted(missing)

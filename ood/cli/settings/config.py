@@ -16,17 +16,17 @@ from ood.cli.connection import responses, routes
 from ood.cli.connection.access import NotRunningError
 from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output
-from ood.cli.console.text import format_value, restart_line
+from ood.cli.console.text import format_value, restart_advice
 from ood.cli.help import OodCommand
 from ood.cli.names import APP, KEY, KeyAndValue
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
-from ood.cli.settings.env_file import variables_in
+from ood.cli.settings.env_file import read_env_file
 from ood.common.atomic import replace_file
 from ood.common.userfiles import as_user_of
 from ood.errors import NotFoundError, StoreError, UnavailableError
 from ood.model.apps.types import STATIC
-from ood.model.deployment.build_variables import is_built_in
+from ood.model.deployment.build_variables import is_build_time_variable
 from ood.model.plan import PLAN_SETTINGS
 from ood.model.remarks import MISSED, NOT_READY, about_app, trouble_with
 from ood.model.values.units import missing_unit_warning, with_unit
@@ -145,7 +145,7 @@ def config_command(
         raise click.UsageError(
             "--env-file requires --app, and can't be combined with --export and --reload"
         )
-    variables = {} if env_file is None else variables_in(env_file)
+    variables = {} if env_file is None else read_env_file(env_file)
     secret = {f"env.{name}": value for name, value in variables.items()}
     wanted: dict[str, str | None] = {**dict(changes), **dict.fromkeys(unset), **secret}
     if overwrite and (app is None or "machines" not in wanted):
@@ -192,9 +192,13 @@ def _defaults(*, app: bool) -> Mapping[str, object]:
     """Return the defaults of an app's keys, or of the settings."""
     from ood.model.document import App, Settings
     from ood.model.schema import APP_KEYS, SETTINGS_KEYS
-    from ood.model.schema.key import every_key
+    from ood.model.schema.key import values_with_defaults
 
-    defaults = every_key(App(), APP_KEYS) if app else every_key(Settings(), SETTINGS_KEYS)
+    defaults = (
+        values_with_defaults(App(), APP_KEYS)
+        if app
+        else values_with_defaults(Settings(), SETTINGS_KEYS)
+    )
     return {key: list(one) if isinstance(one, tuple) else one for key, one in defaults.items()}
 
 
@@ -234,10 +238,10 @@ def reload_config(invocation: Invocation) -> None:
     except NotRunningError:
         if invocation.host is not None:
             raise
-        from ood.cli.doctor.gather import document_of
+        from ood.cli.doctor.gather import try_read_document
         from ood.common.paths import DOCUMENT_FILE
 
-        _, fault = document_of(invocation.home_path / DOCUMENT_FILE)
+        _, fault = try_read_document(invocation.home_path / DOCUMENT_FILE)
         if fault:
             raise StoreError(fault, "fix it before you start ood") from None
         invocation.output.result(
@@ -296,15 +300,15 @@ async def _show_app_effects(
     app = before["name"]
     status = await session.client.ask(routes.get_app(app))
     if "port" in changes or "cwd" in changes:
-        show_problems(session, status)
+        show_app_trouble(session, status)
     if "cache" in changes:
         _show_new_advice(session.output, before, status)
     if rebuild := _redeploy_line(app, values, changes) or _rebuild_line(app, values, changes):
         session.output.remark(rebuild)
     elif status["pendingRestart"] and not before["pendingRestart"]:
-        session.output.remark(restart_line(app))  # else it may be due to another change
+        session.output.remark(restart_advice(app))  # else it may be due to another change
     if "upstreams" in changes:
-        show_unverified(session, values)
+        warn_of_unverified_upstreams(session, values)
 
 
 async def _show_service_effects(session: CommandContext, changes: Mapping[str, str | None]) -> None:
@@ -338,12 +342,12 @@ def _redeploy_line(app: str, values: responses.App, changes: Collection[str]) ->
 def _rebuild_line(app: str, values: responses.App, changes: Collection[str]) -> str:
     """Return the advice to build again, if ``changes`` has variables that a restart can't apply."""
     names = [key.removeprefix("env.") for key in changes if key.startswith("env.")]
-    built_in = ", ".join(
-        filter(is_built_in, (*names, *(values["env"] if "env" in changes else ())))
+    build_time = ", ".join(
+        filter(is_build_time_variable, (*names, *(values["env"] if "env" in changes else ())))
     )
-    if not built_in or not values.get("changed", True):
+    if not build_time or not values.get("changed", True):
         return ""
-    text, quoted = f"{built_in} must be set at build time; to rebuild the app", quote(app)
+    text, quoted = f"{build_time} must be set at build time; to rebuild the app", quote(app)
     if values.get("source"):
         return f"{text}: ood update {quoted}"
     if values["release"] or values["type"] == STATIC:
@@ -359,7 +363,7 @@ def _show_new_advice(
             output.remark(advice["text"])
 
 
-def show_unverified(session: CommandContext, configuration: responses.App) -> None:
+def warn_of_unverified_upstreams(session: CommandContext, configuration: responses.App) -> None:
     """Warn of servers whose certificates aren't verified."""
     for one in configuration["upstreams"]:
         if not one.get("verify", True):
@@ -396,7 +400,7 @@ def _show_values(
         colour = (
             "dim" if key in defaults and format_value(defaults[key]) == format_value(value) else ""
         )
-        output.painted(f"{key:<{width}}  {text}".rstrip(), colour)
+        output.say_coloured(f"{key:<{width}}  {text}".rstrip(), colour)
 
 
 def _unit(key: str) -> str:
@@ -438,13 +442,13 @@ def _lookup(values: Mapping[str, object], key: str, default: object = _REQUIRED)
     raise NotFoundError(f"there is no setting {key}", hint)
 
 
-def note_readiness(session: CommandContext, status: responses.AppStatus) -> None:
+def degrade_if_unready(session: CommandContext, status: responses.AppStatus) -> None:
     """Let the exit status say if an app's database or home page fails."""
     if trouble_with(status, NOT_READY):
         session.invocation.is_incomplete = True
 
 
-def show_problems(session: CommandContext, status: responses.AppStatus) -> None:
+def show_app_trouble(session: CommandContext, status: responses.AppStatus) -> None:
     """Print the reasons why an app isn't fully reachable."""
     for text in status["trouble"]:
         if text not in trouble_with(status, MISSED):  # every command ends by naming these machines
@@ -453,12 +457,12 @@ def show_problems(session: CommandContext, status: responses.AppStatus) -> None:
 
 async def export_config(session: CommandContext, app: str, file: str) -> None:
     """Write an app's settings to ``file``, omitting secrets and machine-specific keys."""
-    from ood.model.sitefile import exported
+    from ood.model.sitefile import export_project_config
 
     configuration = await session.client.ask(routes.get_app_config(app))
     defaults = _defaults(app=True)
     chosen = {key: value for key, value in configuration.items() if value != defaults.get(key)}
-    values, omitted = exported(app, chosen)
+    values, omitted = export_project_config(app, chosen)
     text = json.dumps(values, indent=2, ensure_ascii=False) + "\n"
     if file == "-":
         session.output.out.write(text)

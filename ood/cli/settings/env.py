@@ -8,7 +8,7 @@ from shlex import quote
 import click
 
 from ood.cli.connection import routes
-from ood.cli.console.text import visible
+from ood.cli.console.text import escape_controls
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
@@ -66,7 +66,9 @@ async def _show(session: CommandContext, app: str, *names: str) -> None:
         output.value(env[names[0]] if names else env)
         return
     text = f"{env[names[0]]}\n" if names else format_dotenv(dict(sorted(env.items())))
-    output.out.write("\n".join(map(visible, text.split("\n"))) if output.out.isatty() else text)
+    output.out.write(
+        "\n".join(map(escape_controls, text.split("\n"))) if output.out.isatty() else text
+    )
 
 
 async def _change(

@@ -7,18 +7,18 @@ from ood.errors import Fault, InvalidError
 from ood.text.dotenv import DotenvError, parse_dotenv
 
 
-def variables_in(path: str) -> dict[str, str]:
+def read_env_file(path: str) -> dict[str, str]:
     """Return the variables that a file sets.
 
     :param path: the file; ``-`` is standard input.
     :raises NotFoundError: the file can't be read.
     :raises InvalidError: a line is invalid, or the file sets no variables.
     """
-    return variables_of(read_text(path), path)
+    return parse_env_file(read_text(path), path)
 
 
-def variables_of(content: str, path: str) -> dict[str, str]:
-    """Like :func:`variables_in`, for a file that has been read."""
+def parse_env_file(content: str, path: str) -> dict[str, str]:
+    """Like :func:`read_env_file`, for a file that has been read."""
     try:
         found = parse_dotenv(content, strict=True)
     except DotenvError as error:

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 from twisted.internet.defer import maybeDeferred
 
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 from ood.common.paths import default_home
 from ood.errors import OodError, StartupError
 from ood.model.conflicts import check_change
@@ -48,8 +48,8 @@ def change_settings(path: Path, changes: Mapping[str, Any], fault: OodError) -> 
         home.close()
 
 
-def _opened(path: Path, fault: OodError) -> Home:
-    home, pause = Home(path), threading.Event()
+def _opened(path: Path, fault: OodError) -> StateDirectory:
+    home, pause = StateDirectory(path), threading.Event()
     for _ in range(LOCK_TRIES):
         try:
             home.open()

@@ -10,31 +10,31 @@ import click
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
-from ood.cli.console.text import age, moment
+from ood.cli.console.text import format_age, format_time
 from ood.cli.names import APP
 from ood.cli.omissions import gap_lines
 from ood.cli.root import command
 from ood.cli.session import CommandContext, DegradedError
 from ood.cli.status.describe import (
-    closed_ports,
-    facts,
+    app_details,
+    app_remarks,
+    apps_without_problems,
+    closed_port_advice,
+    grouped_remarks,
     is_healthy,
     job_sentence,
     one_line_status,
-    remarks,
-    shared_remarks,
     task_lines,
-    unlisted,
 )
 from ood.cli.status.local_backups import restore_advice
-from ood.cli.status.problems import any_unsilenced, ask_problems, concerning, show_problems
-from ood.cli.status.storage import ask_storage, storage_facts
+from ood.cli.status.problems import any_unsilenced, ask_problems, problems_of_apps, show_problems
+from ood.cli.status.storage import ask_storage, storage_details
 from ood.cli.status.tables import (
     COLUMNS,
     NUMBERS,
     UPSTREAM_COLUMNS,
     app_rows,
-    machines_table,
+    show_cluster_table,
     show_findings,
     unreachable_hosts,
     upstream_rows,
@@ -49,7 +49,7 @@ FACT_CHARACTERS = 14
 FAILING_STATES = frozenset({"failed", "late"})
 
 
-def status_table(
+def show_status_table(
     output: Output, apps: Sequence[responses.AppStatus], problems: Sequence[responses.Problem] = ()
 ) -> None:
     """Show all apps, then the remarks that ``problems`` lack."""
@@ -58,12 +58,12 @@ def status_table(
     for app in apps:
         if app["type"] == "job" and app["running"]:
             output.sentence(f"{app['name']}: {job_sentence(app)}")
-    for text in (*task_lines(apps), *shared_remarks(apps, problems)):
+    for text in (*task_lines(apps), *grouped_remarks(apps, problems)):
         output.sentence(text)
     show_findings(output, apps, problems)
 
 
-def app_report(
+def show_app_details(
     output: Output,
     app: responses.AppStatus,
     problems: Sequence[responses.Problem] = (),
@@ -71,8 +71,8 @@ def app_report(
 ) -> None:
     """Show one app in detail."""
     output.sentence(one_line_status(app))
-    usage = storage_facts(storage, wall_time()) if storage else ()
-    for label, text in (*facts(app), *usage):
+    usage = storage_details(storage, wall_time()) if storage else ()
+    for label, text in (*app_details(app), *usage):
         output.sentence(f"  {label:<11} {text}", hang=FACT_CHARACTERS)
     if app["workers"]:
         output.say()
@@ -80,12 +80,14 @@ def app_report(
     if app["upstreams"]:
         output.say()
         output.table(UPSTREAM_COLUMNS, upstream_rows(app), NUMBERS)
-    for text in (*remarks(app, problems), *closed_ports(app)):
+    for text in (*app_remarks(app, problems), *closed_port_advice(app)):
         output.sentence(text)
     show_findings(output, [app], problems)
 
 
-def chosen(apps: Sequence[responses.AppStatus], names: Sequence[str]) -> list[responses.AppStatus]:
+def select_apps(
+    apps: Sequence[responses.AppStatus], names: Sequence[str]
+) -> list[responses.AppStatus]:
     """Return the named apps in the given order, or all apps if ``names`` is empty.
 
     :raises NotFoundError: a name matches no app.
@@ -131,7 +133,7 @@ async def status_command(session: CommandContext, apps: tuple[str, ...], watch: 
     from ood.cli.status.watch import watch as show
 
     if len(names) > 1:
-        chosen((await session.client.ask(routes.list_apps()))["apps"], names)
+        select_apps((await session.client.ask(routes.list_apps()))["apps"], names)
     await show(session, names)
 
 
@@ -148,11 +150,11 @@ async def _show_one(
 ) -> None:
     app, output = await session.client.ask(routes.get_app(name)), session.output
     storage = await ask_storage(session, name)
-    problems = concerning(problems, [app["name"]])
+    problems = problems_of_apps(problems, [app["name"]])
     if output.json:
         output.value({**app, **({"storage": storage} if storage else {}), "problems": problems})
     else:
-        app_report(output, app, problems, storage)
+        show_app_details(output, app, problems, storage)
         show_problems(output, problems)
     if _is_degraded([app], unreachable_hosts(app), problems):
         raise DegradedError
@@ -163,8 +165,8 @@ async def _show_several(
 ) -> None:
     """Show the named apps; without names, all apps and the backups."""
     answer, output = await session.client.ask(routes.list_apps()), session.output
-    apps = answer["apps"] = chosen(answer["apps"], names)
-    problems = concerning(problems, names) if names else problems
+    apps = answer["apps"] = select_apps(answer["apps"], names)
+    problems = problems_of_apps(problems, names) if names else problems
     backups = None if names else await _backups(session)
     if output.json:
         output.value({**answer, "problems": problems, **({"backups": backups} if backups else {})})
@@ -191,9 +193,9 @@ def _show_apps(
             "There are no apps yet. To add one: ood init shop.example https://git.example/shop.git"
         )
     elif "machines" in answer:
-        machines_table(output, answer, problems)
+        show_cluster_table(output, answer, problems)
     else:
-        status_table(output, answer["apps"], problems)
+        show_status_table(output, answer["apps"], problems)
 
 
 def _is_degraded(
@@ -205,7 +207,7 @@ def _is_degraded(
     subjects = {problem["subject"] for problem in problems}
     if any_unsilenced(problems) or not subjects.issuperset(unreachable):
         return True
-    apps = unlisted(apps, problems)
+    apps = apps_without_problems(apps, problems)
     urgent = any(finding["urgent"] for app in apps for finding in app.get("findings", ()))
     return urgent or not all(is_healthy(app, problems) for app in apps)
 
@@ -245,21 +247,21 @@ def backups_failing(
 def backup_sentence(status: responses.BackupStatus, now: datetime) -> str:
     """Return one sentence about the backups."""
     good, state = status["good"], status["state"]
-    last = f"the last good one is {age(good, now)} old" if good else "there is none yet"
+    last = f"the last good one is {format_age(good, now)} old" if good else "there is none yet"
     if state == "off":
         return "Backups: off"
     if state == "none":
         return "There are no backups. To turn on nightly backups: sudo ood backup"
     if state == "failed":
         hint = f" ({status['hint']})" if status["hint"] else ""
-        tried = f"last tried {age(status['tried'], now)} ago; " if status["tried"] else ""
+        tried = f"last tried {format_age(status['tried'], now)} ago; " if status["tried"] else ""
         return f"Backups have failed ({tried}{last}): {status['error']}{hint}"
     if state == "late":
         return f"Backups are overdue ({last}). To create one: sudo ood backup"
     where = "; stored only on this server. For off-site backups: sudo ood backup --to REPOSITORY"
     text = f"Backups: {last}"
     if state == "waiting" and status["next"]:
-        text = f"Backups: the first one starts at {moment(status['next'])}"
+        text = f"Backups: the first one starts at {format_time(status['next'])}"
     elif status["checked"]:
-        text += f", and passed a test restore {age(status['checked'], now)} ago"
+        text += f", and passed a test restore {format_age(status['checked'], now)} ago"
     return text + (where if status["sameMachine"] else "")

@@ -8,8 +8,15 @@ from datetime import datetime
 from typing import Literal
 
 from ood.cli.connection import responses
-from ood.cli.console.text import count, duration, milliseconds, moment, restart_line, size
-from ood.cli.status.problems import is_listed
+from ood.cli.console.text import (
+    binary_size,
+    format_duration,
+    format_milliseconds,
+    format_time,
+    pluralize,
+    restart_advice,
+)
+from ood.cli.status.problems import is_reported
 from ood.model.apps.types import PROGRAMS
 from ood.model.remarks import (
     HELD,
@@ -46,7 +53,7 @@ NO_CERTIFICATE = {
 """Descriptions of apps without any certificate, by state."""
 
 
-def facts(app: responses.AppStatus) -> list[tuple[str, str]]:
+def app_details(app: responses.AppStatus) -> list[tuple[str, str]]:
     pairs = (
         ("version", app["version"]),
         ("release", app["release"]),
@@ -59,14 +66,14 @@ def facts(app: responses.AppStatus) -> list[tuple[str, str]]:
         ("addresses", "  ".join(app["urls"])),
         (
             "servers",
-            "  ".join(f"{one['name']} {on_machine(one)}" for one in app.get("machines", ())),
+            "  ".join(f"{one['name']} {machine_summary(one)}" for one in app.get("machines", ())),
         ),
         ("proxied for", ", ".join(app["proxiedBecause"])),
         ("https", _https(app.get("certificate"))),
         ("traffic", _traffic(app)),
         ("cache", _cache(app.get("cache"))),
-        *job_facts(app),
-        *((task["kind"], f"{task['name']}: {task_sentence(app, task)}") for task in tasks(app)),
+        *job_details(app),
+        *((task["kind"], f"{task['name']}: {task_sentence(app, task)}") for task in tasks_of(app)),
     )
     return [(label, text) for label, text in pairs if text]
 
@@ -76,7 +83,7 @@ def _traffic(app: responses.AppStatus) -> str:
     if app.get("latencyP50Ms") is None:
         return ""
     rates = f"{app['requestsPerSecond']:.1f} requests/s, {app['errorsPerSecond']:.1f} errors/s"
-    cells = ((name, milliseconds(app.get(key))) for name, key in DURATIONS.items())
+    cells = ((name, format_milliseconds(app.get(key))) for name, key in DURATIONS.items())
     return f"{rates}, {', '.join(f'{name} {cell}' for name, cell in cells if cell)}"
 
 
@@ -86,7 +93,7 @@ def _cache(use: responses.CacheStatus | None) -> str:
         return ""
     total = use["hits"] + use["misses"]
     share = f" ({100 * use['hits'] // total} %)" if total else ""
-    stored = f"{count(use['responses'], 'response')} in {size(use['memoryBytes'])}"
+    stored = f"{pluralize(use['responses'], 'response')} in {binary_size(use['memoryBytes'])}"
     return f"{use['hits']} hits{share}, {use['misses']} misses, {stored}"
 
 
@@ -102,15 +109,15 @@ def _https(certificate: responses.AppCertificate | None) -> str:
     return f"{certificate['state']} for {names}{f' until {until}' if until else ''}"
 
 
-def with_parts(app: responses.AppStatus) -> str:
+def name_with_components(app: responses.AppStatus) -> str:
     """Return an app's name together with the names of its parts."""
-    parts = app.get("parts")  # absent on a machine with an older ood
-    return f"{app['name']} (with {', '.join(parts)})" if parts else str(app["name"])
+    components = app.get("parts")  # absent on a machine with an older ood
+    return f"{app['name']} (with {', '.join(components)})" if components else str(app["name"])
 
 
 def one_line_status(app: responses.AppStatus) -> str:
     """Return an app's state in a sentence."""
-    name = with_parts(app)
+    name = name_with_components(app)
     if app["state"] == "stopped":
         return f"{name} is stopped."
     if app["type"] == "job":
@@ -121,10 +128,14 @@ def one_line_status(app: responses.AppStatus) -> str:
     if app["type"] == "static":
         return f"{name} is {app['state']}{where}"
     noun = "upstream" if app["upstreams"] else "worker"
-    parts = app["upstreams"] or app["workers"]
+    backends = app["upstreams"] or app["workers"]
     wanted = len(app["upstreams"]) or app["wanted"]
-    online = sum(part["state"] == "online" and reason_code(part) != HELD for part in parts)
-    workers = count(online, noun) if online == wanted else f"{online} of {count(wanted, noun)}"
+    online = sum(
+        backend["state"] == "online" and reason_code(backend) != HELD for backend in backends
+    )
+    workers = (
+        pluralize(online, noun) if online == wanted else f"{online} of {pluralize(wanted, noun)}"
+    )
     if app["state"] == "online" and trouble_with(app, *NOT_SERVING):
         return f"{name} is running, {workers}{where}"
     return f"{name} is {app['state']}, {workers}{where}"
@@ -137,7 +148,7 @@ def is_healthy(app: responses.AppStatus, problems: Sequence[responses.Problem] =
     """
     if not app["running"]:
         return True
-    trouble = [text for text in app["trouble"] if not is_listed(text, problems)]
+    trouble = [text for text in app["trouble"] if not is_reported(text, problems)]
     if app["type"] == "job":
         return app["state"] != "errored" and not trouble
     secure = not app["certificate"] or app["certificate"]["state"] != "failed"
@@ -146,7 +157,7 @@ def is_healthy(app: responses.AppStatus, problems: Sequence[responses.Problem] =
     return (app["state"] == "online" or asleep) and served and not trouble and secure
 
 
-def unlisted(
+def apps_without_problems(
     apps: Iterable[responses.AppStatus], problems: Sequence[responses.Problem]
 ) -> list[responses.AppStatus]:
     """Return the apps that no problem names.
@@ -157,10 +168,12 @@ def unlisted(
     return [app for app in apps if app["name"] not in named]
 
 
-def remarks(app: responses.AppStatus, problems: Sequence[responses.Problem] = ()) -> Iterable[str]:
+def app_remarks(
+    app: responses.AppStatus, problems: Sequence[responses.Problem] = ()
+) -> Iterable[str]:
     """Yield an app's warnings and advice, except those that ``problems`` already report."""
     own = [problem for problem in problems if app["name"] in (problem["apps"] or [app["name"]])]
-    return (text for text in _remarks(app, own) if not is_listed(text, own))
+    return (text for text in _remarks(app, own) if not is_reported(text, own))
 
 
 def _remarks(app: responses.AppStatus, problems: Sequence[responses.Problem]) -> Iterable[str]:
@@ -172,7 +185,7 @@ def _remarks(app: responses.AppStatus, problems: Sequence[responses.Problem]) ->
     others = (one for one in app.get("advice", ()) if one["key"] != OPEN_PORTS)
     yield from (advice_line(app["name"], one) for one in others)
     if app["pendingRestart"]:
-        yield restart_line(app["name"])
+        yield restart_advice(app["name"])
     for worker in app["workers"]:
         if reason_code(worker) == HELD:
             yield f"{_named(worker)} is on standby: other workers serve the requests"
@@ -186,13 +199,13 @@ def _remarks(app: responses.AppStatus, problems: Sequence[responses.Problem]) ->
         yield f"to see why: {_why(app)}"
 
 
-def shared_remarks(
+def grouped_remarks(
     apps: Iterable[responses.AppStatus], problems: Sequence[responses.Problem] = ()
 ) -> Iterable[str]:
     """Yield each distinct remark once, with the names of the affected apps."""
     apps_by_text: dict[str, list[str]] = {}
     for app in apps:
-        for text in dict.fromkeys(remarks(app, problems)):
+        for text in dict.fromkeys(app_remarks(app, problems)):
             apps_by_text.setdefault(text, []).append(app["name"])
     for text, names in apps_by_text.items():
         shown = ", ".join(names[:NAMES_SHOWN])
@@ -205,14 +218,14 @@ def _named(worker: responses.WorkerStatus) -> str:
     return f"worker {worker['instance']}{where}"
 
 
-def on_machine(entry: responses.AppStatusMachine) -> str:
+def machine_summary(entry: responses.AppStatusMachine) -> str:
     """Return the number of an app's workers on a machine, or its state if it has none to count."""
     if entry["state"] == UNKNOWN:
         return "?"
     return f"{entry['online']}/{entry['wanted']}" if entry["wanted"] else str(entry["state"])
 
 
-def closed_ports(app: responses.AppStatus) -> Iterable[str]:
+def closed_port_advice(app: responses.AppStatus) -> Iterable[str]:
     """Yield advice on opening the app's ports, which may be closed on purpose."""
     found = (one for one in app.get("advice", ()) if one["key"] == OPEN_PORTS)
     yield from (advice_line(app["name"], one) for one in found)
@@ -243,7 +256,7 @@ def _fails_to_start(app: responses.AppStatus) -> bool:
     return app["state"] in {"errored", "waiting-restart"}
 
 
-def job_facts(app: responses.AppStatus) -> list[tuple[str, str]]:
+def job_details(app: responses.AppStatus) -> list[tuple[str, str]]:
     """Return a job's properties with labels; empty for other apps."""
     job = app.get("job")
     if job is None:
@@ -270,7 +283,7 @@ def job_sentence(app: responses.AppStatus | responses.TaskStatus) -> str:
     return "; ".join(filter(None, (last, following)))
 
 
-def tasks(app: responses.AppStatus) -> Sequence[responses.TaskStatus]:
+def tasks_of(app: responses.AppStatus) -> Sequence[responses.TaskStatus]:
     """Return an app's cron jobs and background workers; an older service reports none."""
     return app.get("tasks", ())
 
@@ -287,15 +300,15 @@ def task_sentence(app: responses.AppStatus, task: responses.TaskStatus) -> str:
 
 def task_lines(apps: Iterable[responses.AppStatus]) -> Iterable[str]:
     for app in apps:
-        for task in tasks(app) if app["running"] else ():
+        for task in tasks_of(app) if app["running"] else ():
             yield f"{app['name']}, {task['kind']} {task['name']}: {task_sentence(app, task)}"
 
 
 def _run_outcome(run: responses.JobRun) -> str:
     elapsed = run["durationMs"]
-    took = duration(elapsed) if elapsed >= SHORT_MS else f"{elapsed / 1000:.1f}s"
+    took = format_duration(elapsed) if elapsed >= SHORT_MS else f"{elapsed / 1000:.1f}s"
     reason = f": {run['reason']}" if run["reason"] else ""
-    return f"{run['outcome']} ({moment(run['started'])}, {took}){reason}"
+    return f"{run['outcome']} ({format_time(run['started'])}, {took}){reason}"
 
 
 def _in_schedule_zone(text: str) -> str:

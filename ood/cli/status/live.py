@@ -11,7 +11,7 @@ from ood.api.types import STATUS_EVENT
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.session import CommandContext
-from ood.cli.status.problems import concerning
+from ood.cli.status.problems import problems_of_apps
 from ood.cli.status.tables import ClusterState
 from ood.errors import OodError, UnavailableError
 
@@ -26,7 +26,7 @@ class ReceivedStatus(NamedTuple):
     received: float
 
 
-def merged(
+def apply_status_change(
     apps: Mapping[str, ReceivedStatus], change: responses.StatusChange, now: float
 ) -> dict[str, ReceivedStatus]:
     """Apply a change from the service to ``apps``.
@@ -48,7 +48,9 @@ def merged(
     return kept
 
 
-def at(apps: Mapping[str, ReceivedStatus], now: float) -> list[responses.AppStatus]:
+def with_current_uptimes(
+    apps: Mapping[str, ReceivedStatus], now: float
+) -> list[responses.AppStatus]:
     """Return the apps by name, with uptimes as of ``now``."""
     return [
         {**app, "workers": [_aged(worker, now - received) for worker in app["workers"]]}
@@ -84,12 +86,12 @@ class LiveApps:
         self.cluster: ClusterState = {}
         self.problems: Sequence[responses.Problem] = ()
 
-    def now(self) -> list[responses.AppStatus]:
+    def statuses(self) -> list[responses.AppStatus]:
         """Return the apps by name, with their last known state."""
         known = self._apps
         if self._names:
             known = {name: app for name, app in known.items() if name in self._names}
-        return at(known, self.clock.seconds())
+        return with_current_uptimes(known, self.clock.seconds())
 
     async def run(self) -> None:
         """Follow the service, including its restarts.
@@ -126,13 +128,13 @@ class LiveApps:
             await deferLater(self.clock, RETRY_SECONDS)
 
     def _event(self, change: responses.StatusChange) -> None:
-        self._apps = merged(self._apps, change, self.clock.seconds())
+        self._apps = apply_status_change(self._apps, change, self.clock.seconds())
         if "machines" in change:
             self.cluster["machines"] = change["machines"]
         if "majority" in change:
             self.cluster["majority"] = change["majority"]
         problems = change.get("problems", self.problems)
-        self.problems = concerning(problems, self._names) if self._names else problems
+        self.problems = problems_of_apps(problems, self._names) if self._names else problems
         self._set_warning("")
 
     def _set_warning(self, warning: str) -> None:

@@ -13,9 +13,9 @@ def restore_advice(home: Path) -> list[str]:
     """Return how to restore the backups in the default location; empty if none are readable."""
     location = default_backup_location(home)
     try:
-        snapshots = os.listdir(location / "snapshots")
+        backups = os.listdir(location / "snapshots")
     except OSError:
         return []
     option = () if home == SYSTEM_HOME else ("--home", str(home))
     command = join(("ood", "restore", *option, "--from", str(location)))
-    return [f"There are backups in {location}. To restore them: {command}"] if snapshots else []
+    return [f"There are backups in {location}. To restore them: {command}"] if backups else []

@@ -28,7 +28,7 @@ from ood.traffic import access
 
 
 @dataclass(frozen=True)
-class Filter:
+class LogFilter:
     """Conditions for lines; those that are empty or None don't apply.
 
     :ivar since: earliest time, in the format of log lines.
@@ -82,7 +82,7 @@ class UnreadableLogError(OodError):
     code = "unreadable"
 
 
-def _file(home: Path, app: str, wanted: Filter) -> LogFile:
+def _file(home: Path, app: str, wanted: LogFilter) -> LogFile:
     directory = home / LOGS_DIRECTORY / app
     if wanted.stream == ACCESS_STREAM:
         directory /= access.DIRECTORY
@@ -99,15 +99,17 @@ def _file(home: Path, app: str, wanted: Filter) -> LogFile:
     return LogFile(directory, wall_time, lambda _: None)
 
 
-def _matching(raw: Iterable[bytes], wanted: Filter) -> Iterator[responses.LogLine]:
+def _matching(raw: Iterable[bytes], wanted: LogFilter) -> Iterator[responses.LogLine]:
     parse: Callable[[bytes], LogLine | None] = (
-        access.as_line if wanted.stream == ACCESS_STREAM else decode
+        access.as_log_line if wanted.stream == ACCESS_STREAM else decode
     )
     lines = (msgspec.structs.asdict(line) for line in map(parse, filter(None, raw)) if line)
     return filter(wanted.matches, cast("Iterator[responses.LogLine]", lines))
 
 
-def newest(home: Path, app: str, wanted: Filter, count: int) -> list[responses.LogLine]:
+def last_matching_lines(
+    home: Path, app: str, wanted: LogFilter, count: int
+) -> list[responses.LogLine]:
     """Return the last ``count`` matching lines, however far back they are."""
     file = _file(home, app, wanted)
     found: list[responses.LogLine] = []
@@ -119,8 +121,8 @@ def newest(home: Path, app: str, wanted: Filter, count: int) -> list[responses.L
     return found[::-1]
 
 
-def since(
-    home: Path, apps: Sequence[str], wanted: Filter
+def all_matching_lines(
+    home: Path, apps: Sequence[str], wanted: LogFilter
 ) -> Iterator[tuple[str, responses.LogLine]]:
     """Yield all matching lines with their apps, in order of time.
 
@@ -131,7 +133,7 @@ def since(
     return heapq.merge(*each, key=lambda entry: str(entry[1]["time"]))
 
 
-def _forward(app: str, file: LogFile, wanted: Filter) -> Iterator[tuple[str, responses.LogLine]]:
+def _forward(app: str, file: LogFile, wanted: LogFilter) -> Iterator[tuple[str, responses.LogLine]]:
     for path in (*reversed(_recent(file, wanted.since)), file.path):
         with suppress(OSError, EOFError), _opened(path) as opened:
             for line in _matching(_lines(opened), wanted):

@@ -20,9 +20,9 @@ from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status import log_filter as history
-from ood.cli.status.log_filter import Filter
+from ood.cli.status.log_filter import LogFilter
 from ood.cli.status.tables import unreachable_hosts, unreachable_servers, warn_of_unreachable
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import UnavailableError
 from ood.model.status import ACCESS_STREAM
 from ood.model.values.units import parse_duration_ms
@@ -50,7 +50,7 @@ class LogOptions:
     app: str | None
     lines: int | None
     follow: bool
-    conditions: Filter
+    conditions: LogFilter
 
     @property
     def count(self) -> int:
@@ -58,7 +58,7 @@ class LogOptions:
         return LOG_LINES_DEFAULT if self.lines is None else self.lines
 
 
-async def log(session: CommandContext, wanted: LogOptions) -> None:
+async def show_log(session: CommandContext, wanted: LogOptions) -> None:
     """Show the last lines, and new ones if following."""
     if wanted.app:
         apps = [wanted.app]
@@ -73,7 +73,7 @@ async def log(session: CommandContext, wanted: LogOptions) -> None:
     if not wanted.conditions.needs_search and wanted.follow:
         await _follow(session, wanted, apps, wanted.count, wanted.conditions)
         return
-    begun = stamp(wall_time())
+    begun = to_rfc3339(wall_time())
     if wanted.follow:  # the follower gets new lines
         until = min(begun, wanted.conditions.until or begun)
         wanted = replace(wanted, conditions=replace(wanted.conditions, until=until))
@@ -106,7 +106,7 @@ async def _history(
     every = conditions.needs_search and conditions.since and wanted.lines is None
     entries: Iterable[tuple[str, responses.LogLine]]
     if every and files:
-        entries = history.since(session.client.home, apps, conditions)
+        entries = history.all_matching_lines(session.client.home, apps, conditions)
     else:
         count = LOG_LINES_MAX if every else wanted.count
         found = [
@@ -123,13 +123,13 @@ async def _history(
 
 
 async def _newest(
-    session: CommandContext, conditions: Filter, app: str, count: int, *, files: bool
+    session: CommandContext, conditions: LogFilter, app: str, count: int, *, files: bool
 ) -> list[responses.LogLine]:
     """Return the last lines of an app from the API, or from its files if the API can't filter
     them.
     """
     if conditions.needs_search and files:
-        return history.newest(session.client.home, app, conditions, count)
+        return history.last_matching_lines(session.client.home, app, conditions, count)
     if conditions.needs_search and not count:
         return []
     request = routes.search_log(app) if conditions.needs_search else routes.read_log(app)
@@ -138,10 +138,10 @@ async def _newest(
 
 
 async def _follow(
-    session: CommandContext, wanted: LogOptions, apps: list[str], lines: int, conditions: Filter
+    session: CommandContext, wanted: LogOptions, apps: list[str], lines: int, conditions: LogFilter
 ) -> None:
     """Show new lines of the apps, until the service ends."""
-    query = Filter(stream=conditions.stream).query(lines)
+    query = LogFilter(stream=conditions.stream).query(lines)
 
     async def one(app: str) -> None:
         def arrived(line: responses.LogLine) -> None:
@@ -167,11 +167,13 @@ def _show(output: Output, app: str, line: responses.LogLine, wanted: LogOptions)
     named = wanted.app is None
     if line["stream"] == ACCESS_STREAM:
         where = [*([app] if named else []), *([line["machine"]] if "machine" in line else [])]
-        output.found("".join(f"{one} " for one in where), line["text"], found)
+        output.say_highlighted("".join(f"{one} " for one in where), line["text"], found)
         return
     who = f"{app} {origin_of(line)}" if named else origin_of(line)
     colour = LOG_COLOURS.get(line["stream"], "")
-    output.found(f"{line['time']} {who} {line['stream']:<3} ", line["text"], found, colour)
+    output.say_highlighted(
+        f"{line['time']} {who} {line['stream']:<3} ", line["text"], found, colour
+    )
 
 
 def origin_of(line: responses.LogLine) -> str:
@@ -188,7 +190,7 @@ def parse_moment(option: str, text: str, now: datetime) -> str:
     """
 
     try:
-        return stamp(_moment(text.strip(), now))
+        return to_rfc3339(_moment(text.strip(), now))
     except (ValueError, OverflowError):
         reason = f"{text!r} is not a time; examples: {MOMENTS}"
         raise click.BadParameter(reason, param_hint=option) from None
@@ -210,7 +212,7 @@ def _moment(text: str, now: datetime) -> datetime:
     return found if found.tzinfo else found.replace(tzinfo=now.tzinfo)
 
 
-def compiled(text: str, *, ignore_case: bool) -> re.Pattern[str]:
+def compile_pattern(text: str, *, ignore_case: bool) -> re.Pattern[str]:
     """:raises click.BadParameter: the pattern is invalid."""
     try:
         return re.compile(text, re.IGNORECASE if ignore_case else 0)
@@ -260,11 +262,11 @@ def log_command(
     invocation: Invocation, /, app: str | None, follow: bool, lines: int | None, **options: Any
 ) -> None:
     """Show the latest log lines of one app, or of all apps in chronological order."""
-    wanted = LogOptions(app, lines, follow, log_filter(options))
-    invocation.run(lambda session: log(session, wanted))
+    wanted = LogOptions(app, lines, follow, filter_from_options(options))
+    invocation.run(lambda session: show_log(session, wanted))
 
 
-def log_filter(options: Mapping[str, Any]) -> Filter:
+def filter_from_options(options: Mapping[str, Any]) -> LogFilter:
     """Return the conditions in the options.
 
     :raises click.UsageError: the options conflict.
@@ -279,6 +281,6 @@ def log_filter(options: Mapping[str, Any]) -> Filter:
     grep = options["grep"]
     if grep is None and (options["ignore_case"] or options["invert"]):
         raise click.UsageError("--ignore-case and --invert require --grep")
-    pattern = None if grep is None else compiled(grep, ignore_case=options["ignore_case"])
+    pattern = None if grep is None else compile_pattern(grep, ignore_case=options["ignore_case"])
     stream, worker, invert = options["stream"], options["worker"], options["invert"]
-    return Filter(since, until, stream, worker, pattern, invert)
+    return LogFilter(since, until, stream, worker, pattern, invert)

@@ -14,15 +14,15 @@ from twisted.internet.defer import Deferred
 from ood.api.types import LOG_STREAMS
 from ood.cli.connection import responses, routes
 from ood.cli.console.terminal import NAME, STATE_COLOURS, fit_columns
-from ood.cli.console.text import count, local_time, shortened, size, visible
+from ood.cli.console.text import binary_size, escape_controls, local_time, pluralize, shorten_middle
 from ood.cli.root import command
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import is_healthy, shared_remarks
+from ood.cli.status.describe import grouped_remarks, is_healthy
 from ood.cli.status.live import LiveApps
-from ood.cli.status.log_filter import Filter
+from ood.cli.status.log_filter import LogFilter
 from ood.cli.status.logs import LOG_COLOURS, origin_of
 from ood.cli.status.screen import NoTerminalError, Screen
-from ood.cli.status.tables import NUMBERS, ClusterState, cells, machine_problems
+from ood.cli.status.tables import NUMBERS, ClusterState, machine_problems, worker_cells
 from ood.errors import OodError
 
 COLUMNS = (
@@ -50,7 +50,7 @@ GAP = 2
 """Characters between two columns."""
 STREAMS = (None, *LOG_STREAMS)
 """Streams of the log pane; None means all."""
-LOG_PART = 3
+LOG_HEIGHT_DIVISOR = 3
 """The log pane gets the screen height divided by this."""
 OTHER_LINES = 4
 """Fixed lines: the title, the table header, the rule above the log, and the key help."""
@@ -60,7 +60,7 @@ HELP = "↑ ↓ app    ← → log stream    q quit"
 
 
 @dataclass
-class View:
+class MonitView:
     """Content of the screen, without I/O.
 
     :ivar apps: all apps, by name.
@@ -99,7 +99,7 @@ class View:
             self.log = []
 
     def draw(self, width: int, height: int) -> RenderableType:
-        log_height = max(height // LOG_PART, 3)
+        log_height = max(height // LOG_HEIGHT_DIVISOR, 3)
         texts = self._warnings()[: max(height // 6, 1)]
         rows = self._rows()
         room = max(height - log_height - len(texts) - OTHER_LINES, 1)
@@ -111,7 +111,7 @@ class View:
             self._head(),
             self._table(rows, width, room),
             *(Text(text, style="yellow", no_wrap=True, overflow="ellipsis") for text in texts),
-            Rule(Text(visible(title)), align="left", style="dim"),
+            Rule(Text(escape_controls(title)), align="left", style="dim"),
             *self._log_lines(log_height),
             Text(HELP, style="dim", no_wrap=True),
         )
@@ -121,10 +121,10 @@ class View:
         healthy = sum(map(is_healthy, self.apps))
         cpu = sum(worker["cpuPercent"] for worker in workers)
         rate = sum(worker["requestsPerSecond"] for worker in workers)
-        memory = size(sum(worker["memoryBytes"] for worker in workers))
+        memory = binary_size(sum(worker["memoryBytes"] for worker in workers))
         words = (
-            f"{healthy} of {count(len(self.apps), 'app')} OK",
-            count(len(workers), "worker"),
+            f"{healthy} of {pluralize(len(self.apps), 'app')} OK",
+            pluralize(len(workers), "worker"),
             f"cpu {cpu:.0f}%",
             f"memory {memory}",
             f"{rate:.0f} requests/s",
@@ -136,8 +136,8 @@ class View:
         texts = [self.warning] if self.warning else []
         texts += machine_problems(self.cluster)
         chosen = [app for app in self.apps if app["name"] == self.selected]
-        texts += shared_remarks(chosen)
-        return [visible(text) for text in texts]
+        texts += grouped_remarks(chosen)
+        return [escape_controls(text) for text in texts]
 
     def _rows(self) -> list[tuple[str, dict[str, str]]]:
         """Return the rows, each with its app."""
@@ -148,7 +148,7 @@ class View:
             if not app["workers"]:
                 rows.append((name, {"name": shown, "state": app["state"]}))
             for number, worker in enumerate(app["workers"]):
-                rows.append((name, {"name": "" if number else shown, **cells(worker)}))
+                rows.append((name, {"name": "" if number else shown, **worker_cells(worker)}))
         return rows
 
     def _table(self, rows: list[tuple[str, dict[str, str]]], width: int, room: int) -> Table:
@@ -159,7 +159,7 @@ class View:
         for column in columns:
             table.add_column(column, justify="right" if column in NUMBERS else "left", no_wrap=True)
         for name, row in rows[start : start + room]:
-            row[NAME] = shortened(row[NAME], name_width)
+            row[NAME] = shorten_middle(row[NAME], name_width)
             shown = (_cell(column, row.get(column, "")) for column in columns)
             table.add_row(*shown, style="bold" if name == self.selected else "")
         return table
@@ -167,7 +167,9 @@ class View:
     def _log_lines(self, room: int) -> list[Text]:
         lines = [
             Text(
-                visible(f"{local_time(line['time']):%H:%M:%S} {origin_of(line)} {line['text']}"),
+                escape_controls(
+                    f"{local_time(line['time']):%H:%M:%S} {origin_of(line)} {line['text']}"
+                ),
                 style=LOG_COLOURS.get(line["stream"], ""),
                 no_wrap=True,
                 overflow="ellipsis",
@@ -187,7 +189,9 @@ def _fitting(rows: list[tuple[str, dict[str, str]]], width: int) -> tuple[list[s
 
 
 def _cell(column: str, text: str) -> Text:
-    return Text(visible(text), style=STATE_COLOURS.get(text, "") if column == "state" else "")
+    return Text(
+        escape_controls(text), style=STATE_COLOURS.get(text, "") if column == "state" else ""
+    )
 
 
 class _Monit:
@@ -196,14 +200,14 @@ class _Monit:
     def __init__(self, session: CommandContext) -> None:
         self._client = session.client
         self._requesting = False
-        self.view = View()
+        self.view = MonitView()
         self.apps = LiveApps(session, (), self._changed)
         self.screen = Screen(
             session.output, self.apps.clock, self.view.draw, self._pressed, self._every_second
         )
 
     def _changed(self) -> None:
-        self.view.update(self.apps.now(), self.apps.warning, self.apps.cluster)
+        self.view.update(self.apps.statuses(), self.apps.warning, self.apps.cluster)
         self.screen.refresh()
 
     def _pressed(self, key: str) -> None:
@@ -211,7 +215,7 @@ class _Monit:
         self._request_log()
 
     def _every_second(self) -> None:
-        self.view.update(self.apps.now(), self.apps.warning, self.apps.cluster)
+        self.view.update(self.apps.statuses(), self.apps.warning, self.apps.cluster)
         self._request_log()
 
     def _request_log(self) -> None:
@@ -222,7 +226,7 @@ class _Monit:
 
     async def _read_log(self) -> None:
         name, stream = self.view.selected, self.view.stream
-        query = Filter(stream=stream).query(100)
+        query = LogFilter(stream=stream).query(100)
         answer: responses.Log = {"lines": self.view.log}
         with suppress(OodError):  # requesting the state reports the error
             answer = await self._client.ask(routes.read_log(name).with_query(query))

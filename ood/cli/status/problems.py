@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
-from ood.cli.console.text import age, moment
+from ood.cli.console.text import format_age, format_time
 from ood.cli.session import CommandContext
 from ood.common.clock import wall_time
 
@@ -22,7 +22,7 @@ async def ask_problems(session: CommandContext) -> list[responses.Problem]:
         return []
 
 
-def concerning(
+def problems_of_apps(
     problems: Iterable[responses.Problem], apps: Collection[str]
 ) -> list[responses.Problem]:
     return [problem for problem in problems if not {*problem["apps"]}.isdisjoint(apps)]
@@ -32,7 +32,7 @@ def any_unsilenced(problems: Iterable[responses.Problem]) -> bool:
     return any(not problem["silencedUntil"] for problem in problems)
 
 
-def is_listed(text: str, problems: Iterable[responses.Problem]) -> bool:
+def is_reported(text: str, problems: Iterable[responses.Problem]) -> bool:
     """Whether a problem's cause already says ``text``."""
     return any(text in problem["cause"] for problem in problems)
 
@@ -46,9 +46,11 @@ def show_problems(output: Output, problems: Sequence[responses.Problem]) -> None
     """Show problems, each with its command on a line of its own."""
     for problem in problems:
         until = problem["silencedUntil"]
-        silenced = f", silenced until {moment(until)}" if until else ""
-        head = f"Problem {problem['id']}, for {age(problem['since'], wall_time())}{silenced}:"
-        output.painted(head, "" if until else "red")
+        silenced = f", silenced until {format_time(until)}" if until else ""
+        head = (
+            f"Problem {problem['id']}, for {format_age(problem['since'], wall_time())}{silenced}:"
+        )
+        output.say_coloured(head, "" if until else "red")
         output.sentence(f"  {cause_of(problem)}", hang=2)
         if problem["command"]:
             output.advise(f"  {problem['command']}")

@@ -8,8 +8,8 @@ from functools import partial
 import click
 
 from ood.cli.connection import routes
-from ood.cli.console.input import seconds_up_to
-from ood.cli.console.text import moment
+from ood.cli.console.input import duration_callback
+from ood.cli.console.text import format_time
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, DegradedError
 from ood.cli.status.problems import any_unsilenced, cause_of, show_problems
@@ -43,7 +43,7 @@ async def list_problems(session: CommandContext) -> None:
             output.say()
         for problem in answer["ended"][:ENDED_SHOWN]:
             assert problem["ended"], "it is listed as ended"
-            output.sentence(f"Resolved at {moment(problem['ended'])}: {cause_of(problem)}")
+            output.sentence(f"Resolved at {format_time(problem['ended'])}: {cause_of(problem)}")
     if any_unsilenced(answer["problems"]):
         raise DegradedError
 
@@ -61,7 +61,7 @@ def _checked_id(problem: str) -> str:
     "seconds",
     metavar="TIME",
     default="1d",
-    callback=seconds_up_to(SILENCE_SECONDS_MAX),
+    callback=duration_callback(SILENCE_SECONDS_MAX),
     help="How long, such as 2h (default: 1d).",
 )
 async def silence(session: CommandContext, problem: str, seconds: int) -> None:
@@ -73,7 +73,7 @@ async def silence(session: CommandContext, problem: str, seconds: int) -> None:
         routes.silence_problem(_checked_id(problem)), {"seconds": seconds}
     )
     assert answer["silencedUntil"], "it was just silenced"
-    text = f"Silenced until {moment(answer['silencedUntil'])}: {cause_of(answer)}"
+    text = f"Silenced until {format_time(answer['silencedUntil'])}: {cause_of(answer)}"
     session.output.result(answer, text)
 
 

@@ -18,7 +18,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from ood.cli.console.output import Output
-from ood.cli.console.terminal import console_of
+from ood.cli.console.terminal import make_console
 from ood.cli.status.live import LiveApps
 from ood.errors import OodError
 
@@ -53,7 +53,7 @@ class NoTerminalError(OodError):
     code = "no_terminal"
 
 
-def actions(data: bytes) -> list[str]:
+def parse_keystrokes(data: bytes) -> list[str]:
     """Translate keystrokes to actions, ignoring unknown keys."""
     found = []
     while data:
@@ -96,7 +96,7 @@ class KeyReader:
             data = b""
         if not data:
             self._reactor.removeReader(self)
-        for action in actions(data) if data else ["quit"]:
+        for action in parse_keystrokes(data) if data else ["quit"]:
             self._pressed(action)
 
     def connectionLost(self, reason: Failure) -> None:  # noqa: ARG002 - Twisted's signature
@@ -124,7 +124,7 @@ class Screen:
         pressed: Callable[[str], None] = lambda _: None,
         every_second: Callable[[], None] = lambda: None,
     ) -> None:
-        self._console = console_of(output.out, colours=output.colours)
+        self._console = make_console(output.out, colours=output.colours)
         self._clock = clock
         self._draw = draw
         self._pressed = pressed

@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import datetime
 
 from ood.cli.connection import responses, routes
-from ood.cli.console.text import age, decimal_size, local_time, moment
+from ood.cli.console.text import decimal_size, format_age, format_time, local_time
 from ood.cli.session import CommandContext
 from ood.errors import OodError
 
@@ -30,11 +30,15 @@ async def ask_storage(session: CommandContext, app: str) -> responses.AppStorage
     return None
 
 
-def storage_facts(storage: responses.AppStorage, now: datetime) -> Iterator[tuple[str, str]]:
+def storage_details(storage: responses.AppStorage, now: datetime) -> Iterator[tuple[str, str]]:
     """Yield labels and texts for an app's details."""
     if backup := storage["backup"]:
         good = backup["good"]
-        text = f"last good one {moment(good)}, {age(good, now)} ago" if good else "none yet"
+        text = (
+            f"last good one {format_time(good)}, {format_age(good, now)} ago"
+            if good
+            else "none yet"
+        )
         yield "backup", text + BACKUP_NOTES.get(backup["state"], "")
     yield "disk", "; ".join(filter(None, (_total(storage, now), storage["error"])))
     for use in storage["uses"]:
@@ -49,5 +53,5 @@ def _total(storage: responses.AppStorage, now: datetime) -> str:
         return "being measured; try again in a moment" if measuring else "not measured yet"
     total = f"{decimal_size(sum(use['bytes'] for use in storage['uses'])):>8}"
     if measuring or (now - local_time(measured)).total_seconds() > RECENT_SECONDS:
-        total += f"  as of {age(measured, now)} ago{', being measured again' * measuring}"
+        total += f"  as of {format_age(measured, now)} ago{', being measured again' * measuring}"
     return total

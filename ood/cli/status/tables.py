@@ -8,15 +8,9 @@ from typing import TypedDict
 
 from ood.cli.connection import responses
 from ood.cli.console.output import Output
-from ood.cli.console.text import duration, milliseconds, size
-from ood.cli.status.describe import (
-    DURATIONS,
-    UNKNOWN,
-    on_machine,
-    shared_remarks,
-    task_lines,
-)
-from ood.cli.status.problems import concerning, is_listed
+from ood.cli.console.text import binary_size, format_duration, format_milliseconds
+from ood.cli.status.describe import DURATIONS, UNKNOWN, grouped_remarks, machine_summary, task_lines
+from ood.cli.status.problems import is_reported, problems_of_apps
 
 COLUMNS = (
     "name",
@@ -79,7 +73,7 @@ def app_rows(app: responses.AppStatus, *, repeat: bool) -> Iterable[list[str]]:
     if not app["workers"] and not app["upstreams"]:
         yield [{**common, "state": app["state"]}.get(column, "") for column in COLUMNS]
     for number, worker in enumerate(app["workers"]):
-        row = {**common, **cells(worker)}
+        row = {**common, **worker_cells(worker)}
         if number and not repeat:
             row.update(name="", version="")
         yield [row[column] for column in COLUMNS]
@@ -87,24 +81,24 @@ def app_rows(app: responses.AppStatus, *, repeat: bool) -> Iterable[list[str]]:
 
 def worker_rows(app: responses.AppStatus) -> tuple[list[str], list[list[str]]]:
     """Return the non-empty columns, and a row for each worker."""
-    all_cells = [cells(worker) for worker in app["workers"]]
+    all_cells = [worker_cells(worker) for worker in app["workers"]]
     columns = [name for name in WORKER_COLUMNS if any(one[name] for one in all_cells)]
     return columns, [[one[name] for name in columns] for one in all_cells]
 
 
-def cells(worker: responses.WorkerStatus) -> dict[str, str]:
+def worker_cells(worker: responses.WorkerStatus) -> dict[str, str]:
     return {
         "server": worker.get("machine", ""),
         "instance": str(worker["instance"]),
         "pid": str(worker["pid"] or ""),
         "state": worker["state"],
-        "uptime": duration(worker["uptimeMs"]),
+        "uptime": format_duration(worker["uptimeMs"]),
         "restarts": str(worker["restarts"]),
         "cpu": f"{worker['cpuPercent']:.1f}%",
-        "memory": size(worker["memoryBytes"]),
+        "memory": binary_size(worker["memoryBytes"]),
         "requests/s": f"{worker['requestsPerSecond']:.1f}",
         "errors/s": f"{worker['errorsPerSecond']:.1f}",
-        **{name: milliseconds(worker.get(key)) for name, key in DURATIONS.items()},
+        **{name: format_milliseconds(worker.get(key)) for name, key in DURATIONS.items()},
         "requests": str(worker["requests"]),
         "via": VIA_LABELS.get(worker["via"], worker["via"]),
     }
@@ -122,23 +116,23 @@ def upstream_rows(app: responses.AppStatus) -> list[list[str]]:
 
 SUMS = ("cpu", "memory", "requests/s")
 """Columns with sums over all machines."""
-MACHINES_PART = 2
+MACHINES_WIDTH_DIVISOR = 2
 """The machines' columns take at most half of a terminal; otherwise one column has their sum."""
 GAP = 3
 """Characters between two columns."""
 
 
-def machines_table(
+def show_cluster_table(
     output: Output, answer: responses.AppList, problems: Sequence[responses.Problem] = ()
 ) -> None:
     """Show apps by machine, and remarks."""
     for text in machine_problems(answer):
-        if not is_listed(text, problems):
+        if not is_reported(text, problems):
             output.sentence(text)
     width = get_terminal_size().columns if output.terminal else None
-    headers, rows, right = apps_over_machines(answer["apps"], answer["machines"], width)
-    output.table(headers, rows, right)
-    for text in (*task_lines(answer["apps"]), *shared_remarks(answer["apps"], problems)):
+    headers, rows, right_aligned = cluster_table(answer["apps"], answer["machines"], width)
+    output.table(headers, rows, right_aligned)
+    for text in (*task_lines(answer["apps"]), *grouped_remarks(answer["apps"], problems)):
         output.sentence(text)
     show_findings(output, answer["apps"], problems)
 
@@ -148,9 +142,9 @@ def show_findings(
 ) -> None:
     """Show the security findings that no problem has, each with its command."""
     for app in apps:
-        own = concerning(problems, [app["name"]])
+        own = problems_of_apps(problems, [app["name"]])
         for finding in app.get("findings", ()):  # an older ood has none
-            if not is_listed(finding["cause"], own):
+            if not is_reported(finding["cause"], own):
                 output.sentence(f"{app['name']}: {finding['cause']}")
                 if finding["command"]:
                     output.advise(f"  {finding['command']}")
@@ -184,7 +178,7 @@ def warn_of_unreachable(output: Output, servers: Iterable[str], what: str) -> No
         output.remark(f"{name} doesn't respond, so its {what} are not shown")
 
 
-def apps_over_machines(
+def cluster_table(
     apps: Sequence[responses.AppStatus],
     machines: Sequence[responses.ClusterMachine],
     width: int | None,
@@ -195,7 +189,7 @@ def apps_over_machines(
     """
     names = [one["name"] for one in machines if not one["witness"]]
     room = sum(len(name) + GAP for name in names)
-    if width is not None and room > width / MACHINES_PART:
+    if width is not None and room > width / MACHINES_WIDTH_DIVISOR:
         columns = ["workers", "missing on"]
         cells = [_summary(app) for app in apps]
     else:
@@ -212,7 +206,7 @@ def apps_over_machines(
 def _each(app: responses.AppStatus, names: Sequence[str]) -> list[str]:
     """Return an app's cell for each machine; empty if the app doesn't run there."""
     there = (one for one in app["machines"] if one["state"] != "stopped")
-    known = {one["name"]: on_machine(one) for one in there}
+    known = {one["name"]: machine_summary(one) for one in there}
     return [known.get(name, "") for name in names]
 
 
@@ -229,4 +223,4 @@ def _sums(app: responses.AppStatus) -> list[str]:
     rate = f"{app['requestsPerSecond']:.1f}"
     cpu = sum(worker["cpuPercent"] for worker in app["workers"])
     memory = sum(worker["memoryBytes"] for worker in app["workers"])
-    return [f"{cpu:.1f}%", size(memory), rate]
+    return [f"{cpu:.1f}%", binary_size(memory), rate]

@@ -8,9 +8,9 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from ood.cli.console.terminal import make_table
-from ood.cli.console.text import visible
+from ood.cli.console.text import escape_controls
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import facts, one_line_status, shared_remarks
+from ood.cli.status.describe import app_details, grouped_remarks, one_line_status
 from ood.cli.status.live import LiveApps
 from ood.cli.status.problems import cause_of
 from ood.cli.status.screen import NoTerminalError, Screen
@@ -19,7 +19,7 @@ from ood.cli.status.tables import (
     NUMBERS,
     UPSTREAM_COLUMNS,
     app_rows,
-    apps_over_machines,
+    cluster_table,
     machine_problems,
     upstream_rows,
     worker_rows,
@@ -40,14 +40,16 @@ async def watch(session: CommandContext, names: Sequence[str]) -> None:
         screen.refresh()
 
     apps = LiveApps(session, names, changed)
-    screen = Screen(session.output, apps.clock, lambda width, height: draw(apps, width, height))
+    screen = Screen(
+        session.output, apps.clock, lambda width, height: draw_status(apps, width, height)
+    )
     await screen.show(apps)
 
 
 async def _lines(session: CommandContext, names: Sequence[str]) -> None:
     def changed() -> None:
         if not apps.warning:
-            found = apps.now()
+            found = apps.statuses()
             value = found[0] if len(names) == 1 and found else {"apps": found, **apps.cluster}
             session.output.value(value, indent=None)
             session.output.flush()
@@ -56,30 +58,33 @@ async def _lines(session: CommandContext, names: Sequence[str]) -> None:
     await apps.run()
 
 
-def draw(apps: LiveApps, width: int, height: int) -> RenderableType:
+def draw_status(apps: LiveApps, width: int, height: int) -> RenderableType:
     """Render one app in detail, or a table of all."""
-    found = apps.now()
-    warnings = [visible(cause_of(problem)) for problem in apps.problems]
-    warnings += [visible(text) for text in shared_remarks(found, apps.problems)]
+    found = apps.statuses()
+    warnings = [escape_controls(cause_of(problem)) for problem in apps.problems]
+    warnings += [escape_controls(text) for text in grouped_remarks(found, apps.problems)]
     if apps.warning:
-        warnings.insert(0, visible(apps.warning))
-    head = [visible(text) for text in machine_problems(apps.cluster)]
-    right = NUMBERS
+        warnings.insert(0, escape_controls(apps.warning))
+    head = [escape_controls(text) for text in machine_problems(apps.cluster)]
+    right_aligned = NUMBERS
     if len(found) == 1:
         [one] = found
-        head += [one_line_status(one), *(f"  {label:<10} {text}" for label, text in facts(one))]
+        head += [
+            one_line_status(one),
+            *(f"  {label:<10} {text}" for label, text in app_details(one)),
+        ]
         headers, rows = worker_rows(one)
         if one["upstreams"]:
             headers, rows = list(UPSTREAM_COLUMNS), upstream_rows(one)
     elif apps.cluster:
-        headers, rows, right = apps_over_machines(found, apps.cluster["machines"], width)
+        headers, rows, right_aligned = cluster_table(found, apps.cluster["machines"], width)
     else:
         headers, rows = list(COLUMNS), [row for app in found for row in app_rows(app, repeat=False)]
     room = max(height - len(head) - min(len(warnings), height // 3) - 4, 1)
     hidden = len(rows) - room
     if hidden > 0:
         warnings.insert(0, f"… and {hidden} more")
-    table = make_table(headers, rows[:room], right, width)
+    table = make_table(headers, rows[:room], right_aligned, width)
     return Group(*_lines_of(head, ""), table, *_lines_of(warnings, "yellow"))
 
 

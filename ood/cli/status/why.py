@@ -10,11 +10,11 @@ import click
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output, adapt_sudo
-from ood.cli.console.text import count, duration, one_line, size
+from ood.cli.console.text import binary_size, format_duration, one_line, pluralize
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext
-from ood.cli.status.problems import ask_problems, concerning, show_problems
+from ood.cli.status.problems import ask_problems, problems_of_apps, show_problems
 from ood.cli.status.tables import unreachable_servers, warn_of_unreachable
 from ood.model.remarks import UNREADY, not_ready_text
 from ood.model.security.findings import INTRUSION
@@ -56,23 +56,26 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     output = session.output
     warn_of_unreachable(output, found.get("silent", ()), "crashes")
     status = await session.client.ask(routes.get_app(app))
-    signs, problems = _signs_in(status), concerning(await ask_problems(session), [status["name"]])
+    alerts, problems = (
+        _alerts_in(status),
+        problems_of_apps(await ask_problems(session), [status["name"]]),
+    )
     variables = await _variables_of_ood(session, app) if status["release"] else []
     if output.json:
         output.value(
             {
                 **found,
                 "deaths": deaths,
-                "signs": signs,
+                "signs": alerts,
                 "problems": problems,
                 "variables": variables,
             }
         )
         return
     _show_problems(output, [problem for problem in problems if problem["kind"] != UNREADY])
-    _show_signs(output, app, signs)
-    _show_resizings(output, app, found.get("resizings", ())[:number])
-    _show_refusals(output, app, found.get("refusals", ()))
+    _show_alerts(output, app, alerts)
+    _show_scaling_events(output, app, found.get("resizings", ())[:number])
+    _show_denials(output, app, found.get("refusals", ()))
     for text in found.get("needs", ()):
         output.sentence(not_ready_text(text, app))
     for text in found.get("symptoms", ()):
@@ -111,11 +114,11 @@ def _show_deaths(
         _show(output, app, death)
         output.say()
     if found["pattern"]:
-        output.painted(f"{found['pattern']}.", "yellow")
+        output.say_coloured(f"{found['pattern']}.", "yellow")
     others = len(found["deaths"]) - len(deaths)
     if others:
         command = f"ood why {quote(app)} -n {len(found['deaths'])}"
-        output.advise(f"{count(others, 'earlier crash', 'earlier crashes')}: {command}")
+        output.advise(f"{pluralize(others, 'earlier crash', 'earlier crashes')}: {command}")
 
 
 def _show_problems(output: Output, problems: Sequence[responses.Problem]) -> None:
@@ -130,16 +133,16 @@ def _show_problems(output: Output, problems: Sequence[responses.Problem]) -> Non
         output.say()
 
 
-def _signs_in(status: responses.AppStatus) -> list[responses.Finding]:
+def _alerts_in(status: responses.AppStatus) -> list[responses.Finding]:
     return [finding for finding in status.get("findings", ()) if finding["kind"] == INTRUSION]
 
 
-def _show_signs(output: Output, app: str, signs: Sequence[responses.Finding]) -> None:
+def _show_alerts(output: Output, app: str, alerts: Sequence[responses.Finding]) -> None:
     """Show intrusion alerts, and what to do about them."""
-    if not signs:
+    if not alerts:
         return
-    for sign in signs:
-        output.painted(f"{sign['since']}  {app}: {sign['cause']}", "red")
+    for alert in alerts:
+        output.say_coloured(f"{alert['since']}  {app}: {alert['cause']}", "red")
     for line in (
         "If you can't explain this, see: ood help incident-response",
         f"If the programs belong to the app: ood dismiss {quote(app)} --expected",
@@ -148,24 +151,26 @@ def _show_signs(output: Output, app: str, signs: Sequence[responses.Finding]) ->
     output.say()
 
 
-def _show_resizings(output: Output, app: str, resizings: Sequence[responses.Resizing]) -> None:
+def _show_scaling_events(output: Output, app: str, events: Sequence[responses.Resizing]) -> None:
     """Show how ood has changed the number of an app's workers."""
-    for one in resizings:
+    for one in events:
         what = (
-            f"{one['before']} → {count(one['workers'], 'worker')}" if one["workers"] else "asleep"
+            f"{one['before']} → {pluralize(one['workers'], 'worker')}"
+            if one["workers"]
+            else "asleep"
         )
         where = f" on {one['machine']}" if "machine" in one else ""
         output.sentence(f"{one['time']}  {app}{where}: {what}, {one['reason']}")
-    if resizings:
+    if events:
         output.say()
 
 
-def _show_refusals(output: Output, app: str, refusals: Sequence[responses.Refusal]) -> None:
+def _show_denials(output: Output, app: str, denials: Sequence[responses.Refusal]) -> None:
     """Show the operations that the sandbox has denied."""
-    for refusal in refusals:
-        where = f" on {refusal['machine']}" if "machine" in refusal else ""
-        output.painted(f"{refusal['time']}  {app}{where}: {refusal['explanation']}", "yellow")
-        advice = adapt_sudo(refusal["advice"])
+    for denial in denials:
+        where = f" on {denial['machine']}" if "machine" in denial else ""
+        output.say_coloured(f"{denial['time']}  {app}{where}: {denial['explanation']}", "yellow")
+        advice = adapt_sudo(denial["advice"])
         output.sentence(f"  {'what to do':<{LABEL_WIDTH}} {advice}", hang=LABEL_WIDTH + 3)
         output.say()
 
@@ -195,7 +200,7 @@ async def _latest(session: CommandContext, number: int) -> None:
     for status in apps["apps"]:
         name = status["name"]
         if not session.output.json:
-            _show_signs(session.output, name, _signs_in(status))
+            _show_alerts(session.output, name, _alerts_in(status))
         answer = await session.client.ask(routes.list_deaths(name))
         found += [(death["time"], name, death) for death in answer["deaths"]]
     found = sorted(found, key=lambda one: one[:2], reverse=True)[:number]
@@ -216,7 +221,7 @@ def _show(output: Output, app: str, death: responses.DeathReport) -> None:
         who += f" on {death['machine']}"
     if death["pid"] is not None:
         who += f" (process {death['pid']})"
-    output.painted(f"{death['time']}  {app}: {who} {one_line(death['reason'])}", "red")
+    output.say_coloured(f"{death['time']}  {app}: {who} {one_line(death['reason'])}", "red")
     for label, text in (
         ("cause", death["explanation"]),
         ("error", death["error"]),
@@ -233,7 +238,7 @@ def _show(output: Output, app: str, death: responses.DeathReport) -> None:
 def _details(death: responses.DeathReport) -> Iterable[tuple[str, list[str]]]:
     """Yield labels with their lines."""
     if death["pid"] is not None:
-        yield "uptime", [duration(death["uptimeMs"])]
+        yield "uptime", [format_duration(death["uptimeMs"])]
     if death["release"]:
         yield "release", [death["release"]]
     if death["memoryBytes"]:
@@ -247,21 +252,27 @@ def _details(death: responses.DeathReport) -> Iterable[tuple[str, list[str]]]:
 
 
 def _memory(death: responses.DeathReport) -> str:
-    text = size(death["memoryBytes"])
+    text = binary_size(death["memoryBytes"])
     growth = death["memoryGrowth"]
     if growth is None or abs(growth) < GROWTH_SHOWN_BYTES:
         return text
     how = "growing" if growth > 0 else "shrinking"
-    return f"{text}, {how} by {size(round(abs(growth)))} a minute"
+    return f"{text}, {how} by {binary_size(round(abs(growth)))} a minute"
 
 
 def _requests(requests: list[responses.RequestInFlight]) -> list[str]:
     lines = [_request(one) for one in requests[:REQUESTS_SHOWN]]
     rest = len(requests) - len(lines)
-    return [*lines, f"and {count(rest, 'other')}"] if rest else lines
+    return [*lines, f"and {pluralize(rest, 'other')}"] if rest else lines
 
 
 def _request(request: responses.RequestInFlight) -> str:
     age = request["ageMs"]
-    since = "" if age is None else f" (for {age} ms)" if age < 1000 else f" (for {duration(age)})"
+    since = (
+        ""
+        if age is None
+        else f" (for {age} ms)"
+        if age < 1000
+        else f" (for {format_duration(age)})"
+    )
     return f"{request['method']} {request['path']}{since}"

@@ -63,7 +63,7 @@ def responds(target: str, seconds: float) -> bool:
     return False
 
 
-def is_needed(here: str, *others: str) -> bool:
+def should_keep_addresses(here: str, *others: str) -> bool:
     """Whether this machine should keep its addresses: it responds, or no other machine does."""
     return responds(here, ANSWER_SECONDS) or not any(
         responds(other, OTHERS_SECONDS) for other in others
@@ -79,13 +79,13 @@ def is_upgrading(path: str) -> bool:
         return False
 
 
-def packed(target: str) -> bytes:
+def packed_address(target: str) -> bytes:
     """Return the address part of ``target`` in binary form."""
     address = target.partition("/")[0]
     return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
 
 
-def ask_kernel(netlink: socket.socket, kind: int, flags: int, body: bytes) -> list[bytes]:
+def netlink_request(netlink: socket.socket, kind: int, flags: int, body: bytes) -> list[bytes]:
     """Send a netlink request; return the reply's messages without their headers."""
     netlink.send(HEADER.pack(HEADER.size + len(body), kind, NLM_F_REQUEST | flags, 0, 0) + body)
     found: list[bytes] = []
@@ -105,7 +105,7 @@ def local_addresses(netlink: socket.socket) -> dict[LocalAddress, int]:
     Trying to bind wouldn't work on machines that allow any address.
     """
     local = {}
-    for message in ask_kernel(netlink, RTM_GETADDR, NLM_F_DUMP, ADDRESS.pack(0, 0, 0, 0, 0)):
+    for message in netlink_request(netlink, RTM_GETADDR, NLM_F_DUMP, ADDRESS.pack(0, 0, 0, 0, 0)):
         family, prefix, _, _, interface = ADDRESS.unpack_from(message)
         found, at = {}, ADDRESS.size
         while at < len(message):
@@ -117,7 +117,7 @@ def local_addresses(netlink: socket.socket) -> dict[LocalAddress, int]:
     return local
 
 
-def change(netlink: socket.socket, kind: int, local: LocalAddress) -> None:
+def change_address(netlink: socket.socket, kind: int, local: LocalAddress) -> None:
     """Remove an address, or reset its lifetime."""
     family, prefix, interface, address = local
     # A preferred IPv6 address would become the source address of outgoing connections.
@@ -129,7 +129,7 @@ def change(netlink: socket.socket, kind: int, local: LocalAddress) -> None:
         (IFA_CACHEINFO, LIFETIMES.pack(preferred, LIFETIME_SECONDS, 0, 0)),
     ):
         body += ATTRIBUTE.pack(ATTRIBUTE.size + len(value), attribute) + value
-    ask_kernel(netlink, kind, NLM_F_ACK | NLM_F_REPLACE * (kind == RTM_NEWADDR), body)
+    netlink_request(netlink, kind, NLM_F_ACK | NLM_F_REPLACE * (kind == RTM_NEWADDR), body)
 
 
 def extend_lifetimes(addresses: set[bytes]) -> None:
@@ -143,10 +143,10 @@ def extend_lifetimes(addresses: set[bytes]) -> None:
             local: at for local, at in local_addresses(netlink).items() if local[-1] in addresses
         }
         for local in before:
-            change(netlink, RTM_NEWADDR, local)
+            change_address(netlink, RTM_NEWADDR, local)
         for local, created in local_addresses(netlink).items():
             if before.get(local, created) != created:
-                change(netlink, RTM_DELADDR, local)
+                change_address(netlink, RTM_DELADDR, local)
 
 
 def main(arguments: list[str]) -> int:
@@ -159,9 +159,9 @@ def main(arguments: list[str]) -> int:
         return any(is_upgrading(one) for one in files)
 
     # Check again at the end: an upgrade may have begun in the meantime.
-    if hosts and not (upgrading() or is_needed(*hosts) or upgrading()):
+    if hosts and not (upgrading() or should_keep_addresses(*hosts) or upgrading()):
         return 1
-    extend_lifetimes({packed(target) for target in floating})
+    extend_lifetimes({packed_address(target) for target in floating})
     return 0
 
 

@@ -34,7 +34,7 @@ Interfaces = Mapping[str, Sequence[InterfaceAddress]]
 
 
 @dataclass(frozen=True)
-class Instance:
+class VrrpInstance:
     """One machine's VRRP instance for a floating address.
 
     :ivar router: the virtual router ID.
@@ -44,14 +44,14 @@ class Instance:
 
     floating: FloatingAddress
     router: int
-    binding: Binding
+    binding: InterfaceBinding
     peers: Sequence[str]
     rank: int
 
 
-def configuration(
+def render_configuration(
     machine: str,
-    instances: Sequence[Instance],
+    instances: Sequence[VrrpInstance],
     check: str,
     hosts: Sequence[str],
     *,
@@ -97,7 +97,7 @@ vrrp_script answers {{
 """
 
 
-def _instance(one: Instance, check: str) -> str:
+def _instance(one: VrrpInstance, check: str) -> str:
     binding = one.binding
     floating = f"{one.floating.address}/{binding.length}"
     return f"""\
@@ -121,7 +121,7 @@ vrrp_instance {one.floating.address} {{
 """
 
 
-def _priority(one: Instance) -> str:
+def _priority(one: VrrpInstance) -> str:
     """Return priority and interval of advertisements."""
     if not one.peers:
         return f"    state MASTER\n    priority {PRIORITY_OWNER}\n    advert_int {ALONE_SECONDS}"
@@ -134,7 +134,7 @@ def _priority(one: Instance) -> str:
     advert_int {ADVERT_SECONDS}"""
 
 
-def _peers(one: Instance) -> str:
+def _peers(one: VrrpInstance) -> str:
     """Return the peers; without any, keepalived would use multicast."""
     loopback = "::1" if ":" in one.binding.source else "127.0.0.1"
     return "\n".join(
@@ -149,7 +149,7 @@ class NoInterfaceError(StartupError):
 
 
 @dataclass(frozen=True)
-class Binding:
+class InterfaceBinding:
     """Where to put an address.
 
     :ivar interface: the network interface.
@@ -164,7 +164,7 @@ class Binding:
 
 def find_binding(
     floating: FloatingAddress, interfaces: Interfaces, others: Collection[str], member: str
-) -> Binding:
+) -> InterfaceBinding:
     """:param others: all floating addresses, which don't count as the machine's own.
     :param member: the address at which other machines reach this one.
     :raises NoInterfaceError: no interface fits.
@@ -182,11 +182,11 @@ def find_binding(
         length = floating.length
     for name, one in candidates:
         if address in one.network:
-            return Binding(name, str(one.ip), length or one.network.prefixlen)
+            return InterfaceBinding(name, str(one.ip), length or one.network.prefixlen)
     interface = next(_interfaces_with(member, interfaces), "")
     for name, one in candidates:
         if name == interface:
-            return Binding(name, str(one.ip), length or address.max_prefixlen)
+            return InterfaceBinding(name, str(one.ip), length or address.max_prefixlen)
     raise NoInterfaceError(
         f"{interface or 'this server'} has no IPv{address.version} address of its own",
         f"the server needs one before it can take {floating.address}",

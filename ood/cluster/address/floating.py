@@ -20,20 +20,20 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.cluster.address import check
 from ood.cluster.address.configuration import (
-    Binding,
-    Instance,
+    InterfaceBinding,
     Interfaces,
     NoInterfaceError,
-    configuration,
+    VrrpInstance,
     find_binding,
     interface_address,
+    render_configuration,
 )
-from ood.cluster.address.keepalived import Keepalived, find_program, is_safe
+from ood.cluster.address.keepalived import Keepalived, find_keepalived, only_root_can_change
 from ood.common.background import BackgroundService, deferred
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.errors import OodError, UnavailableError
-from ood.interfaces import IMembers, IShared
-from ood.model.cluster.addresses import ADDRESSES, FLOATING, FloatingAddress, Trouble
+from ood.interfaces import IMembers, IReplicatedStore
+from ood.model.cluster.addresses import ADDRESSES, FLOATING, AddressFault, FloatingAddress
 from ood.model.cluster.members import Machine
 
 MACHINES = f"{ADDRESSES}from/"
@@ -50,7 +50,7 @@ class StoredAddress(msgspec.Struct, frozen=True):
     router: int
 
 
-class Peer(msgspec.Struct, frozen=True):
+class VrrpPeer(msgspec.Struct, frozen=True):
     """The data that other machines need to configure this one as a peer.
 
     :ivar host: its HTTP endpoint; empty if it has none.
@@ -69,7 +69,7 @@ class MachineAddresses(msgspec.Struct, frozen=True):
     """
 
     addresses: list[str] = msgspec.field(name="own")
-    problems: dict[str, Trouble] = msgspec.field(name="troubles")
+    problems: dict[str, AddressFault] = msgspec.field(name="troubles")
 
 
 class FloatingAddresses(BackgroundService):
@@ -88,7 +88,7 @@ class FloatingAddresses(BackgroundService):
         reactor: Any,
         clock: IReactorTime,
         directory: Path,
-        shared: IShared,
+        shared: IReplicatedStore,
         members: IMembers,
         *,
         machine: Machine,
@@ -106,7 +106,7 @@ class FloatingAddresses(BackgroundService):
         self._belongs = belongs
         self._keepalived = Keepalived(reactor, clock, directory)
         self._stored: dict[str, StoredAddress] = {}
-        self._peers: dict[str, Peer] = {}
+        self._peers: dict[str, VrrpPeer] = {}
         self._known = self._is_removed = False
         self._problems: dict[str, OodError] = {}
 
@@ -117,8 +117,8 @@ class FloatingAddresses(BackgroundService):
             self._shared.watch(ADDRESSES, self._shared_changed),
             self._members.subscribe(self.converge),
         )
-        periodic = Periodic(self._clock, CHECK_SECONDS, self.converge)
-        periodic.now()
+        periodic = PeriodicCall(self._clock, CHECK_SECONDS, self.converge)
+        periodic.call_now()
         self.on_stop(periodic.stop)
 
     @deferred
@@ -137,7 +137,7 @@ class FloatingAddresses(BackgroundService):
         if self.running:
             self.converge()
 
-    async def give_up(self) -> None:
+    async def release_all(self) -> None:
         """Release all addresses to other machines now."""
         await self._keepalived.end()
 
@@ -145,7 +145,7 @@ class FloatingAddresses(BackgroundService):
         for key, value in values.items():
             name = key.rpartition("/")[2]
             known: dict[str, Any] = self._stored if key.startswith(FLOATING) else self._peers
-            kind: Any = StoredAddress if known is self._stored else Peer
+            kind: Any = StoredAddress if known is self._stored else VrrpPeer
             if value is None:
                 known.pop(name, None)
             else:
@@ -164,16 +164,20 @@ class FloatingAddresses(BackgroundService):
         if self._machine.witness or not self._known or self._machine.name not in machines:
             return  # until the shared data is known, nothing changes
         bindings = self._bindings()
-        peer = Peer(self._host, {address: one.source for address, one in bindings.items()})
-        if peer != self._peers.get(self._machine.name, Peer(self._host, {})):
+        peer = VrrpPeer(self._host, {address: one.source for address, one in bindings.items()})
+        if peer != self._peers.get(self._machine.name, VrrpPeer(self._host, {})):
             self._peers[self._machine.name] = peer
             self._background.run("publishing VRRP addresses", self._publish(peer))
         instances = [self._instance(address, one) for address, one in bindings.items()]
         program = f"{sys.executable} -I -S {check.__file__}"
-        command = f"{program} {self._keepalived.renewal_file}"
+        command = f"{program} {self._keepalived.upgrade_file}"
         hosts = [f"{LOOPBACK}:{self._port}", *self._other_hosts()] if self._port else []
-        text = configuration(
-            self._machine.name, instances, command, hosts, secure=is_safe(sys.executable)
+        text = render_configuration(
+            self._machine.name,
+            instances,
+            command,
+            hosts,
+            secure=only_root_can_change(sys.executable),
         )
         self._keepalived.configure(text if instances else "")
 
@@ -185,7 +189,7 @@ class FloatingAddresses(BackgroundService):
             if name != self._machine.name and name in self._members.machines and peer.host
         ]
 
-    def _bindings(self) -> dict[str, Binding]:
+    def _bindings(self) -> dict[str, InterfaceBinding]:
         """Return the binding of each address that this machine can carry."""
         interfaces, member, found = _interfaces(), self._machine.address, {}
         self._problems = {}
@@ -198,7 +202,7 @@ class FloatingAddresses(BackgroundService):
                 self._problems[address] = error
         return found
 
-    def _instance(self, address: str, binding: Binding) -> Instance:
+    def _instance(self, address: str, binding: InterfaceBinding) -> VrrpInstance:
         """Return this machine's VRRP instance for an address.
 
         Removed machines remain peers: one that returns would otherwise take the address, too,
@@ -210,9 +214,9 @@ class FloatingAddresses(BackgroundService):
         turn = router % len(machines)
         order = machines[turn:] + machines[:turn]
         peers = [self._peers[name].sources[address] for name in machines if name != me]
-        return Instance(self._stored[address].floating, router, binding, peers, order.index(me))
+        return VrrpInstance(self._stored[address].floating, router, binding, peers, order.index(me))
 
-    async def _publish(self, peer: Peer) -> None:
+    async def _publish(self, peer: VrrpPeer) -> None:
         value = msgspec.msgpack.encode(peer) if peer.sources else None
         try:
             await self._shared.put({f"{MACHINES}{self._machine.name}": value})
@@ -222,13 +226,13 @@ class FloatingAddresses(BackgroundService):
     def check(self) -> None:
         """Raise :class:`~ood.errors.StartupError` if this machine couldn't take any address."""
         if not self._machine.witness:
-            find_program()
+            find_keepalived()
 
-    def here(self) -> MachineAddresses:
+    def local_state(self) -> MachineAddresses:
         """Return this machine's state."""
         addresses_here = {str(one.ip) for addresses in _interfaces().values() for one in addresses}
         problems = {
-            address: Trouble(code=error.code, reason=error.message, hint=error.hint)
+            address: AddressFault(code=error.code, reason=error.message, hint=error.hint)
             for address in self._stored
             if (error := self._problems.get(address) or self._keepalived.problem)
         }
@@ -250,7 +254,7 @@ class FloatingAddresses(BackgroundService):
 
     async def add(self, floating: FloatingAddress) -> None:
         """Add an address, or change its prefix length."""
-        lease = await self._shared.alone("addresses")
+        lease = await self._shared.acquire_lease("addresses")
         try:
             values = await self._shared.read(FLOATING)
             stored = {

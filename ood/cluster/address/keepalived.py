@@ -16,7 +16,7 @@ from twisted.logger import Logger
 
 from ood.common.atomic import replace_file
 from ood.common.background import Background
-from ood.common.daemons import SYSTEM_PATH, RunningProcess, start_program
+from ood.common.daemons import SYSTEM_PATH, RunningProcess, start_daemon
 from ood.common.waiting import Waiters
 from ood.errors import OodError, Remedy, StartupError
 from ood.model.cluster.addresses import NO_KEEPALIVED
@@ -25,7 +25,7 @@ PROGRAM = "keepalived"
 CONFIGURATION = "keepalived.conf"
 PID_FILE = "keepalived.pid"
 VRRP_PID_FILE = "vrrp.pid"
-RENEWAL_FILE = "renewal"
+UPGRADE_FILE = "renewal"
 LOAD_SECONDS_MAX = 60.0
 """Time allowed for a new version of ood to load."""
 BEGIN_SECONDS_MAX = 20.0
@@ -41,7 +41,7 @@ class NoKeepalivedError(StartupError):
     code = NO_KEEPALIVED
 
 
-def find_program() -> str:
+def find_keepalived() -> str:
     """Return the path of keepalived.
 
     :raises StartupError: it is missing, or wouldn't work here.
@@ -61,7 +61,7 @@ def find_program() -> str:
     return program
 
 
-def is_safe(program: str) -> bool:
+def only_root_can_change(program: str) -> bool:
     """Whether only root can change a program, by keepalived's rules."""
     path = Path(program).resolve()
     found = [one.stat() for one in (path, *path.parents)]
@@ -101,7 +101,7 @@ class Keepalived:
         with suppress(FileNotFoundError):
             self._wanted = (self._directory / CONFIGURATION).read_text("utf-8")
         self._process = self._adopt()
-        if self.renewal_file.exists():
+        if self.upgrade_file.exists():
             self._allow_downtime(BEGIN_SECONDS_MAX)
         self._background.run("running keepalived", self._run())
 
@@ -112,14 +112,14 @@ class Keepalived:
         await self._background.stop()
 
     @property
-    def renewal_file(self) -> Path:
+    def upgrade_file(self) -> Path:
         """The file that holds the deadline of an upgrade of ood."""
-        return self._directory / RENEWAL_FILE
+        return self._directory / UPGRADE_FILE
 
     def _allow_downtime(self, seconds: float) -> None:
         """Keep the addresses on this machine for ``seconds``, even if ood doesn't respond."""
         until = self._clock.seconds() + seconds
-        replace_file(self.renewal_file, str(until).encode(), durable=False)
+        replace_file(self.upgrade_file, str(until).encode(), durable=False)
 
     async def end(self) -> None:
         """Stop keepalived; another machine takes over its addresses at once."""
@@ -202,8 +202,8 @@ class Keepalived:
         options = [
             word for option, name in files.items() for word in (option, str(self._directory / name))
         ]
-        command = [find_program(), "--vrrp", "--dont-fork", *options]
-        process = start_program(self._reactor, command, {"PATH": _path()}, Path("/"))
+        command = [find_keepalived(), "--vrrp", "--dont-fork", *options]
+        process = start_daemon(self._reactor, command, {"PATH": _path()}, Path("/"))
         began, self._reloaded = self._clock.seconds(), False
 
         def ended(_: None) -> None:

@@ -14,10 +14,10 @@ from ood.cluster.etcd import messages as m
 from ood.cluster.etcd.gateway import (
     NOT_DONE,
     TRANSIENT,
-    Gateway,
-    Login,
+    EtcdLogin,
+    EtcdRefusedError,
+    GatewayClient,
     NoAnswerError,
-    RefusedError,
 )
 from ood.errors import UnavailableError
 
@@ -33,11 +33,11 @@ AVOIDED_SECONDS = 10.0
 T = TypeVar("T", bound=msgspec.Struct)
 
 
-class Client:
+class EtcdClient:
     """Sends requests to etcd.
 
     A failed read is retried on the next endpoint; a write only if it was certainly not applied.
-    :class:`~ood.cluster.etcd.writer.Writer` resolves the uncertain cases.
+    :class:`~ood.cluster.etcd.writer.ExactlyOnceWriter` resolves the uncertain cases.
 
     :param endpoints: URLs such as ``https://127.0.0.1:2018``, this machine's own first.
     :ivar endpoints: may be replaced at any time, as when machines join.
@@ -49,11 +49,11 @@ class Client:
         clock: IReactorTime,
         endpoints: Sequence[str],
         credentials: IPolicyForHTTPS,
-        login: Login | None = None,
+        login: EtcdLogin | None = None,
     ) -> None:
         self.endpoints = tuple(endpoints)
         self._clock = clock
-        self._gateway = Gateway(reactor, clock, credentials, login)
+        self._gateway = GatewayClient(reactor, clock, credentials, login)
         self._avoided: dict[str, float] = {}
 
     def close(self) -> Deferred[None]:
@@ -77,7 +77,7 @@ class Client:
         :param endpoint: the endpoint to ask; None for any.
         :raises UnavailableError: no member with a quorum responds.
         """
-        wanted = {"key": prefix, "range_end": m.after_prefix(prefix), "keys_only": True}
+        wanted = {"key": prefix, "range_end": m.prefix_end(prefix), "keys_only": True}
         order = {"limit": 1, "sort_order": "DESCEND", "sort_target": "MOD"}
         only = None if endpoint is None else [endpoint]
         return await self._ask("/v3/kv/range", {**wanted, **order}, m.RangeReply, endpoints=only)
@@ -91,7 +91,7 @@ class Client:
         """Do ``success`` if all conditions hold, otherwise ``failure``; see :mod:`.messages`.
 
         :raises UnavailableError: the transaction was not applied.
-        :raises RefusedError: etcd refuses it.
+        :raises EtcdRefusedError: etcd refuses it.
         :raises NoAnswerError: the outcome is unknown, and may still change.
         """
         message = {"compare": compare, "success": success, "failure": failure}
@@ -109,12 +109,12 @@ class Client:
         The watch runs until it fails or is cancelled. It fails soon after the endpoint loses
         quorum.
         """
-        wanted = {"key": prefix, "range_end": m.after_prefix(prefix), "start_revision": revision}
+        wanted = {"key": prefix, "range_end": m.prefix_end(prefix), "start_revision": revision}
         await self._gateway.stream(
             endpoint,
             "/v3/watch",
             {"create_request": wanted},
-            lambda part: received(m.read(part, m.WatchReply)),
+            lambda message: received(m.decode_reply(message, m.WatchReply)),
         )
 
     # -- leases
@@ -126,7 +126,7 @@ class Client:
 
     async def keep_alive(self, lease: int) -> bool:
         """Renew a lease; return False if it has expired."""
-        reply = await self._ask("/v3/lease/keepalive", {"ID": lease}, m.KeptAliveReply)
+        reply = await self._ask("/v3/lease/keepalive", {"ID": lease}, m.KeepAliveReply)
         return reply.result.TTL > 0
 
     async def revoke(self, lease: int) -> None:
@@ -144,7 +144,7 @@ class Client:
 
         A learner has no vote, so it can't cost the others their quorum.
 
-        :raises RefusedError: a member with this URL, or another learner, already exists.
+        :raises EtcdRefusedError: a member with this URL, or another learner, already exists.
         """
         message = {"peerURLs": [peer_url], "isLearner": True}
         reply = await self._change_members("/v3/cluster/member/add", message)
@@ -154,7 +154,7 @@ class Client:
     async def promote(self, number: int) -> None:
         """Promote a learner to a voting member.
 
-        :raises RefusedError: it hasn't caught up yet.
+        :raises EtcdRefusedError: it hasn't caught up yet.
         """
         await self._change_members("/v3/cluster/member/promote", {"ID": number})
 
@@ -181,7 +181,7 @@ class Client:
     async def compact(self, revision: int) -> None:
         """Drop the history before ``revision``.
 
-        :raises RefusedError: it has been dropped already.
+        :raises EtcdRefusedError: it has been dropped already.
         """
         message = {"revision": revision, "physical": True}
         await self._ask("/v3/kv/compaction", message, m.RangeReply, seconds=MAINTENANCE_SECONDS)
@@ -193,7 +193,7 @@ class Client:
 
     # -- endpoints
 
-    def best(self) -> str:
+    def preferred_endpoint(self) -> str:
         """Return the endpoint to ask first."""
         return self._in_order()[0]
 
@@ -219,13 +219,15 @@ class Client:
         reason = "no etcd endpoint is known"
         for endpoint in endpoints or self._in_order():
             try:
-                return m.read(await self._gateway.ask(endpoint, path, message, seconds), kind)
+                return m.decode_reply(
+                    await self._gateway.ask(endpoint, path, message, seconds), kind
+                )
             except NoAnswerError as error:
                 self.avoid(endpoint)
                 if error.sent and not idempotent:
                     raise
                 reason = error.message
-            except RefusedError as error:
+            except EtcdRefusedError as error:
                 if error.grpc_code not in TRANSIENT:
                     raise
                 self.avoid(endpoint)

@@ -13,7 +13,7 @@ from twisted.web.iweb import IPolicyForHTTPS
 from zope.interface import implementer
 
 from ood.certs.formats import read_certificates
-from ood.cluster.etcd.gateway import Login
+from ood.cluster.etcd.gateway import EtcdLogin
 from ood.common.atomic import replace_file
 from ood.errors import Fault, InvalidError
 
@@ -28,7 +28,7 @@ CLIENTS_PORT = 2379
 URL_ALLOWED = "a URL such as https://etcd1.example:2379"
 
 
-def endpoints(urls: Iterable[str]) -> tuple[str, ...]:
+def parse_endpoints(urls: Iterable[str]) -> tuple[str, ...]:
     """Normalize URLs.
 
     :raises InvalidError: a URL is invalid.
@@ -49,7 +49,7 @@ def _endpoint(text: str) -> str:
     return f"https://{host}:{port}"
 
 
-def write_files(directory: Path, contents: Mapping[str, str]) -> None:
+def write_credentials(directory: Path, contents: Mapping[str, str]) -> None:
     """Write those of :data:`FILES` that are in ``contents``.
 
     :raises InvalidError: a file's content is unusable.
@@ -65,7 +65,7 @@ def write_files(directory: Path, contents: Mapping[str, str]) -> None:
         raise InvalidError([Fault("etcd", "the certificates can't be used", allowed)]) from None
 
 
-def read_files(directory: Path) -> dict[str, str]:
+def read_credentials(directory: Path) -> dict[str, str]:
     return {
         name: (directory / name).read_text("utf-8") for name in FILES if (directory / name).exists()
     }
@@ -80,9 +80,9 @@ class ExternalCredentials:
     """
 
     def __init__(self, directory: Path) -> None:
-        files = read_files(directory)
+        files = read_credentials(directory)
         name, colon, password = files.get(LOGIN_FILE, "").strip().partition(":")
-        self.login = Login(name, password) if colon else None
+        self.login = EtcdLogin(name, password) if colon else None
         untyped: Any = ssl
         load = untyped.PrivateCertificate.loadPEM
         self._client_certificate = load(files[CLIENT_FILE]) if CLIENT_FILE in files else None

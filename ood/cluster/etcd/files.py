@@ -16,7 +16,7 @@ import msgspec
 from twisted.logger import Logger
 
 from ood.common.atomic import replace_file
-from ood.common.programs import service_user
+from ood.common.programs import ensure_service_user
 from ood.common.system import ETCD_USER
 from ood.errors import StartupError
 
@@ -43,7 +43,7 @@ class EtcdFiles:
         self._source = source
         self.path = directory
         self.log = directory / LOG
-        self.user = service_user(ETCD_USER, "etcd") if os.geteuid() == 0 else None
+        self.user = ensure_service_user(ETCD_USER, "etcd") if os.geteuid() == 0 else None
         self._earlier_bytes = 0
         try:
             self._make(directory, root=True)
@@ -107,7 +107,7 @@ class EtcdFiles:
         self._earlier_bytes = os.fstat(log).st_size
         return log
 
-    def reason(self) -> str:
+    def exit_reason(self) -> str:
         """Return the cause of etcd's exit from the log's tail; empty if none is logged."""
         try:
             with self.log.open("rb") as file:
@@ -158,7 +158,7 @@ def _reason(line: bytes) -> str:
     return str(entry) if entry.level in {"fatal", "panic"} else ""
 
 
-def last_message(directory: Path) -> str:
+def last_log_message(directory: Path) -> str:
     """Return the last line of the log in etcd's working directory; empty if it can't be read."""
     try:
         line = (directory / LOG).read_bytes().splitlines()[-1]

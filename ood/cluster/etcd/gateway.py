@@ -18,10 +18,10 @@ from twisted.web.client import RequestGenerationFailed, RequestTransmissionFaile
 from twisted.web.iweb import IPolicyForHTTPS
 from zope.interface import implementer
 
-from ood.common.background import cancellable, with_timeout
+from ood.common.background import with_plain_cancellation, with_timeout
 from ood.errors import OodError
 from ood.net.httpsclient import HttpsConnections, dns_connector, tls_problem
-from ood.net.responses import TooLongError, causes, receive_body
+from ood.net.responses import TooLongError, receive_body, unwrap_errors
 
 CONNECT_SECONDS = 2.0
 """Connect timeout, sized for a local network; the next endpoint is tried after it."""
@@ -54,11 +54,11 @@ NOT_DONE = ("etcdserver: no leader", "etcdserver: rpc not supported for learner"
 """Error messages that guarantee the request was not applied."""
 
 
-def url(address: str, port: int) -> str:
+def endpoint_url(address: str, port: int) -> str:
     return f"https://[{address}]:{port}" if ":" in address else f"https://{address}:{port}"
 
 
-class RefusedError(OodError):
+class EtcdRefusedError(OodError):
     """:ivar reason: etcd's message.
     :ivar grpc_code: gRPC's status code.
     """
@@ -81,7 +81,7 @@ class NoAnswerError(OodError):
 
 
 @implementer(IPolicyForHTTPS)
-class Credentials:
+class MemberCredentials:
     """Uses this machine's certificate, and trusts only the cluster's CAs.
 
     Both files are read again after a change, for new connections.
@@ -110,14 +110,14 @@ class Credentials:
         return ssl.optionsForClientTLS(hostname.decode(), trusted, client_certificate)
 
 
-class Login(msgspec.Struct, frozen=True):
+class EtcdLogin(msgspec.Struct, frozen=True):
     """User name and password for an etcd with authentication."""
 
     name: str
     password: str
 
 
-class Gateway:
+class GatewayClient:
     """Sends requests to single endpoints.
 
     :param reactor: an IReactorTCP and IReactorTime.
@@ -130,7 +130,7 @@ class Gateway:
         reactor: Any,
         clock: IReactorTime,
         credentials: IPolicyForHTTPS,
-        login: Login | None = None,
+        login: EtcdLogin | None = None,
     ) -> None:
         self._clock = clock
         self._login = login
@@ -141,12 +141,12 @@ class Gateway:
         )
 
     async def ask(self, endpoint: str, path: str, message: Any, seconds: float) -> bytes:
-        """:raises RefusedError: etcd refuses the request.
+        """:raises EtcdRefusedError: etcd refuses the request.
         :raises NoAnswerError: there is no answer in time.
         """
         try:
             return await self._ask(endpoint, path, message, seconds)
-        except RefusedError as error:
+        except EtcdRefusedError as error:
             if self._login is None or error.reason not in NOT_LOGGED_IN:
                 raise
         await self._log_in(endpoint, seconds)
@@ -174,7 +174,7 @@ class Gateway:
     ) -> None:
         """Call ``received`` with each message of a streamed response. Cancel to stop.
 
-        :raises RefusedError: etcd refused the stream, or ended it with an error.
+        :raises EtcdRefusedError: etcd refused the stream, or ended it with an error.
         :raises NoAnswerError: the endpoint can't be reached, or the connection was lost.
         """
         if self._token:  # with an expired token, etcd silently ends the stream
@@ -194,7 +194,7 @@ class Gateway:
             await receive_body(await self._connections.request("POST", *request), on_data)
 
         with _translating_errors(endpoint):
-            await cancellable(Deferred.fromCoroutine(receive()))
+            await with_plain_cancellation(Deferred.fromCoroutine(receive()))
         if rest:  # an unfinished line may be an error
             received(_result(rest))
 
@@ -219,7 +219,7 @@ def _translating_errors(endpoint: str) -> Iterator[None]:
         if problem := tls_problem(error):
             reason = f"the TLS handshake with {endpoint} failed: {problem}"
         else:
-            reason = f"the connection to {endpoint} was lost: {'; '.join(map(str, causes(error)))}"
+            reason = f"the connection to {endpoint} was lost: {'; '.join(map(str, unwrap_errors(error)))}"
         raise NoAnswerError(reason) from None
     except (OSError, SSL.Error) as error:
         raise NoAnswerError(f"the request to {endpoint} failed: {error}", sent=False) from None
@@ -243,17 +243,17 @@ class _Refusal(msgspec.Struct):
     error: str | _Refusal = ""
 
 
-def _refusal(answer: bytes | msgspec.Raw) -> RefusedError:
+def _refusal(answer: bytes | msgspec.Raw) -> EtcdRefusedError:
     try:
         refusal = msgspec.json.decode(answer, type=_Refusal)  # noqa: TID251 - etcd wrote it
     except msgspec.MsgspecError:
-        return RefusedError(bytes(answer)[:200].decode("ascii", "replace"), UNAVAILABLE)
+        return EtcdRefusedError(bytes(answer)[:200].decode("ascii", "replace"), UNAVAILABLE)
     if isinstance(refusal.error, _Refusal):
         refusal = refusal.error
-    return RefusedError(refusal.message, refusal.code or refusal.grpc_code)
+    return EtcdRefusedError(refusal.message, refusal.code or refusal.grpc_code)
 
 
-class _Part(msgspec.Struct):
+class _StreamLine(msgspec.Struct):
     """A line of a stream: its content, or an error."""
 
     result: msgspec.Raw = msgspec.Raw()
@@ -262,9 +262,9 @@ class _Part(msgspec.Struct):
 
 def _result(line: bytes) -> msgspec.Raw:
     try:
-        part = msgspec.json.decode(line, type=_Part)  # noqa: TID251 - etcd wrote it
+        decoded = msgspec.json.decode(line, type=_StreamLine)  # noqa: TID251 - etcd wrote it
     except msgspec.MsgspecError as error:
         raise NoAnswerError(f"etcd's response can't be read: {error}") from None
-    if not part.result:
-        raise _refusal(part.error or line)
-    return part.result
+    if not decoded.result:
+        raise _refusal(decoded.error or line)
+    return decoded.result

@@ -120,11 +120,11 @@ class StatusReply(msgspec.Struct, frozen=True):
     errors: tuple[str, ...] = ()
 
 
-class KeptAliveReply(msgspec.Struct, frozen=True):
+class KeepAliveReply(msgspec.Struct, frozen=True):
     result: LeaseReply
 
 
-def read(content: bytes | msgspec.Raw, kind: type[T]) -> T:
+def decode_reply(content: bytes | msgspec.Raw, kind: type[T]) -> T:
     """:raises NoAnswerError: the message is truncated, as when etcd exits mid-response."""
     try:
         return msgspec.json.decode(content, type=kind, strict=False)  # noqa: TID251 - etcd wrote it
@@ -135,7 +135,7 @@ def read(content: bytes | msgspec.Raw, kind: type[T]) -> T:
 # -- conditions and operations of transactions
 
 
-def is_at(key: bytes, revision: int) -> dict[str, Any]:
+def revision_equals(key: bytes, revision: int) -> dict[str, Any]:
     """Return the condition that ``key`` was last set at ``revision``; 0: it doesn't exist."""
     return {"key": key, "target": "MOD", "result": "EQUAL", "mod_revision": revision}
 
@@ -153,6 +153,6 @@ def get(key: bytes) -> dict[str, Any]:
     return {"request_range": {"key": key}}
 
 
-def after_prefix(prefix: bytes) -> bytes:
+def prefix_end(prefix: bytes) -> bytes:
     """Return the first key after those that begin with ``prefix``, which must not end in 0xff."""
     return prefix[:-1] + bytes([prefix[-1] + 1])

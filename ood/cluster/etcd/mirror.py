@@ -13,8 +13,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from ood.cluster.etcd import messages as m
-from ood.cluster.etcd.client import Client
-from ood.cluster.etcd.gateway import NoAnswerError, RefusedError
+from ood.cluster.etcd.client import EtcdClient
+from ood.cluster.etcd.gateway import EtcdRefusedError, NoAnswerError
 from ood.common.background import BackgroundService
 from ood.common.waiting import Waiters
 from ood.errors import UnavailableError
@@ -43,7 +43,7 @@ class _Watcher:
     initialized: bool = False
 
 
-class Mirror(BackgroundService):
+class EtcdMirror(BackgroundService):
     """:param prefix: the prefix of the keys to mirror.
     :ivar values: the known keys with their values.
     :ivar cluster: the id of the etcd cluster: revisions of another one are unrelated.
@@ -52,7 +52,7 @@ class Mirror(BackgroundService):
 
     log = Logger()
 
-    def __init__(self, client: Client, clock: IReactorTime, prefix: bytes) -> None:
+    def __init__(self, client: EtcdClient, clock: IReactorTime, prefix: bytes) -> None:
         super().__init__()
         self._client = client
         self._clock = clock
@@ -90,7 +90,7 @@ class Mirror(BackgroundService):
         self._subscribers.append(callback)
         return lambda: self._subscribers.remove(callback)
 
-    async def reach(self, revision: int) -> None:
+    async def wait_for_revision(self, revision: int) -> None:
         """Wait until subscribers have seen the changes up to ``revision``, or a few seconds."""
         end = self._clock.seconds() + REACH_SECONDS
         while self.running and self._revision < revision and self._clock.seconds() < end:
@@ -102,7 +102,7 @@ class Mirror(BackgroundService):
             try:
                 await self._catch_up()
                 self._record_quorum()
-                await self._watch(self._client.best())
+                await self._watch(self._client.preferred_endpoint())
             except UnavailableError as error:
                 if self._clock.seconds() - self._last_quorum >= ELECTION_SECONDS:
                     self._set_quorum(False, error.message)
@@ -125,7 +125,7 @@ class Mirror(BackgroundService):
         newest = await self._client.newest(self._prefix)
         if self._revision and newest.header.cluster_id == self.cluster:
             return
-        reply = await self._client.range(self._prefix, m.after_prefix(self._prefix))
+        reply = await self._client.range(self._prefix, m.prefix_end(self._prefix))
         known, self.values = self.values, {pair.key: pair for pair in reply.kvs}
         self._revision, self.cluster = reply.header.revision, reply.header.cluster_id
         gone: Changes = dict.fromkeys(known.keys() - self.values.keys())
@@ -153,7 +153,7 @@ class Mirror(BackgroundService):
         except CancelledError:
             if not ended:
                 raise
-        except (NoAnswerError, RefusedError) as error:
+        except (NoAnswerError, EtcdRefusedError) as error:
             self.log.debug("a watch has ended: {error}", error=error.message)
         finally:
             checking.cancel()

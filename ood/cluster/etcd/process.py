@@ -19,9 +19,9 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.cluster.etcd.files import AUTHORITY, CONFIGURATION, DATA, MACHINE, REVOKED, EtcdFiles
-from ood.cluster.etcd.gateway import url
+from ood.cluster.etcd.gateway import endpoint_url
 from ood.common.background import Background, deferred
-from ood.common.daemons import RunningProcess, running_in, start_program
+from ood.common.daemons import RunningProcess, find_daemon, start_daemon
 from ood.common.programs import run_program
 from ood.errors import ConflictError, OodError, StartupError
 from ood.model.cluster.members import ETCD_CLIENTS_PORT, ETCD_PEERS_PORT
@@ -65,7 +65,7 @@ _VERSION = re.compile(r"(\d+)\.(\d+)")
 
 
 @dataclass(frozen=True)
-class Options:
+class EtcdOptions:
     """:ivar name: the machine's name.
     :ivar address: an IP address at which the others reach it.
     :ivar members: the peer URLs of all members by name, including this one. Only used for etcd's
@@ -81,11 +81,13 @@ class Options:
     @property
     def peer_url(self) -> str:
         """URL for the other members."""
-        return url(self.address, self.peers_port)
+        return endpoint_url(self.address, self.peers_port)
 
     def configuration(self) -> dict[str, Any]:
         """Return the configuration under etcd's option names."""
-        clients = dict.fromkeys(url(one, self.clients_port) for one in (LOOPBACK, self.address))
+        clients = dict.fromkeys(
+            endpoint_url(one, self.clients_port) for one in (LOOPBACK, self.address)
+        )
         security = {
             "trusted-ca-file": AUTHORITY,
             "cert-file": MACHINE,
@@ -95,7 +97,7 @@ class Options:
         return {
             "name": self.name,
             "listen-client-urls": ",".join(clients),
-            "advertise-client-urls": url(self.address, self.clients_port),
+            "advertise-client-urls": endpoint_url(self.address, self.clients_port),
             "listen-peer-urls": self.peer_url,
             "enable-grpc-gateway": True,
             "client-transport-security": security,
@@ -124,7 +126,7 @@ class Options:
         }
 
 
-def environment(path: str) -> dict[str, str]:
+def etcd_environment(path: str) -> dict[str, str]:
     """Return etcd's environment. ood's is not inherited: it might set ``ETCD_NAME``."""
     architecture = UNSUPPORTED.get(platform.machine())
     return {"PATH": path} | ({"ETCD_UNSUPPORTED_ARCH": architecture} if architecture else {})
@@ -136,7 +138,7 @@ class NoEtcdError(StartupError):
     code = "no_etcd"
 
 
-def find_program() -> str:
+def find_etcd() -> str:
     """:raises NoEtcdError: etcd is not installed."""
     program = shutil.which(PROGRAM)
     if program is None:
@@ -182,7 +184,7 @@ class EtcdProcess(Service):
         clock: IReactorTime,
         certificates: Path,
         directory: Path,
-        options: Options,
+        options: EtcdOptions,
     ) -> None:
         self._reactor = reactor
         self._clock = clock
@@ -260,12 +262,12 @@ class EtcdProcess(Service):
             except TimeoutError:
                 self.problem, pause = "", MAINTENANCE_SECONDS
             files.maintain()
-        reason = files.reason()
+        reason = files.exit_reason()
         self.problem = f"it exited{reason and f' ({reason})'}; see {files.log}"
 
     async def _adopt(self, files: EtcdFiles) -> RunningProcess | None:
         """Return the etcd that an earlier run of ood left, if its configuration still matches."""
-        process = running_in(self._reactor, self._directory)
+        process = find_daemon(self._reactor, self._directory)
         if process is None:
             return None
         fits = self._options.configuration().items() <= files.configuration().items()
@@ -275,23 +277,23 @@ class EtcdProcess(Service):
         return None
 
     def _spawn(self, files: EtcdFiles) -> RunningProcess:
-        program = find_program()
+        program = find_etcd()
         first = {} if files.has_data else self._first_configuration()
         files.configure({**self._options.configuration(), **first, "data-dir": DATA_PATH})
         files.refresh_authorities()
         log = files.open_log()
         try:
-            process = start_program(
+            process = start_daemon(
                 self._reactor,
                 [program, f"--config-file={CONFIGURATION}"],
-                environment(os.environ.get("PATH", os.defpath)),
+                etcd_environment(os.environ.get("PATH", os.defpath)),
                 files.path,
                 output=log,
                 user=files.user,
             )
         finally:
             os.close(log)
-        process.note(files.path)
+        process.write_pid_file(files.path)
         return process
 
     def _first_configuration(self) -> dict[str, Any]:

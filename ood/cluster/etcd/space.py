@@ -8,8 +8,8 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.cluster.etcd.client import Client
-from ood.cluster.etcd.gateway import RefusedError
+from ood.cluster.etcd.client import EtcdClient
+from ood.cluster.etcd.gateway import EtcdRefusedError
 from ood.common.background import BackgroundService
 from ood.errors import OodError, UnavailableError
 
@@ -27,7 +27,7 @@ class SpaceWatcher(BackgroundService):
 
     log = Logger()
 
-    def __init__(self, client: Client, clock: IReactorTime, *, repairs: bool) -> None:
+    def __init__(self, client: EtcdClient, clock: IReactorTime, *, repairs: bool) -> None:
         super().__init__()
         self._client = client
         self._clock = clock
@@ -62,7 +62,7 @@ class SpaceWatcher(BackgroundService):
 
     async def _repair(self, revision: int) -> None:
         self.log.warn("etcd's database is full; dropping its history")
-        with suppress(RefusedError):  # another machine has done it
+        with suppress(EtcdRefusedError):  # another machine has done it
             await self._client.compact(revision)
         for endpoint in self._client.endpoints:
             with suppress(UnavailableError):  # if it is full, it raises the alarm again

@@ -17,25 +17,25 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.cluster.etcd import messages as m
-from ood.cluster.etcd.client import Client
-from ood.cluster.etcd.gateway import FULL, NoAnswerError, RefusedError
+from ood.cluster.etcd.client import EtcdClient
+from ood.cluster.etcd.gateway import FULL, EtcdRefusedError, NoAnswerError
 from ood.errors import StoreError, UnavailableError
 
 CHANGE_SECONDS = 5.0
 """Time to wait for a majority: a new leader is usually elected within two seconds."""
 PAUSE_SECONDS = 0.2
 """Pause after a failed attempt."""
-MAJORITY_HINT = "see which servers are unreachable: ood cluster status"
+QUORUM_HINT = "see which servers are unreachable: ood cluster status"
 
 
-class NoMajorityError(UnavailableError, StoreError):
+class NoQuorumError(UnavailableError, StoreError):
     """Too few machines of the cluster answer."""
 
     code = "no_majority"
 
 
 @dataclass(frozen=True)
-class Written:
+class WriteResult:
     """The result of a change.
 
     :ivar revision: the revision of the change; None if its conditions didn't hold.
@@ -46,13 +46,13 @@ class Written:
     found: dict[bytes, m.KeyValue] = field(default_factory=dict)
 
 
-class Writer:
+class ExactlyOnceWriter:
     """Applies changes one at a time.
 
     :param key: its own key; no other writer may use it at the same time.
     """
 
-    def __init__(self, client: Client, clock: IReactorTime, key: bytes) -> None:
+    def __init__(self, client: EtcdClient, clock: IReactorTime, key: bytes) -> None:
         self._client = client
         self._clock = clock
         self._key = key
@@ -65,11 +65,11 @@ class Writer:
         operations: Collection[dict[str, Any]],
         otherwise: Collection[dict[str, Any]] = (),
         end: float | None = None,
-    ) -> Written:
+    ) -> WriteResult:
         """Do all ``operations`` if all ``conditions`` hold; if not, read ``otherwise``.
 
         :param end: deadline on the monotonic clock; by default :data:`CHANGE_SECONDS` from now.
-        :raises NoMajorityError: it wasn't done in time; the message says if it may still take
+        :raises NoQuorumError: it wasn't done in time; the message says if it may still take
             effect.
         :raises StoreError: etcd refuses it: it is too large, or etcd's disk is full.
         """
@@ -77,7 +77,7 @@ class Writer:
         try:
             async with self._lock:
                 return await self._change(conditions, operations, otherwise, end)
-        except RefusedError as error:
+        except EtcdRefusedError as error:
             hint = "check etcd's disk space and quota" if error.grpc_code == FULL else ""
             raise StoreError(error.message, hint) from None
 
@@ -87,35 +87,35 @@ class Writer:
         operations: Collection[dict[str, Any]],
         otherwise: Collection[dict[str, Any]],
         end: float,
-    ) -> Written:
+    ) -> WriteResult:
         token = secrets.token_bytes(16)
         uncertain = False
         while True:
             try:
                 reply = await self._client.txn(
-                    [*conditions, m.is_at(self._key, self._revision)],
+                    [*conditions, m.revision_equals(self._key, self._revision)],
                     [*operations, m.put(self._key, token)],
                     [*otherwise, m.get(self._key)],
                 )
             except (NoAnswerError, UnavailableError) as error:
                 uncertain = uncertain or isinstance(error, NoAnswerError)
                 if self._clock.seconds() >= end:
-                    raise no_majority(error.message, uncertain=uncertain) from None
+                    raise no_quorum_error(error.message, uncertain=uncertain) from None
                 await deferLater(self._clock, PAUSE_SECONDS)
                 continue
             if reply.succeeded:
                 self._revision = reply.header.revision
-                return Written(self._revision)
+                return WriteResult(self._revision)
             found = reply.found()
             marker = found.pop(self._key, None)
             known, self._revision = self._revision, marker.mod_revision if marker else 0
             if marker and marker.value == token:  # an earlier attempt whose response was lost
-                return Written(self._revision)
+                return WriteResult(self._revision)
             if known == self._revision:
-                return Written(None, found)
+                return WriteResult(None, found)
 
 
-def no_majority(reason: str, *, uncertain: bool = False) -> NoMajorityError:
+def no_quorum_error(reason: str, *, uncertain: bool = False) -> NoQuorumError:
     """Return the error for a change without a majority.
 
     :param uncertain: whether it may still take effect.
@@ -123,4 +123,4 @@ def no_majority(reason: str, *, uncertain: bool = False) -> NoMajorityError:
     outcome = (
         "the change may still take effect when quorum returns" if uncertain else "nothing changed"
     )
-    return NoMajorityError(f"the cluster has no quorum, so {outcome}: {reason}", MAJORITY_HINT)
+    return NoQuorumError(f"the cluster has no quorum, so {outcome}: {reason}", QUORUM_HINT)

@@ -11,12 +11,12 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from zope.interface import implementer
 
-from ood.api.problems import WebRequest, answer
+from ood.api.problems import WebRequest, json_response
 from ood.api.router import Route, Router
 from ood.cluster.address.floating import FloatingAddresses, MachineAddresses
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.cluster.membership.memberfile import read_membership
-from ood.cluster.membership.standing import State
+from ood.cluster.membership.standing import MemberState
 from ood.common.background import deferred
 from ood.common.paths import KEEPALIVED_DIRECTORY, MEMBER_FILE
 from ood.errors import ConflictError, NotFoundError, UnavailableError
@@ -32,40 +32,42 @@ ANSWER_SECONDS = 2.0
 """Timeout for fetching another machine's state."""
 
 
-def connect(cluster: Cluster, parts: Parts) -> None:
+def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Set up floating addresses between the machines that serve visitors."""
-    home, members = parts.home.path, cluster.members
+    home, members = deps.home.path, cluster.members
     machine = read_membership(home).machine
     floating = FloatingAddresses(
-        parts.reactor,
-        parts.clock,
+        deps.reactor,
+        deps.clock,
         home / KEEPALIVED_DIRECTORY,
         cluster.shared,
         members,
         machine=machine,
-        port=parts.http_port,
+        port=deps.http_port,
         belongs=(home / MEMBER_FILE).exists,
     )
 
     def permit() -> None:
         state = cluster.standing.state
-        floating.permit(is_member=state is State.MEMBER, is_removed=state is State.REMOVED)
+        floating.permit(
+            is_member=state is MemberState.MEMBER, is_removed=state is MemberState.REMOVED
+        )
 
     permit()
     cluster.standing.subscribe(permit)
-    floating.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
-    parts.first.insert(0, floating.give_up)
+    floating.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
+    deps.before_shutdown.insert(0, floating.release_all)
     cluster.problem_sources.append(floating.problems)
 
     async def here(request: WebRequest) -> bytes:
-        return answer(request, 200, floating.here())
+        return json_response(request, 200, floating.local_state())
 
     cluster.routes.mount(TOPIC, Router([(Route("GET", "/here"), here)]))
-    parts.api.address_handlers.addresses = Addresses(floating, members, parts.clock)
+    deps.api.address_handlers.addresses = FloatingAddressAdmin(floating, members, deps.clock)
 
 
 @implementer(IFloatingAddresses)
-class Addresses:
+class FloatingAddressAdmin:
     """See :class:`~ood.interfaces.IFloatingAddresses`."""
 
     def __init__(self, floating: FloatingAddresses, members: IMembers, clock: IReactorTime) -> None:
@@ -92,7 +94,7 @@ class Addresses:
             for name, (answered, here) in zip(others, answers, strict=True)
             if answered
         }
-        found[self._members.me] = self._floating.here()
+        found[self._members.me] = self._floating.local_state()
         return [_status(address, found) for address in addresses]
 
     @deferred

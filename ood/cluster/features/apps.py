@@ -19,26 +19,26 @@ from twisted.internet.defer import Deferred, DeferredList, TimeoutError, gatherR
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
-from ood.api.problems import WebRequest, answer
+from ood.api.problems import WebRequest, json_response
 from ood.api.requests import json_body
 from ood.api.router import Route, Router
 from ood.api.types import PREFIX
 from ood.cluster.features.deleted import DeletedApps
 from ood.cluster.features.dispatcher import ClusterDispatcher
 from ood.cluster.features.local import LocalApps
-from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.features.permits import rights_of
-from ood.cluster.features.placement import Placement
-from ood.cluster.features.postponed import CLEAR_CACHE, PURGE, RESTART, Command, Postponed
-from ood.cluster.features.relocation import Relocation
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.permits import make_lock_manager
+from ood.cluster.features.placement import CommandPlacement
+from ood.cluster.features.postponed import CLEAR_CACHE, PURGE, RESTART, CommandQueue, QueuedCommand
+from ood.cluster.features.relocation import RelocationChecker
 from ood.cluster.membership.client import WORK_SECONDS_MAX
-from ood.cluster.membership.members import is_gone, while_answering
-from ood.cluster.membership.standing import State
-from ood.cluster.rights.leased import RIGHT_SECONDS
-from ood.cluster.versions import first_series
+from ood.cluster.membership.members import cancel_if_gone, wait_until_gone
+from ood.cluster.membership.standing import MemberState
+from ood.cluster.rights.leased import LOCK_LEASE_SECONDS
+from ood.cluster.versions import machines_on_0_1
 from ood.common.background import BackgroundService
-from ood.common.clock import stamp, wall_time
-from ood.common.rights import Right
+from ood.common.clock import to_rfc3339, wall_time
+from ood.common.rights import ClusterLock
 from ood.control.cluster import RemoteRequest
 from ood.errors import ConflictError, InvalidError, OodError, ReleaseError, UnavailableError
 from ood.model.cluster.members import runs_on
@@ -57,7 +57,7 @@ EXTEND_SECONDS = 3.0
 """Interval between trial extensions; several fit into
 :data:`ood.cluster.features.local.TRIAL_SECONDS`.
 """
-NEW = timedelta(minutes=10)
+NEW_APP_AGE = timedelta(minutes=10)
 """Time after its first release during which an app counts as new."""
 LOCK_SECONDS_MAX = 8.0
 """Time to wait for an app's lock: another machine may be about to finish a deploy, or etcd may be
@@ -66,7 +66,7 @@ electing a leader after a failure.
 
 
 class ClusterApps(BackgroundService):
-    """Executes commands on all machines; see :class:`~ood.control.cluster.Cluster`.
+    """Executes commands on all machines; see :class:`~ood.control.cluster.ClusterOperations`.
 
     :param local: executes commands on this machine.
     :ivar placement: decides which machine executes a command for a site.
@@ -75,21 +75,23 @@ class ClusterApps(BackgroundService):
 
     log = Logger()
 
-    def __init__(self, cluster: Cluster, parts: Parts, local: LocalApps) -> None:
+    def __init__(
+        self, cluster: ClusterContext, deps: FeatureDependencies, local: LocalApps
+    ) -> None:
         super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
         self._standing = cluster.standing
-        self._rights = rights_of(cluster, parts)
-        self._clock = parts.clock
-        self._store = parts.store
-        self._data = parts.data
+        self._locks = make_lock_manager(cluster, deps)
+        self._clock = deps.clock
+        self._store = deps.store
+        self._data = deps.data
         self._local = local
         self.deleted = DeletedApps(cluster)
-        self.placement = Placement(cluster, parts, local, self.deleted)
-        self.relocation = Relocation(cluster, parts)
+        self.placement = CommandPlacement(cluster, deps, local, self.deleted)
+        self.relocation = RelocationChecker(cluster, deps)
         self._remarks: dict[str, str] = {}
-        self.postponed = Postponed(cluster, parts.clock, self._run_postponed)
+        self.postponed = CommandQueue(cluster, deps.clock, self._run_postponed)
 
     # -- placement
 
@@ -106,7 +108,7 @@ class ClusterApps(BackgroundService):
         return self._local.runs_here(app)
 
     def leads(self, app: App) -> bool:
-        if self._standing.state is State.REMOVED:
+        if self._standing.state is MemberState.REMOVED:
             return False
         return min(self._answering(app), default=None) == self._members.me
 
@@ -124,7 +126,7 @@ class ClusterApps(BackgroundService):
         return sorted(self._members.answering - {self._members.me})
 
     def outdated(self) -> list[str]:
-        return first_series(self._members.machines.values())
+        return machines_on_0_1(self._members.machines.values())
 
     def _is_away(self, machine: str) -> bool:
         return machine not in {self._members.me, *self._members.answering}
@@ -135,7 +137,7 @@ class ClusterApps(BackgroundService):
     async def _ask(self, machine: str, method: str, path: str, body: Any) -> Any:
         """Send a request to a machine; cancel it if the machine goes away."""
         work = self._members.ask(machine, method, path, body, seconds=WORK_SECONDS_MAX)
-        return await while_answering(self._members, machine, work)
+        return await cancel_if_gone(self._members, machine, work)
 
     async def _execute_on(
         self, machine: str, name: str, verb: str, app: App | None = None, **more: Any
@@ -175,7 +177,7 @@ class ClusterApps(BackgroundService):
             return await do(machine)
         except UnavailableError:
             other = machine != self._members.me
-            if not (other and await is_gone(self._clock, self._members, machine)):
+            if not (other and await wait_until_gone(self._clock, self._members, machine)):
                 raise
         return None
 
@@ -190,34 +192,34 @@ class ClusterApps(BackgroundService):
     async def until_member(self) -> None:
         await self._standing.until_member()
 
-    async def lock(self, name: str) -> Right:
-        if self._standing.state is State.REMOVED:
+    async def lock(self, name: str) -> ClusterLock:
+        if self._standing.state is MemberState.REMOVED:
             raise UnavailableError("this server was removed from the cluster", "see: ood cluster")
-        if not self._shared.majority:
+        if not self._shared.quorum:
             reason = "this server has no quorum"
             raise UnavailableError(f"{reason}, so nothing can be changed", "see: ood cluster")
-        right = await self._acquire(name, LOCK_SECONDS_MAX)
-        if right is None and any(map(self._is_away, self._members.machines)):
-            right = await self._acquire(name, RIGHT_SECONDS)  # the holder may have failed
-        if right is None:
+        lock = await self._acquire(name, LOCK_SECONDS_MAX)
+        if lock is None and any(map(self._is_away, self._members.machines)):
+            lock = await self._acquire(name, LOCK_LEASE_SECONDS)  # the holder may have failed
+        if lock is None:
             reason = f"{name} is already being deployed from another server"
-            hint = f"wait for that deployment to finish, or {RIGHT_SECONDS} s if it was interrupted"
+            hint = f"wait for that deployment to finish, or {LOCK_LEASE_SECONDS} s if it was interrupted"
             raise ConflictError(reason, hint)
         try:
             await self._standing.confirm()  # the last holder has changed the document
         except BaseException:
-            right.release()
+            lock.release()
             raise
-        return right
+        return lock
 
-    async def _acquire(self, name: str, seconds: float) -> Right | None:
+    async def _acquire(self, name: str, seconds: float) -> ClusterLock | None:
         """Return the right to change an app; None if another machine keeps it.
 
         :raises OodError: etcd grants no leases, as without a majority or when it is full.
         """
         what = f"deploy/{name}"
         try:
-            return await self._rights.acquire(what).addTimeout(seconds, self._clock)
+            return await self._locks.acquire(what).addTimeout(seconds, self._clock)
         except TimeoutError:
             await self._shared.put({what: None})  # changes nothing, but fails with etcd's reason
         return None
@@ -260,7 +262,7 @@ class ClusterApps(BackgroundService):
             return
         if not (self.runs_here(app) and self._local.runs_elsewhere(app)):
             return
-        me, written = self._members.me, (await self._data.written(name, app)).shared
+        me, written = self._members.me, (await self._data.written(name, app)).persistent
         if not written:
             return
 
@@ -280,7 +282,7 @@ class ClusterApps(BackgroundService):
     def _is_new(self, name: str) -> bool:
         """Whether an app has a single, recent release."""
         times = [release.time for release in self._local.releases.listed(name)]
-        return len(times) == 1 and times[0] > stamp(wall_time() - NEW)
+        return len(times) == 1 and times[0] > to_rfc3339(wall_time() - NEW_APP_AGE)
 
     async def send_signal(self, name: str, signal: str) -> None:
         """Send a signal to an app's program on every machine that runs it."""
@@ -355,7 +357,7 @@ class ClusterApps(BackgroundService):
         await self._now_or_later(PURGE, name, self._members.machines)
 
     def check_purged(self, name: str) -> None:
-        for machine in self.postponed.owing(PURGE, name):
+        for machine in self.postponed.pending_machines(PURGE, name):
             raise ConflictError(
                 f"{machine} still has the data of the deleted app {name}, which a new app of that "
                 "name would inherit",
@@ -381,7 +383,7 @@ class ClusterApps(BackgroundService):
         work = [Deferred.fromCoroutine(execute(machine)) for machine in others]
         await gatherResults(work, consumeErrors=True)
 
-    async def _run_postponed(self, command: Command) -> None:
+    async def _run_postponed(self, command: QueuedCommand) -> None:
         """:raises OodError: it has failed, and is to be repeated."""
         machine, verb, name = command
         if verb in {PURGE, CLEAR_CACHE}:
@@ -424,23 +426,23 @@ class ClusterApps(BackgroundService):
         return (Remark(MISSED, text),)
 
 
-def connect(cluster: Cluster, parts: Parts) -> None:
+def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Connect commands and releases with all machines."""
-    machines = parts.controller.machines
-    local = LocalApps(cluster, parts, machines)
-    apps = ClusterApps(cluster, parts, local)
+    machines = deps.controller.machines
+    local = LocalApps(cluster, deps, machines)
+    apps = ClusterApps(cluster, deps, local)
     for service in (local.releases, local, apps, apps.deleted, apps.postponed, apps.relocation):
-        service.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+        service.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
 
     async def handle(verb: str, request: WebRequest, app: str) -> bytes:
         body = json_body(request)
         settings = None if body.get("app") is None else check_app(app, body["app"])
-        return answer(request, 200, await local.execute(verb, app, settings, body))
+        return json_response(request, 200, await local.execute(verb, app, settings, body))
 
     routes = ((Route("POST", f"/{{app}}/{verb}"), partial(handle, verb)) for verb in VERBS)
     cluster.routes.mount(TOPIC, Router(routes))
-    parts.releases.others = local.releases
-    parts.apps.adapt(local.here)
+    deps.releases.others = local.releases
+    deps.apps.adapt(local.local_settings)
     machines.cluster = apps
-    parts.api.dispatcher = dispatcher = ClusterDispatcher(cluster, parts, apps.placement)
-    dispatcher.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+    deps.api.dispatcher = dispatcher = ClusterDispatcher(cluster, deps, apps.placement)
+    dispatcher.setServiceParent(deps.service)  # type: ignore[no-untyped-call]

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from ipaddress import ip_address
 
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.cluster.membership.memberfile import read_membership
 from ood.common.background import BackgroundService
 from ood.model.services import Service
-from ood.net.interfaces import AddressWatch, addresses
+from ood.net.interfaces import AddressWatch, machine_addresses
 
 
-def connect(cluster: Cluster, parts: Parts) -> None:  # noqa: ARG001 - all is in the document
+def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:  # noqa: ARG001 - all is in the document
     """Serve the services with this machine's addresses; a witness serves none."""
-    if read_membership(parts.home.path).machine.witness:
-        parts.balancer.serve(lambda _: False)
+    if read_membership(deps.home.path).machine.witness:
+        deps.balancer.serve(lambda _: False)
     else:
-        LocalServices(parts).setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+        LocalServices(deps).setServiceParent(deps.service)  # type: ignore[no-untyped-call]
 
 
 class LocalServices(BackgroundService):
@@ -24,10 +24,10 @@ class LocalServices(BackgroundService):
 
     name = "local-services"
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, deps: FeatureDependencies) -> None:
         super().__init__()
-        self._reactor = parts.reactor
-        self._balancer = parts.balancer
+        self._reactor = deps.reactor
+        self._balancer = deps.balancer
         self._addresses: frozenset[str] = frozenset()
         self._update()
 
@@ -37,13 +37,13 @@ class LocalServices(BackgroundService):
         self._update()
 
     def _update(self) -> None:
-        current = frozenset(str(ip_address(one)) for one in addresses())
+        current = frozenset(str(ip_address(one)) for one in machine_addresses())
         if current != self._addresses:
             self._addresses = current
-            self._balancer.serve(lambda service: is_for(service, current))
+            self._balancer.serve(lambda service: is_served_on(service, current))
 
 
-def is_for(service: Service, addresses: frozenset[str]) -> bool:
+def is_served_on(service: Service, addresses: frozenset[str]) -> bool:
     """Whether a machine with these addresses serves ``service``."""
     if service.type == "fwmark":
         return True

@@ -9,10 +9,10 @@ from urllib.parse import quote
 import msgspec
 from twisted.internet.defer import Deferred
 
-from ood.api.operations.cluster import AddressHandlers
+from ood.api.operations.cluster import FloatingIpHandlers
 from ood.api.types import PREFIX
-from ood.certs.sharing.manager import Peers
-from ood.cluster.features.parts import Cluster, Parts
+from ood.certs.sharing.manager import ClusterDependencies
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.cluster.membership.memberfile import read_membership
 from ood.common.paths import CLUSTER_CERTIFICATES_FILE
 from ood.interfaces import IMembers
@@ -22,18 +22,18 @@ ORDER_SECONDS = 600.0
 """Timeout of another machine's order: a CA may validate from several places."""
 
 
-def connect(cluster: Cluster, parts: Parts) -> None:
+def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Share certificates between all machines, except witnesses, which have no visitors."""
-    if read_membership(parts.home.path).machine.witness:  # known before the roster is loaded
-        parts.certificates.disable()
+    if read_membership(deps.home.path).machine.witness:  # known before the roster is loaded
+        deps.certificates.disable()
         return
-    agreed = parts.home.path / CLUSTER_CERTIFICATES_FILE
+    agreed = deps.home.path / CLUSTER_CERTIFICATES_FILE
     ask = partial(_ask, cluster.members)
-    has = partial(_has, cluster.members, parts.api.address_handlers)
-    parts.certificates.share(Peers(cluster.shared, cluster.members, agreed, ask, has))
+    has = partial(_has, cluster.members, deps.api.address_handlers)
+    deps.certificates.share(ClusterDependencies(cluster.shared, cluster.members, agreed, ask, has))
 
 
-def _has(members: IMembers, handlers: AddressHandlers, address: str) -> bool:
+def _has(members: IMembers, handlers: FloatingIpHandlers, address: str) -> bool:
     """Whether an IP address belongs to a machine, or floats between them."""
     floating = handlers.addresses.known if handlers.addresses else ()
     return address in {*(one.address for one in members.machines.values()), *floating}

@@ -13,32 +13,32 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.web.resource import IResource
 
 from ood.api.members import MemberRoutes, MembersRoot
-from ood.api.problems import WebRequest, answer
+from ood.api.problems import WebRequest, json_response
 from ood.api.requests import json_body
 from ood.api.router import Route, Router
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
-from ood.cluster.membership.identity import Identity
+from ood.cluster.membership.identity import MemberIdentity
 from ood.cluster.membership.invitations import Invitations
 from ood.cluster.membership.joining import (
     JOIN_PATH,
-    Admission,
     JoinHandler,
     JoinRequest,
+    JoinResponse,
     PrepareJoin,
 )
 from ood.cluster.membership.members import Members
 from ood.cluster.membership.roster import Roster
 from ood.cluster.membership.tls import ServerTls, pin_of_peer
 from ood.errors import Fault, InvalidError
-from ood.interfaces import IShared
+from ood.interfaces import IReplicatedStore
 from ood.model.cluster.members import Machine
-from ood.net.connect import keep_alive
+from ood.net.connect import enable_tcp_keepalive
 from ood.net.httpsclient import SILENT_SECONDS
 from ood.net.listen import bind
 
 
-class Channel:
+class MemberChannel:
     """:param reactor: an IReactorTCP, IReactorSocket and IReactorTime.
     :param directory: ``$OOD_HOME/cluster``.
     :param machine: this machine.
@@ -55,8 +55,8 @@ class Channel:
         directory: Path,
         machine: Machine,
         *,
-        shared: IShared,
-        identity: Identity,
+        shared: IReplicatedStore,
+        identity: MemberIdentity,
     ) -> None:
         self._reactor = reactor
         self._clock = clock
@@ -88,7 +88,7 @@ class _MembersPort(ApiService):
         self,
         reactor: Any,
         clock: IReactorTime,
-        channel: Channel,
+        channel: MemberChannel,
         *,
         api: Api,
         join_handler: JoinHandler,
@@ -99,7 +99,7 @@ class _MembersPort(ApiService):
         self._invitations = channel.invitations
         self._join_handler = join_handler
         self._pins = self._roster.pins
-        self._joining: set[Deferred[Admission]] = set()
+        self._joining: set[Deferred[JoinResponse]] = set()
         self._unsubscribe: list[Callable[[], None]] = []
         self._join_routes = Router(
             [(Route("GET", JOIN_PATH), self._greet), (Route("POST", JOIN_PATH), self._join)]
@@ -107,7 +107,7 @@ class _MembersPort(ApiService):
         root = MembersRoot(api.root, channel.routes, self._resource_for_guest)
         me = self._roster.me
         sock = bind(me.address, me.port, what="the port for other servers", early=True)
-        keep_alive(sock, SILENT_SECONDS)  # connections inherit it
+        enable_tcp_keepalive(sock, SILENT_SECONDS)  # connections inherit it
         super().__init__(ApiSite(api, clock, root=root), sock, reactor, clock, tls=tls)
 
     def startService(self) -> None:
@@ -126,7 +126,7 @@ class _MembersPort(ApiService):
         gone = self._pins - self._roster.pins
         self._pins = self._roster.pins
         if gone:
-            self.review(lambda connection: pin_of_peer(connection) not in gone)
+            self.prune_connections(lambda connection: pin_of_peer(connection) not in gone)
 
     def _resource_for_guest(self, request: WebRequest) -> IResource | None:
         """Return the resource for a client that is not a member."""
@@ -134,7 +134,7 @@ class _MembersPort(ApiService):
         return None if is_member else self._join_routes
 
     async def _greet(self, request: WebRequest) -> bytes:
-        return answer(request, 200, self._join_handler.greet())
+        return json_response(request, 200, self._join_handler.greet())
 
     async def _join(self, request: WebRequest) -> bytes:
         try:
@@ -147,6 +147,6 @@ class _MembersPort(ApiService):
         joining = Deferred.fromCoroutine(self._join_handler.admit(pin, join_request))
         self._joining.add(joining)
         try:
-            return answer(request, 200, await joining)
+            return json_response(request, 200, await joining)
         finally:
             self._joining.discard(joining)

@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 
-from ood.cluster.etcd.gateway import url
+from ood.cluster.etcd.gateway import endpoint_url
 from ood.cluster.etcd.space import SpaceWatcher
 from ood.cluster.features import (
     address,
@@ -26,19 +26,19 @@ from ood.cluster.features import (
     pushes,
     visitors,
 )
-from ood.cluster.features.channel import Channel
-from ood.cluster.features.lifecycle.admin import Admin
-from ood.cluster.features.lifecycle.admission import admit
+from ood.cluster.features.channel import MemberChannel
+from ood.cluster.features.lifecycle.admin import ClusterAdmin
+from ood.cluster.features.lifecycle.admission import prepare_join
 from ood.cluster.features.lifecycle.damaged import DamagedCluster
-from ood.cluster.features.lifecycle.link import Link, endpoints, managed_etcd
-from ood.cluster.features.lifecycle.rollover import Rollover
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.lifecycle.link import EtcdLink, etcd_endpoints, make_etcd_process
+from ood.cluster.features.lifecycle.rollover import CaRollover
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.cluster.features.view import api, problems
 from ood.cluster.membership.memberfile import read_membership
-from ood.cluster.membership.standing import CheckedStanding
+from ood.cluster.membership.standing import StandingMonitor
 from ood.cluster.store.document import ClusterStore
-from ood.cluster.versions import check_readable
-from ood.common.home import Home
+from ood.cluster.versions import check_all_can_read
+from ood.common.home import StateDirectory
 from ood.errors import StartupError
 from ood.model.cluster.members import ETCD_CLIENTS_PORT
 from ood.store.file import FileStore
@@ -58,33 +58,35 @@ FEATURES = (
 """Modules with a function ``connect(cluster, parts)``."""
 
 
-def check_part(home: Path) -> None:
+def check_cluster_files(home: Path) -> None:
     """:raises StartupError: the cluster files in ``home`` can't be read."""
     read_membership(home)
 
 
-def make_part(
+def make_cluster_subsystem(
     reactor: Any,
     clock: IReactorTime,
-    home: Home,
+    home: StateDirectory,
     file: FileStore,
     *,
-    renew: Callable[[], Deferred[None]],
-) -> ClusterPart | DamagedCluster:
+    restart_service: Callable[[], Deferred[None]],
+) -> ClusterSubsystem | DamagedCluster:
     """Return the cluster part, or a stand-in if its files are damaged."""
     try:
-        return ClusterPart(reactor, clock, home, file, renew=renew)
+        return ClusterSubsystem(reactor, clock, home, file, restart_service=restart_service)
     except StartupError as error:  # a cluster must not cost a machine its sites
-        return DamagedCluster(reactor, clock, home, file.document, error, renew=renew)
+        return DamagedCluster(
+            reactor, clock, home, file.document, error, restart_service=restart_service
+        )
 
 
-class ClusterPart(Service):
+class ClusterSubsystem(Service):
     """The additional parts of a machine in a cluster.
 
     As a service it runs etcd, which continues when the service stops: see :meth:`close`.
 
     :param file: the document of this machine.
-    :param renew: restarts this ood in place.
+    :param restart_service: restarts this ood in place.
     :ivar store: the document of the whole cluster.
     :ivar admin: the cluster's administration.
     """
@@ -95,23 +97,23 @@ class ClusterPart(Service):
         self,
         reactor: Any,
         clock: IReactorTime,
-        home: Home,
+        home: StateDirectory,
         file: FileStore,
         *,
-        renew: Callable[[], Deferred[None]],
+        restart_service: Callable[[], Deferred[None]],
     ) -> None:
         membership = read_membership(home.path)
         machine = membership.machine
         self.machine_name = machine.name
-        self._link = link = Link(reactor, clock, home, membership)
+        self._link = link = EtcdLink(reactor, clock, home, membership)
         self.store = ClusterStore(file, link.values, link.directory, deferToThread)
-        self._channel = channel = Channel(
+        self._channel = channel = MemberChannel(
             reactor, clock, link.directory, machine, shared=link.shared, identity=link.identity
         )
-        self.store.check = lambda *change: check_readable(
+        self.store.check = lambda *change: check_all_can_read(
             channel.members.machines.values(), *change
         )
-        self._standing = CheckedStanding(
+        self._standing = StandingMonitor(
             clock,
             link.directory,
             link.shared,
@@ -125,8 +127,8 @@ class ClusterPart(Service):
         self._space.setServiceParent(link.values)  # type: ignore[no-untyped-call]
         self._etcd = self._rollover = None
         if membership.runs_etcd:
-            self._etcd = managed_etcd(reactor, clock, home, membership)
-            self._rollover = Rollover(
+            self._etcd = make_etcd_process(reactor, clock, home, membership)
+            self._rollover = CaRollover(
                 clock,
                 link.identity,
                 channel.roster,
@@ -134,9 +136,9 @@ class ClusterPart(Service):
                 link.shared,
                 client=link.client,
                 etcd=self._etcd,
-                endpoint=url(machine.address, ETCD_CLIENTS_PORT),
+                endpoint=endpoint_url(machine.address, ETCD_CLIENTS_PORT),
             )
-        self.admin = Admin(
+        self.admin = ClusterAdmin(
             home,
             link,
             channel,
@@ -144,21 +146,21 @@ class ClusterPart(Service):
             standing=self._standing,
             rollover=self._rollover,
             close=self.close,
-            renew=renew,
+            restart_service=restart_service,
         )
 
-    def connect(self, parts: Parts) -> None:
+    def connect(self, deps: FeatureDependencies) -> None:
         """Connect all features with the parts of this ood."""
         self._channel.members.subscribe(self._machines_changed)
         self._machines_changed()
-        services = self._channel.services(parts.api, partial(admit, self._link))
+        services = self._channel.services(deps.api, partial(prepare_join, self._link))
         if self._rollover is not None:
             self._rollover.mount(self._channel.routes)
             services = (*services, self._rollover)
         for service in (self, self._link.values, *services, self._standing):
-            service.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+            service.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
         members, routes = self._channel.members, self._channel.routes
-        cluster = Cluster(
+        cluster = ClusterContext(
             members,
             self._link.shared,
             routes,
@@ -168,12 +170,12 @@ class ClusterPart(Service):
         )
         for feature in FEATURES:
             try:
-                feature.connect(cluster, parts)
+                feature.connect(cluster, deps)
             except Exception:  # sites continue with this machine's resources
                 self.log.failure("{topic} does not work", topic=feature.__name__)
-        records = permits.JobRecords(cluster, self.store, self._has_app)
-        records.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
-        effects.connect(cluster, parts, self.store)  # last, to see requests before other features
+        records = permits.JobRecordCleaner(cluster, self.store, self._has_app)
+        records.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
+        effects.connect(cluster, deps, self.store)  # last, to see requests before other features
 
     def _has_app(self, name: str) -> bool:
         return name in self.store.document.apps or name in self.store.unread.apps
@@ -202,4 +204,6 @@ class ClusterPart(Service):
             self._etcd.maintain()
             if not self.admin.leaving:
                 machines = self._channel.members.machines
-                self._link.client.endpoints = endpoints(self._link.membership.machine, machines)
+                self._link.client.endpoints = etcd_endpoints(
+                    self._link.membership.machine, machines
+                )

@@ -25,11 +25,11 @@ from twisted.internet.protocol import Factory
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.api.problems import WebRequest, answer
+from ood.api.problems import WebRequest, json_response
 from ood.api.router import Route, Router
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.cluster.membership.client import accept_upgrade
-from ood.cluster.membership.standing import State
+from ood.cluster.membership.standing import MemberState
 from ood.common.atomic import replace_file
 from ood.common.background import Background, BackgroundService
 from ood.common.paths import CLUSTER_DIRECTORY
@@ -39,9 +39,9 @@ from ood.model.cluster.members import runs_on
 from ood.model.logins import Login
 from ood.net.connect import LOOPBACK
 from ood.net.listen import port_is_free
-from ood.net.passing import Side, WaitingSide
+from ood.net.passing import PausedRelayEnd, RelayEnd
 from ood.net.socketowners import connected_user
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 
 KEYS = "databases/"
 TOPIC = "databases"
@@ -85,15 +85,15 @@ class _Record(msgspec.Struct, frozen=True):
     ports: Mapping[str, int] = {}
 
 
-def is_local(login: Login) -> bool:
+def is_on_loopback(login: Login) -> bool:
     """Whether a database is only reachable from its own machine."""
     with suppress(ValueError):
         return ip_address(login.host).is_loopback
     return login.host == "localhost"
 
 
-class SiteSide(WaitingSide):
-    def __init__(self, port: DatabasePort) -> None:
+class AppConnection(PausedRelayEnd):
+    def __init__(self, port: DatabaseTunnelPort) -> None:
         super().__init__(port.open)
         self._port = port
 
@@ -102,7 +102,7 @@ class SiteSide(WaitingSide):
         self._port.accept(self)
 
 
-class DatabasePort(Factory):
+class DatabaseTunnelPort(Factory):
     """A port on loopback through which a site reaches its database on another machine.
 
     :param users: returns the IDs of the users who may connect, besides root and ood's own.
@@ -120,16 +120,16 @@ class DatabasePort(Factory):
         port: int,
         *,
         users: Callable[[], Collection[int]],
-        reach: Callable[[], Awaitable[Side]],
+        reach: Callable[[], Awaitable[RelayEnd]],
     ) -> None:
         self._users = users
         self._connect_remote = reach
-        self.open: set[Side] = set()
+        self.open: set[RelayEnd] = set()
         self._background = Background()
         self.port = port
         self._listening = reactor.listenTCP(port, self, BACKLOG, LOOPBACK)
 
-    def buildProtocol(self, addr: IAddress | None) -> SiteSide | None:  # noqa: ARG002
+    def buildProtocol(self, addr: IAddress | None) -> AppConnection | None:  # noqa: ARG002
         """Return the protocol for a new connection, or None to close it."""
         if len(self.open) >= CONNECTIONS_MAX:
             self.log.warn(
@@ -138,15 +138,15 @@ class DatabasePort(Factory):
                 count=CONNECTIONS_MAX,
             )
             return None
-        return SiteSide(self)
+        return AppConnection(self)
 
-    def accept(self, site: SiteSide) -> None:
+    def accept(self, client: AppConnection) -> None:
         """Connect a client to the database, if its user is allowed."""
-        transport: Any = site.transport
+        transport: Any = client.transport
         peer, local = transport.getPeer(), transport.getHost()
         user = connected_user((peer.host, peer.port), (local.host, local.port))
         if user in {None, 0, os.geteuid(), *self._users()}:
-            self._background.run("reaching a database", self._connect(site))
+            self._background.run("reaching a database", self._connect(client))
         else:
             self.log.warn(
                 "port {port} is for an app's database, not for user {user}",
@@ -155,16 +155,16 @@ class DatabasePort(Factory):
             )
             transport.abortConnection()
 
-    async def _connect(self, site: SiteSide) -> None:
+    async def _connect(self, client: AppConnection) -> None:
         try:
-            site.join(await self._connect_remote())
+            client.join(await self._connect_remote())
         except OodError:  # problems are reported elsewhere
-            site.abort()
+            client.abort()
 
     def abort_all(self) -> None:
         """Abort all connections, because the database has moved to another machine."""
-        for site in tuple(self.open):
-            site.abort()
+        for client in tuple(self.open):
+            client.abort()
 
     async def close(self) -> None:
         """Stop listening, and end all connections."""
@@ -179,26 +179,26 @@ class SharedDatabases(BackgroundService):
     name = "shared databases"
     log = Logger()
 
-    def __init__(self, cluster: Cluster, parts: Parts) -> None:
+    def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
         super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
         self._standing = cluster.standing
-        self._store = parts.store
-        self._databases = parts.databases
-        self._parts = parts
-        self._reactor = parts.reactor
-        self._clock = parts.clock
-        self._path = parts.home.path / CLUSTER_DIRECTORY / FILE
+        self._store = deps.store
+        self._databases = deps.databases
+        self._deps = deps
+        self._reactor = deps.reactor
+        self._clock = deps.clock
+        self._path = deps.home.path / CLUSTER_DIRECTORY / FILE
         self._record = _Record()
         with suppress(OSError, msgspec.MsgspecError):
             self._record = msgspec.json.decode(self._path.read_bytes(), type=_Record)  # noqa: TID251 - ood's own
         self._known = {_key(name): one for name, one in self._record.databases.items()}
         self._complete = False
         self._brought = self._stored()
-        self._ports: dict[Key, DatabasePort] = {}
+        self._ports: dict[Key, DatabaseTunnelPort] = {}
         self._errors: dict[Key, str] = {}
-        self._forwarded: set[Side] = set()
+        self._forwarded: set[RelayEnd] = set()
         self._sharing = Background()
 
     def startService(self) -> None:
@@ -245,8 +245,8 @@ class SharedDatabases(BackgroundService):
         for _ in range(RESTART_ATTEMPTS):
             await self._standing.until_member()  # no worker may start before that
             try:
-                if self._parts.apps.find(app).status().all_workers:
-                    await self._parts.controller.machines.restart_here(app, None)
+                if self._deps.apps.find(app).status().all_workers:
+                    await self._deps.controller.machines.restart_here(app, None)
             except NotFoundError:
                 return
             except OodError as error:
@@ -257,7 +257,7 @@ class SharedDatabases(BackgroundService):
 
     def _share_soon(self) -> None:
         """Announce databases that predate the cluster."""
-        is_member = self._standing.state is State.MEMBER and self._shared.majority
+        is_member = self._standing.state is MemberState.MEMBER and self._shared.quorum
         if self._complete and is_member and not len(self._sharing):
             self._sharing.run("sharing databases", self._share())
 
@@ -310,7 +310,7 @@ class SharedDatabases(BackgroundService):
 
     def _local_login(self, key: Key, login: Login) -> Login:
         """Return the login for sites on this machine."""
-        if not is_local(login):
+        if not is_on_loopback(login):
             return login
         return msgspec.structs.replace(login, host=LOOPBACK, port=self._port(key))
 
@@ -366,7 +366,7 @@ class SharedDatabases(BackgroundService):
         wanted = {
             key
             for key, one in self._known.items()
-            if one.machine != self._members.me and is_local(one.login)
+            if one.machine != self._members.me and is_on_loopback(one.login)
         }
         for key in self._ports.keys() - wanted:
             self._background.run("closing a port", self._ports.pop(key).close())
@@ -375,7 +375,7 @@ class SharedDatabases(BackgroundService):
         names = {"/".join(key) for key in wanted}
         self._save({name: port for name, port in self._record.ports.items() if name in names})
 
-    def _listen(self, key: Key) -> DatabasePort:
+    def _listen(self, key: Key) -> DatabaseTunnelPort:
         port = self._port(key)
         try:
             return self._listen_on(port, key)
@@ -391,8 +391,8 @@ class SharedDatabases(BackgroundService):
             )
             return self._listen_on(self._port(key), key)
 
-    def _listen_on(self, port: int, key: Key) -> DatabasePort:
-        return DatabasePort(
+    def _listen_on(self, port: int, key: Key) -> DatabaseTunnelPort:
+        return DatabaseTunnelPort(
             self._reactor,
             port,
             users=lambda: self._users(key[0]),
@@ -400,16 +400,16 @@ class SharedDatabases(BackgroundService):
         )
 
     def _users(self, app: str) -> Collection[int]:
-        site = self._store.document.apps.get(app)
+        settings = self._store.document.apps.get(app)
         with suppress(OodError):
-            return () if site is None else (find(site.user, site.group).uid,)
+            return () if settings is None else (find_account(settings.user, settings.group).uid,)
         return ()
 
-    async def _connect_remote(self, key: Key) -> Side:
+    async def _connect_remote(self, key: Key) -> RelayEnd:
         """Connect to a database on another machine."""
         machine, path = self._known[key].machine, f"/cluster/{TOPIC}/{'/'.join(key)}"
         try:
-            side: Side = await self._members.upgrade(machine, path)
+            side: RelayEnd = await self._members.upgrade(machine, path)
         except OodError as error:
             if key not in self._errors:
                 self._errors[key] = error.message
@@ -432,12 +432,12 @@ class SharedDatabases(BackgroundService):
     def problems(self) -> Iterator[str]:
         """Yield the sites' database problems, including databases missing from backups."""
         for key, one in sorted(self._known.items()):
-            site, machine = self._store.document.apps.get(key[0]), one.machine
-            if site is None:
+            app, machine = self._store.document.apps.get(key[0]), one.machine
+            if app is None:
                 continue
             title, here = (
                 self._databases.engine(key[1]).title,
-                self._runs_on(site, self._members.me),
+                self._runs_on(app, self._members.me),
             )
             if machine == self._members.me:
                 if not here:
@@ -452,14 +452,14 @@ class SharedDatabases(BackgroundService):
                     )
                 yield f"{key[0]} can't reach its {title} database on {machine}: {why}"
 
-    def _runs_on(self, site: Any, machine: str) -> bool:
+    def _runs_on(self, app: Any, machine: str) -> bool:
         found = self._members.machines.get(machine)
-        return found is not None and runs_on(site, found)
+        return found is not None and runs_on(app, found)
 
     def _error(self, key: Key, machine: str) -> str:
         if machine not in self._members.machines:
             return f"{machine} has left the cluster"
-        if self._shared.majority and machine not in self._members.answering:
+        if self._shared.quorum and machine not in self._members.answering:
             return f"{machine} doesn't respond"
         return self._errors.get(key, "")
 
@@ -470,13 +470,13 @@ class SharedDatabases(BackgroundService):
         login = next((one for one in self._databases.of(app) if one.engine == engine), None)
         if login is None:
             raise NotFoundError(f"{app} has no database in {engine} on {self._members.me}")
-        if self._standing.state in {State.WAITING, State.REMOVED}:
+        if self._standing.state in {MemberState.WAITING, MemberState.REMOVED}:
             raise UnavailableError(f"{self._members.me} has had no quorum since it started")
         if len(self._forwarded) >= FORWARDED_MAX:
             raise UnavailableError(f"{self._members.me} already has {FORWARDED_MAX} connections")
         endpoint = HostnameEndpoint(self._reactor, login.host, login.port, timeout=CONNECT_SECONDS)
         title = self._databases.engine(engine).title
-        database = WaitingSide(self._forwarded)
+        database = PausedRelayEnd(self._forwarded)
         try:
             await endpoint.connect(Factory.forProtocol(lambda: database))
         except ConnectError:
@@ -485,9 +485,9 @@ class SharedDatabases(BackgroundService):
             database.abort()
         elif request.getHeader("upgrade") is None:
             database.abort()
-            return answer(request, 200, {})
+            return json_response(request, 200, {})
         else:
-            side = Side()
+            side = RelayEnd()
             accept_upgrade(request.channel.transport, side)
             side.join(database)
         return None
@@ -498,10 +498,10 @@ def _key(name: str) -> Key:
     return app, engine
 
 
-def connect(cluster: Cluster, parts: Parts) -> None:
+def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Share the sites' databases."""
-    databases = SharedDatabases(cluster, parts)
-    parts.databases.others = databases
+    databases = SharedDatabases(cluster, deps)
+    deps.databases.others = databases
     cluster.problem_sources.append(databases.problems)
     cluster.routes.mount(TOPIC, Router([(Route("GET", "/{app}/{engine}"), databases.forward)]))
-    databases.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+    databases.setServiceParent(deps.service)  # type: ignore[no-untyped-call]

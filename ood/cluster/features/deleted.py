@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from ood.cluster.features.parts import Cluster
+from ood.cluster.features.parts import ClusterContext
 from ood.common.background import BackgroundService
 
 KEYS = "deleted/"
 
 
 class DeletedApps(BackgroundService):
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ClusterContext) -> None:
         super().__init__()
         self._members, self._shared = cluster.members, cluster.shared
         self._machines: dict[str, list[str]] = {}

@@ -13,19 +13,19 @@ from typing import Any
 import msgspec
 from twisted.internet.defer import CancelledError
 
-from ood.api.browser import actor_of, requester
-from ood.api.follow import CancelledDeploymentError, Follower
-from ood.api.operation import Operation, Place, stopping
-from ood.api.problems import WebRequest, problem
+from ood.api.browser import actor_of, caller_of
+from ood.api.follow import CancelledDeploymentError, ResponseStream
+from ood.api.operation import Operation, RunsOn, stopping_error
+from ood.api.problems import WebRequest, error_body
 from ood.api.requests import json_body, peek_body, read_query
-from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.features.placement import Placement
-from ood.cluster.features.shipping import Shipping
-from ood.cluster.membership.client import WORK_SECONDS_MAX, BrokenError, UnreachableError
-from ood.cluster.membership.members import while_answering
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.placement import CommandPlacement
+from ood.cluster.features.shipping import FileTransfer
+from ood.cluster.membership.client import WORK_SECONDS_MAX, ConnectionBrokenError, UnreachableError
+from ood.cluster.membership.members import cancel_if_gone
 from ood.common.background import TaskService
 from ood.errors import InvalidError, OodError, QuestionError
-from ood.model.copies import KeptCopy
+from ood.model.copies import Snapshot
 from ood.model.deployment.release import Step
 from ood.model.schema import APP_KEYS, parse_value
 
@@ -35,11 +35,13 @@ Body = Mapping[str, Any]
 class ClusterDispatcher(TaskService):
     """See :class:`~ood.api.operation.Dispatcher`."""
 
-    def __init__(self, cluster: Cluster, parts: Parts, placement: Placement) -> None:
+    def __init__(
+        self, cluster: ClusterContext, deps: FeatureDependencies, placement: CommandPlacement
+    ) -> None:
         super().__init__()
         self._cluster, self._members = cluster, cluster.members
         self._placement = placement
-        self._shipping = Shipping(cluster, parts)
+        self._transfer = FileTransfer(cluster, deps)
 
     async def dispatch(
         self,
@@ -48,7 +50,7 @@ class ClusterDispatcher(TaskService):
         parameters: Mapping[str, str],
         here: Callable[[], Awaitable[object]],
     ) -> object:
-        if operation.place in {Place.THIS, Place.ANY, Place.ALL}:
+        if operation.place in {RunsOn.THIS, RunsOn.ANY, RunsOn.ALL}:
             return await here()
         await self._catch_up(operation)
         is_from_member = actor_of(request) is None
@@ -59,10 +61,12 @@ class ClusterDispatcher(TaskService):
         try:
             answer = await self.tracked(lambda: self._pass_on(machine, operation, request, app))
         except CancelledError:
-            raise stopping() from None
+            raise stopping_error() from None
         except OodError as error:
-            never_arrived = isinstance(error, UnreachableError) and type(error) is not BrokenError
-            if never_arrived and operation.place is Place.DATA_OR_ANY:
+            never_arrived = (
+                isinstance(error, UnreachableError) and type(error) is not ConnectionBrokenError
+            )
+            if never_arrived and operation.place is RunsOn.DATA_OR_ANY:
                 request.content.seek(0)
                 return await here()
             raise self._named(machine, error) from None
@@ -71,7 +75,7 @@ class ClusterDispatcher(TaskService):
 
     async def _catch_up(self, operation: Operation) -> None:
         """Get the changes of other machines, such as that of a site's machines a moment ago."""
-        if operation.method != "GET" and self._cluster.shared.majority:
+        if operation.method != "GET" and self._cluster.shared.quorum:
             with suppress(OodError):  # the change itself fails, and says why
                 await self._cluster.catch_up()
 
@@ -83,23 +87,23 @@ class ClusterDispatcher(TaskService):
         :raises OodError: that machine is away.
         """
         place, placement, app = operation.place, self._placement, parameters.get("app", "")
-        if place is Place.DATABASE:
+        if place is RunsOn.DATABASE:
             return placement.of_database(app, parameters["engine"])
         body = peek_body(request)
-        if place is Place.NEW_SITE:
+        if place is RunsOn.NEW_APP:
             name, settings = (app, body.get("config")) if app else (body.get("name"), body)
             if app and not _machines_in(settings):  # only a site with a source inherits data
                 return placement.of_heir(app)
-            return placement.of_new_site(str(name), _machines_in(settings))
-        named = [app] if operation.sites is None else operation.sites(app, body)
-        sites = [site for site in named if isinstance(site, str)]
-        if place is not Place.DATA_OR_ANY:
-            choose = placement.of_site if place is Place.SITE else placement.of_data
-            return choose(sites[0]) if sites else None
-        if requester(request).read_only:  # members get the answer for administrators
+            return placement.of_new_app(str(name), _machines_in(settings))
+        named = [app] if operation.apps is None else operation.apps(app, body)
+        app_names = [app_name for app_name in named if isinstance(app_name, str)]
+        if place is not RunsOn.DATA_OR_ANY:
+            choose = placement.of_app if place is RunsOn.APP else placement.of_data
+            return choose(app_names[0]) if app_names else None
+        if caller_of(request).read_only:  # members get the answer for administrators
             return None
         with suppress(OodError):
-            machines = {placement.of_data(site) for site in sites}
+            machines = {placement.of_data(app_name) for app_name in app_names}
             return machines.pop() if len(machines) == 1 else None
         return None
 
@@ -110,21 +114,21 @@ class ClusterDispatcher(TaskService):
         request.content.seek(0)
         body = json_body(request) if has_body or operation.body else None
         if operation.name in {"deploy_app", "plan_deployment"}:
-            await self._shipping.check_stored_source(machine, app, body or {})
+            await self._transfer.check_stored_source(machine, app, body or {})
         target = request.uri.decode()
         relay = _Relay(operation, request) if operation.streams(request) else None
-        async with self._shipping.with_file(machine, body, operation.file) as body:
+        async with self._transfer.with_file(machine, body, operation.file) as body:
             if relay is not None:
                 await self._stream(machine, operation.method, target, body, relay)
                 return b""
             work = self._members.ask(
                 machine, operation.method, target, body, seconds=WORK_SECONDS_MAX
             )
-            answer = await while_answering(self._members, machine, work)
+            answer = await cancel_if_gone(self._members, machine, work)
         if isinstance(answer, dict) and "packages" in answer:
             answer["packages"] = []  # the client would install them on the wrong machine
         if operation.answer == "KeptCopyList":  # ood 0.1 leaves out fields that clients read
-            return msgspec.convert(answer, dict[str, list[KeptCopy]])
+            return msgspec.convert(answer, dict[str, list[Snapshot]])
         return answer
 
     async def _stream(
@@ -138,15 +142,15 @@ class ClusterDispatcher(TaskService):
         if relay.ends_with_client:
             _ = relay.follower.done.addCallback(lambda _: work.cancel())
         try:
-            await while_answering(self._members, machine, work)
+            await cancel_if_gone(self._members, machine, work)
         except (OodError, CancelledError) as error:
             if relay.follower.done.called:
-                relay.send(problem(CancelledDeploymentError("the deployment was cancelled")))
+                relay.send(error_body(CancelledDeploymentError("the deployment was cancelled")))
             elif not relay.has_begun:
                 raise
             else:
-                failure = error if isinstance(error, OodError) else stopping()
-                relay.send(problem(self._named(machine, failure)))
+                failure = error if isinstance(error, OodError) else stopping_error()
+                relay.send(error_body(self._named(machine, failure)))
         relay.end()
 
     def _for_client(self, machine: str, line: dict[str, Any]) -> dict[str, Any]:
@@ -193,7 +197,7 @@ class _Relay:
     def __init__(self, operation: Operation, request: WebRequest) -> None:
         detached = read_query(request, operation.query).get("detached", operation.method != "GET")
         self.ends_with_client = not detached
-        self.follower = Follower(request, placeholder=_missed)
+        self.follower = ResponseStream(request, placeholder=_missed)
         self.has_begun = False
         self._request = request
         self._rest = b""

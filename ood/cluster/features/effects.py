@@ -27,17 +27,22 @@ from ood.api.problems import WebRequest
 from ood.api.requests import peek_body, read_query
 from ood.api.router import Route, Router
 from ood.api.types import EFFECT_APPS_MAX, EFFECT_HEADER, EFFECT_HEADER_ALIAS, PREFIX
-from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.features.postponed import QUEUES, Command
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.postponed import QUEUES, QueuedCommand
 from ood.cluster.features.view.api import ClusterRouter
-from ood.cluster.store.codec import as_sent
+from ood.cluster.store.codec import json_round_trip
 from ood.cluster.store.document import ClusterStore
-from ood.cluster.versions import first_series, is_first_series, spokesman, too_new
-from ood.common.background import BackgroundService, cancellable
+from ood.cluster.versions import (
+    choose_coordinator,
+    machines_on_0_1,
+    runs_ood_0_1,
+    unreadable_by_0_1,
+)
+from ood.common.background import BackgroundService, with_plain_cancellation
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError, UnavailableError
 from ood.model.cluster.members import Machine
-from ood.model.cluster.merge import shared_part
+from ood.model.cluster.merge import without_machine_settings
 from ood.model.monitoring.problems import Trouble
 from ood.model.schema import MACHINE_SETTINGS
 from ood.model.schema.conditions import IF_UNCHANGED
@@ -51,19 +56,21 @@ and the time until a dead machine is known to be away.
 AWAY_SECONDS = 1.0
 """Time for a machine that is known to be away, in case it has just come back."""
 POLL_SECONDS = 0.5
-DOCUMENT_PARTS = ("settings", "apps", "services")
+DOCUMENT_SECTIONS = ("settings", "apps", "services")
 AWAY = "it doesn't respond and will catch up when it is back"
 
 
-class Effects(BackgroundService):
+class PropagationChecker(BackgroundService):
     """Asks the machines whether they have applied the present document and all queued commands."""
 
-    def __init__(self, cluster: Cluster, parts: Parts, store: ClusterStore) -> None:
+    def __init__(
+        self, cluster: ClusterContext, deps: FeatureDependencies, store: ClusterStore
+    ) -> None:
         super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
-        self._clock = parts.clock
-        self._trouble = parts.controller.machines.trouble
+        self._clock = deps.clock
+        self._trouble = deps.controller.machines.trouble
         self._store = store
         self._unconfirmed: dict[str | None, list[Callable[[str], None]]] = {}
 
@@ -92,7 +99,7 @@ class Effects(BackgroundService):
         """Return the machines that aren't up to date, each with the reason."""
         machines = [machine for machine in self._members.machines.values() if not machine.witness]
         work = [Deferred.fromCoroutine(self._reason(machine, app)) for machine in machines]
-        reasons = await cancellable(gatherResults(work, consumeErrors=True))
+        reasons = await with_plain_cancellation(gatherResults(work, consumeErrors=True))
         found = zip(machines, reasons, strict=True)
         return {machine.name: reason for machine, reason in found if reason}
 
@@ -101,7 +108,7 @@ class Effects(BackgroundService):
 
     async def _reason(self, machine: Machine, app: str | None) -> str:
         """Return why a machine isn't up to date; empty once it has confirmed that it is."""
-        if not self._shared.majority:  # nothing was stored, and this machine has done its part
+        if not self._shared.quorum:  # nothing was stored, and this machine has done its part
             return "" if machine.name == self._members.me else AWAY
         end = self._clock.seconds() + CONFIRM_SECONDS
         while True:
@@ -124,14 +131,14 @@ class Effects(BackgroundService):
         """:raises UnavailableError: the machine may be up to date in a moment."""
         if machine.name == self._members.me:
             reason = await self._reason_here(app)
-        elif is_first_series(machine):
-            reason = await self._reason_of_first_series(machine, app, seconds)
+        elif runs_ood_0_1(machine):
+            reason = await self._reason_of_0_1(machine, app, seconds)
         else:
             path = f"/cluster/{TOPIC}/here{_query(app)}"
             reason = (await self._members.ask(machine.name, "GET", path, seconds=seconds))["reason"]
         for queue in () if reason else QUEUES:
             for command in map(
-                Command.from_key, await self._shared.read(f"{queue}{machine.name}/")
+                QueuedCommand.from_key, await self._shared.read(f"{queue}{machine.name}/")
             ):
                 if app == command.app:
                     raise UnavailableError(f"it has yet to {command}")
@@ -146,19 +153,17 @@ class Effects(BackgroundService):
         app = self._store.document.apps.get(name or "")
         return "; ".join(self._trouble(name)) if name and app and app.running else ""
 
-    async def _reason_of_first_series(
-        self, machine: Machine, app: str | None, seconds: float
-    ) -> str:
+    async def _reason_of_0_1(self, machine: Machine, app: str | None, seconds: float) -> str:
         """Compare the documents: ood 0.1 shows its own only as part of a backup."""
         path = f"{PREFIX}/cluster/backup"
         theirs = (await self._members.ask(machine.name, "GET", path, seconds=seconds))["document"]
         await self._store.catch_up()
-        ours = as_sent(shared_part(self._store.document))
-        if app is None and all(theirs.get(key) == ours.get(key) for key in DOCUMENT_PARTS):
+        ours = json_round_trip(without_machine_settings(self._store.document))
+        if app is None and all(theirs.get(key) == ours.get(key) for key in DOCUMENT_SECTIONS):
             return ""
         if app and theirs.get("apps", {}).get(app) == ours.get("apps", {}).get(app):
             return ""
-        if unknown := too_new(shared_part(self._store.document)):
+        if unknown := unreadable_by_0_1(without_machine_settings(self._store.document)):
             return f"its version of ood can't read {', '.join(unknown)}; upgrade it"
         raise UnavailableError("it still has an earlier configuration")
 
@@ -171,9 +176,11 @@ class Effects(BackgroundService):
         elif unread.keys:
             keys = ", ".join(map(unread.describe, unread.keys))
             causes[me] = f"can't read {keys} and keeps the previous configuration"
-        old = first_series(self._members.machines.values())
-        tells = old and spokesman(self._members) == me
-        if tells and (keys := ", ".join(too_new(shared_part(self._store.document)))):
+        old = machines_on_0_1(self._members.machines.values())
+        tells = old and choose_coordinator(self._members) == me
+        if tells and (
+            keys := ", ".join(unreadable_by_0_1(without_machine_settings(self._store.document)))
+        ):
             causes |= dict.fromkeys(old, f"can't read {keys} and can't apply changes")
         for name, cause in causes.items():
             text = f"The version of ood on {name} {cause}. Upgrade it."
@@ -190,10 +197,10 @@ def _matcher(matches: Callable[[Operation], bool]) -> Router:
     return Router((operation, unused) for operation in OPERATIONS if matches(operation))
 
 
-class EffectHeader(LeafResource):
+class EffectHeaderResource(LeafResource):
     """Adds the header to the responses of ``inner``."""
 
-    def __init__(self, cluster: Cluster, inner: IResource) -> None:
+    def __init__(self, cluster: ClusterContext, inner: IResource) -> None:
         self._members = cluster.members
         self._inner = inner
         self._exempt = _matcher(lambda operation: not (operation.action and operation.propagates))
@@ -214,19 +221,21 @@ class EffectHeader(LeafResource):
     def _concerns_others(self, request: WebRequest) -> bool:
         if request.method in {*SAFE_METHODS, b"OPTIONS"} or len(self._members.machines) < 2:
             return False
-        if self._settings.knows(request):
+        if self._settings.has_route(request):
             return bool(peek_body(request).keys() - {*MACHINE_SETTINGS, IF_UNCHANGED})
-        return not self._exempt.knows(request)
+        return not self._exempt.has_route(request)
 
 
-def connect(cluster: Cluster, parts: Parts, store: ClusterStore) -> None:
-    effects, root = Effects(cluster, parts, store), parts.api.root
-    effects.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
-    if parts.api.actions is not None:
-        parts.api.actions.confirm = effects.confirm
+def connect(cluster: ClusterContext, deps: FeatureDependencies, store: ClusterStore) -> None:
+    effects, root = PropagationChecker(cluster, deps, store), deps.api.root
+    effects.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
+    if deps.api.actions is not None:
+        deps.api.actions.confirm = effects.confirm
     cluster.routes.mount(TOPIC, Router([(Route("GET", "/here"), effects.here)]))
-    root.inner = ClusterRouter([(EFFECT, effects.everywhere)], EffectHeader(cluster, root.inner))
+    root.inner = ClusterRouter(
+        [(EFFECT, effects.everywhere)], EffectHeaderResource(cluster, root.inner)
+    )
     balancer = root.mounts["services"]
-    balancer = replace(balancer, resource=EffectHeader(cluster, balancer.resource))
+    balancer = replace(balancer, resource=EffectHeaderResource(cluster, balancer.resource))
     root.mounts = {**root.mounts, "services": balancer}
-    parts.problems.add("the machines' versions", effects.troubles)
+    deps.problems.add("the machines' versions", effects.troubles)

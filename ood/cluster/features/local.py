@@ -16,10 +16,10 @@ from twisted.internet.defer import DeferredLock, DeferredSemaphore
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.features.provisioner import Provisioner
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.provisioner import AppProvisioner
 from ood.cluster.features.releases import SharedReleases
-from ood.cluster.membership.standing import State
+from ood.cluster.membership.standing import MemberState
 from ood.common.background import BackgroundService
 from ood.common.clock import Condition
 from ood.control.machines import Machines
@@ -64,29 +64,31 @@ class LocalApps(BackgroundService):
 
     log = Logger()
 
-    def __init__(self, cluster: Cluster, parts: Parts, machines: Machines) -> None:
+    def __init__(
+        self, cluster: ClusterContext, deps: FeatureDependencies, machines: Machines
+    ) -> None:
         super().__init__()
         self._members = cluster.members
         self._standing = cluster.standing
-        self._clock = parts.clock
-        self._store = parts.store
-        self._apps = parts.apps
-        self._data = parts.data
-        self._purge_here = parts.controller.deletion.purge_here
-        self._is_switching = parts.controller.is_switching
+        self._clock = deps.clock
+        self._store = deps.store
+        self._apps = deps.apps
+        self._data = deps.data
+        self._purge_here = deps.controller.deletion.purge_here
+        self._is_switching = deps.controller.is_switching
         self._machines = machines
-        self._caches = parts.edges.caches
+        self._caches = deps.proxies.caches
         self.releases = SharedReleases(
             cluster,
-            parts,
+            deps,
             running=self._release,
             changed=self._recheck,
-            removed=parts.controller.nodes.prune,
+            removed=deps.controller.nodes.prune,
         )
         self.problems: dict[str, str] = {}
-        self._provisioner = Provisioner(parts, self.releases)
+        self._provisioner = AppProvisioner(deps, self.releases)
         self._trials: dict[str, _Trial] = {}
-        self._changes = Condition(parts.clock)
+        self._changes = Condition(deps.clock)
         self._generation = 0
         self._locks: dict[str, DeferredLock] = {}
         self._active: dict[str, App] = {}
@@ -108,7 +110,7 @@ class LocalApps(BackgroundService):
     # -- placement
 
     def runs_here(self, app: App) -> bool:
-        if self._standing.state is State.REMOVED:
+        if self._standing.state is MemberState.REMOVED:
             return False
         me = self._members.me  # a machine that is leaving keeps its apps
         return runs_on(app, self._members.machines.get(me) or Machine(name=me, address=""))
@@ -123,7 +125,7 @@ class LocalApps(BackgroundService):
         active = self._active.get(name)
         return None if active is None else active.release
 
-    def here(self, name: str, app: App) -> App:
+    def local_settings(self, name: str, app: App) -> App:
         """Adapt an app's configuration to what this machine can run now."""
         if app.type == PROXY:
             return app
@@ -178,14 +180,14 @@ class LocalApps(BackgroundService):
         for name, app in self._store.document.apps.items():
             if name in self._busy or app.release is None:
                 continue
-            if self.lacks(name):
+            if self.lacks_release(name):
                 self._busy.add(name)
                 self._background.run(f"fetching {name}", self._keep_up(name))
-            elif self.releases.made_here(name, app.release) and self.releases.others(app):
+            elif self.releases.is_unpublished(name, app.release) and self.releases.others(app):
                 self._busy.add(name)
                 self._background.run(f"publishing {name}", self._offer(name, app, app.release))
 
-    def lacks(self, name: str) -> bool:
+    def lacks_release(self, name: str) -> bool:
         """Whether this machine doesn't run the release in the document."""
         app = self._store.document.apps.get(name)
         if app is None or app.release is None or app.type == PROXY or not self.runs_here(app):
@@ -209,13 +211,13 @@ class LocalApps(BackgroundService):
 
     async def _keep_up(self, name: str) -> None:
         try:
-            while self.lacks(name):
+            while self.lacks_release(name):
                 generation = self._generation
                 try:
                     async with self._transfers:
                         await self.catch_up(name)
                     if self._linked.get(name) == self._release(name):
-                        await self._gather(name)
+                        await self._finish_switch(name)
                 except OodError as error:
                     self.problems[name] = error.message
                     deadline = self._clock.seconds() + RETRY_SECONDS
@@ -230,7 +232,7 @@ class LocalApps(BackgroundService):
         """
         async with self._lock(name):
             app = self._store.document.apps.get(name)
-            if app is None or not self.lacks(name):
+            if app is None or not self.lacks_release(name):
                 return
             await self._provision(name, app)
             await self._link_data(name, app)
@@ -323,12 +325,12 @@ class LocalApps(BackgroundService):
         with suppress(NotFoundError):  # it was deleted meanwhile
             await self._machines.settled_here(name, again=again, now=now)
         if app.release is not None and self._linked.get(name) == app.release:
-            await self._gather(name)
+            await self._finish_switch(name)
 
-    async def _gather(self, name: str) -> None:
+    async def _finish_switch(self, name: str) -> None:
         """End a switch that another machine began: the document's release gets the app's files."""
         app = self._store.document.apps.get(name)
-        if app is not None and not self.lacks(name) and self._linked.pop(name, None):
+        if app is not None and not self.lacks_release(name) and self._linked.pop(name, None):
             _ = await self._data.gather(name, app)  # it logs its notes
 
     async def _wait_for_document(self, name: str, expected: App | None) -> None:
@@ -363,7 +365,7 @@ class LocalApps(BackgroundService):
             await self._machines.restart_here(name, None, verification)
             self.problems.pop(name, None)
             if had_trial:
-                await self._gather(name)
+                await self._finish_switch(name)
             return
         if self.obstacle(name, candidate):
             return  # it is stopped here once the change is committed
@@ -372,7 +374,7 @@ class LocalApps(BackgroundService):
                 name, self._provisioner.with_node(name, candidate), verification
             )
         except OodError:
-            await self._gather(name)
+            await self._finish_switch(name)
             raise
         if candidate.release is not None:
             self._ready[name] = candidate.release

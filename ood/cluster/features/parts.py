@@ -11,33 +11,33 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.api.members import MemberRoutes
 from ood.api.site import Api
-from ood.balancer.part import BalancerPart
-from ood.certs.part import CertificatesPart
-from ood.cluster.membership.standing import Standing
-from ood.common.home import Home
-from ood.control.apps.registry import Apps
+from ood.balancer.part import BalancerSubsystem
+from ood.certs.part import CertificateService
+from ood.cluster.membership.standing import MemberStanding
+from ood.common.home import StateDirectory
+from ood.control.apps.registry import AppRegistry
 from ood.control.controller import Controller
-from ood.control.previews.lifecycle import Previews
+from ood.control.previews.lifecycle import PreviewLifecycle
 from ood.control.previews.queue import PreviewQueue
 from ood.control.pushes import PushHooks
 from ood.data.databases import Databases
-from ood.data.secrets import SiteSecrets
+from ood.data.secrets import AppSecrets
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.store import ReleaseStore
-from ood.edgesupervisor.edges import Edges
+from ood.edgesupervisor.edges import ProxySupervisor
 from ood.events import EventBus
-from ood.interfaces import IAppData, IHistory, IMembers, IShared, IStore
-from ood.problems.service import Problems
+from ood.interfaces import IAppData, IMembers, IReplicatedStore, IStatsHistory, IStore
+from ood.problems.service import ProblemService
 from ood.procmon.logs import Logs
-from ood.procmon.permits import Permits
+from ood.procmon.permits import StartPermits
 
 
 @dataclass(frozen=True)
-class Parts:
+class FeatureDependencies:
     """The parts of this ood.
 
     :ivar service: the parent of any services that features add.
-    :ivar first: called in order at the start of a shutdown, while everything still works; not
+    :ivar before_shutdown: called in order at the start of a shutdown, while everything still works; not
         called for an upgrade.
     :ivar store: the document of the whole cluster.
     :ivar http_port: the port for HTTP; 0 if there is none.
@@ -51,31 +51,31 @@ class Parts:
 
     reactor: Any
     clock: IReactorTime
-    home: Home
+    home: StateDirectory
     service: MultiService
-    first: list[Callable[[], Awaitable[None]]]
+    before_shutdown: list[Callable[[], Awaitable[None]]]
     store: IStore
-    apps: Apps
+    apps: AppRegistry
     controller: Controller
     releases: ReleaseStore
     data: IAppData
     databases: Databases
     nodes: NodeVersions
-    certificates: CertificatesPart
-    edges: Edges
+    certificates: CertificateService
+    proxies: ProxySupervisor
     http_port: int
-    balancer: BalancerPart
+    balancer: BalancerSubsystem
     events: EventBus
     logs: Logs
     api: Api
-    history: IHistory
-    problems: Problems
-    permit: Callable[[Permits], None]
+    history: IStatsHistory
+    problems: ProblemService
+    permit: Callable[[StartPermits], None]
     withdraw: Callable[[bool], None]
     pushes: PushHooks
-    previews: Previews
+    previews: PreviewLifecycle
     preview_queue: PreviewQueue
-    secrets: SiteSecrets
+    secrets: AppSecrets
 
 
 async def _up_to_date() -> None:
@@ -83,7 +83,7 @@ async def _up_to_date() -> None:
 
 
 @dataclass(frozen=True)
-class Cluster:
+class ClusterContext:
     """The cluster that this machine is in.
 
     :ivar routes: for requests of other machines, besides the API; features add theirs.
@@ -93,8 +93,8 @@ class Cluster:
     """
 
     members: IMembers
-    shared: IShared
+    shared: IReplicatedStore
     routes: MemberRoutes
     problem_sources: list[Callable[[], Iterable[str]]] = field(default_factory=list)
     catch_up: Callable[[], Awaitable[None]] = _up_to_date
-    standing: Standing = field(default_factory=Standing)
+    standing: MemberStanding = field(default_factory=MemberStanding)

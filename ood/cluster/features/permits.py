@@ -13,14 +13,14 @@ from datetime import datetime, timedelta
 
 from twisted.internet.task import deferLater
 
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.cluster.membership.joining import CLOCK_SECONDS_MAX
-from ood.cluster.membership.standing import State
-from ood.cluster.rights.leased import Rights
+from ood.cluster.membership.standing import MemberState
+from ood.cluster.rights.leased import LockManager
 from ood.common.background import BackgroundService
 from ood.common.clock import wall_time
 from ood.common.paths import CLUSTER_DIRECTORY
-from ood.common.rights import Right, check_rights
+from ood.common.rights import ClusterLock, check_locks_held
 from ood.errors import OodError
 from ood.interfaces import IStore
 from ood.model.apps.types import JOB
@@ -28,92 +28,100 @@ from ood.model.apps.types import JOB
 JOBS = "jobs/"
 RETRY_SECONDS = 2.0
 """Pause before a run is claimed again."""
-MAJORITY = "cluster quorum"
+QUORUM = "cluster quorum"
 
 
-def connect(cluster: Cluster, parts: Parts) -> None:
+def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Make the process monitor ask before it starts processes; stop all after a removal."""
-    parts.permit(ClusterPermits(cluster, parts))
+    deps.permit(ClusterPermits(cluster, deps))
 
     def follow() -> None:
-        parts.withdraw(cluster.standing.state is State.REMOVED)
+        deps.withdraw(cluster.standing.state is MemberState.REMOVED)
 
     cluster.standing.subscribe(follow)
     follow()
 
 
-def rights_of(cluster: Cluster, parts: Parts) -> Rights:
+def make_lock_manager(cluster: ClusterContext, deps: FeatureDependencies) -> LockManager:
     """Return a source of rights that stops with the service."""
-    rights = Rights(parts.reactor, parts.clock, cluster.shared, parts.home.path / CLUSTER_DIRECTORY)
-    rights.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
-    return rights
+    locks = LockManager(
+        deps.reactor, deps.clock, cluster.shared, deps.home.path / CLUSTER_DIRECTORY
+    )
+    locks.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
+    return locks
 
 
 class ClusterPermits:
-    """See :class:`~ood.procmon.permits.Permits`."""
+    """See :class:`~ood.procmon.permits.StartPermits`."""
 
-    def __init__(self, cluster: Cluster, parts: Parts) -> None:
+    def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
         self._me = cluster.members.me
         self._shared = cluster.shared
         self._standing = cluster.standing
-        self._clock = parts.clock
-        self._store = parts.store
-        self._databases = parts.databases
-        self._rights = rights_of(cluster, parts)
+        self._clock = deps.clock
+        self._store = deps.store
+        self._databases = deps.databases
+        self._locks = make_lock_manager(cluster, deps)
         self._failures: dict[str, str] = {}
 
     def awaited(self, name: str) -> str:
         app, state = self._store.document.apps.get(name), self._standing.state
         if "/" in name or (app is not None and app.type == JOB):
-            is_ready = state is State.MEMBER and self._shared.majority
-            return self._failures.get(name, "") if is_ready else MAJORITY
-        if app is None or state is State.MEMBER:
+            is_ready = state is MemberState.MEMBER and self._shared.quorum
+            return self._failures.get(name, "") if is_ready else QUORUM
+        if app is None or state is MemberState.MEMBER:
             return ""
         has_data = len(app.machines) == 1 or app.shared or self._databases.stored(name)
-        return "" if state is State.WAITING and not has_data else MAJORITY
+        return "" if state is MemberState.WAITING and not has_data else QUORUM
 
     def _key(self, name: str) -> str:
         app = self._store.document.apps.get(name)
         is_single = app is None or len(app.machines) == 1
         return f"{JOBS}{name}" if is_single else f"{JOBS}{name}/{self._me}"
 
-    def resume_run(self, name: str) -> Right:
-        return self._rights.resume(self._key(name))
+    def resume_run(self, name: str) -> ClusterLock:
+        return self._locks.resume(self._key(name))
 
-    async def claim_run(self, name: str, wanted: Callable[[datetime | None], bool]) -> Right | None:
+    async def claim_run(
+        self, name: str, wanted: Callable[[datetime | None], bool]
+    ) -> ClusterLock | None:
         while True:
             await self._standing.until_member()
-            if self._shared.majority and self._rights.running:  # else the next ood owes the run
+            if self._shared.quorum and self._locks.running:  # else the next ood owes the run
                 try:
-                    right = await self._claim(self._key(name), wanted)
+                    lock = await self._claim(self._key(name), wanted)
                 except OodError as error:
                     self._failures[name] = f"the cluster: {error.message}"
                 else:
                     self._failures.pop(name, None)
-                    return right
+                    return lock
             await deferLater(self._clock, RETRY_SECONDS)
 
-    async def _claim(self, key: str, wanted: Callable[[datetime | None], bool]) -> Right | None:
-        right, is_granted = await self._rights.acquire(key), False
+    async def _claim(
+        self, key: str, wanted: Callable[[datetime | None], bool]
+    ) -> ClusterLock | None:
+        lock, is_granted = await self._locks.acquire(key), False
         try:
             await self._standing.confirm()
             if wanted(_last_run((await self._shared.read(key)).get(key))):
                 await self._shared.put({key: wall_time().isoformat().encode()})
-                check_rights([right])
+                check_locks_held([lock])
                 is_granted = True
         finally:
             if not is_granted:
-                right.release()
-        return right if is_granted else None
+                lock.release()
+        return lock if is_granted else None
 
 
-class JobRecords(BackgroundService):
+class JobRecordCleaner(BackgroundService):
     """Deletes the keys of deleted jobs.
 
     :param exists: whether the document has an app, even one that this version can't read.
     """
 
-    def __init__(self, cluster: Cluster, store: IStore, exists: Callable[[str], bool]) -> None:
+    def __init__(
+        self, cluster: ClusterContext, store: IStore, exists: Callable[[str], bool]
+    ) -> None:
         super().__init__()
         self._cluster, self._shared, self._store = cluster, cluster.shared, store
         self._exists = exists
@@ -138,7 +146,7 @@ class JobRecords(BackgroundService):
         return not self._exists(key.removeprefix(JOBS).partition("/")[0])
 
     def _prune_soon(self) -> None:
-        if self._shared.majority and not len(self._background):
+        if self._shared.quorum and not len(self._background):
             self._background.run("forgetting deleted jobs", self._prune())
 
     async def _prune(self) -> None:

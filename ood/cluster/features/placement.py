@@ -11,24 +11,28 @@ from shlex import quote
 
 from ood.cluster.features.deleted import DeletedApps
 from ood.cluster.features.local import LocalApps
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.errors import ConflictError, OodError, Remedy, UnavailableError
 from ood.model.apps.types import PROXY
 from ood.model.cluster.members import runs_on
 from ood.model.document import App
 
 
-class Placement:
+class CommandPlacement:
     def __init__(
-        self, cluster: Cluster, parts: Parts, local: LocalApps, deleted: DeletedApps
+        self,
+        cluster: ClusterContext,
+        deps: FeatureDependencies,
+        local: LocalApps,
+        deleted: DeletedApps,
     ) -> None:
         self._members = cluster.members
-        self._store = parts.store
-        self._databases = parts.databases
+        self._store = deps.store
+        self._databases = deps.databases
         self._local = local
         self._deleted = deleted
 
-    def of_site(self, name: str) -> str | None:
+    def of_app(self, name: str) -> str | None:
         """Choose a machine that runs an app."""
         return self._choose(name, self._running(name))
 
@@ -42,7 +46,7 @@ class Placement:
                 return self._first(f"the database of {name} is on", name, [remote.machine])
         return None
 
-    def of_new_site(self, name: str, machines: Sequence[str]) -> str | None:
+    def of_new_app(self, name: str, machines: Sequence[str]) -> str | None:
         """Choose among the machines that a new site's settings name; others are refused later."""
         known = [machine for machine in machines if machine in self._members.machines]
         if name in self._store.document.apps or not known or self._members.me in known:
@@ -92,7 +96,7 @@ class Placement:
         document, machines = self._store.document, self._running(name)
         if len(machines) == 1:
             return machines
-        family = (name, *document.parts(name))
+        family = (name, *document.components(name))
         wishes = [self._running(app) for app in family if document.apps[app].is_program]
         wishes += ([machine] for app in family for machine in self._database_machines(app))
         for wish in wishes:
@@ -118,7 +122,7 @@ class Placement:
         me = self._members.me
         if me in machines:
             others = (machine for machine in machines if machine != me and self._answers(machine))
-            return next(others, None) if self._local.lacks(name) else None
+            return next(others, None) if self._local.lacks_release(name) else None
         is_all = [*machines] == self._running(name)
         subject = f"{name} runs on" if is_all else f"the data of {name} is on"
         return self._first(subject, name, machines)

@@ -14,10 +14,10 @@ from typing import NamedTuple
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from ood.cluster.features.parts import Cluster
-from ood.cluster.versions import is_first_series, spokesman
+from ood.cluster.features.parts import ClusterContext
+from ood.cluster.versions import choose_coordinator, runs_ood_0_1
 from ood.common.background import BackgroundService
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.errors import OodError, StoreError, UnavailableError
 
 RESTART, PURGE, CLEAR_CACHE = "restart", "purge", "clear_cache"
@@ -27,13 +27,13 @@ RETRY_SECONDS = 30.0
 """Interval between attempts to store or execute a command; a purge may delete much each time."""
 
 
-class Command(NamedTuple):
+class QueuedCommand(NamedTuple):
     machine: str
     verb: str
     app: str
 
     @classmethod
-    def from_key(cls, key: str) -> Command:
+    def from_key(cls, key: str) -> QueuedCommand:
         return cls(*key.split("/")[-3:])
 
     @property
@@ -45,24 +45,27 @@ class Command(NamedTuple):
         return f"{verbs.get(self.verb, f'send {self.verb} to')} {self.app}"
 
 
-class Postponed(BackgroundService):
+class CommandQueue(BackgroundService):
     """:param execute: executes a command on its machine; it is repeated if that fails."""
 
     log = Logger()
 
     def __init__(
-        self, cluster: Cluster, clock: IReactorTime, execute: Callable[[Command], Awaitable[None]]
+        self,
+        cluster: ClusterContext,
+        clock: IReactorTime,
+        execute: Callable[[QueuedCommand], Awaitable[None]],
     ) -> None:
         super().__init__()
         self._cluster = cluster
         self._members = cluster.members
         self._shared = cluster.shared
         self._execute = execute
-        self._periodic = Periodic(clock, RETRY_SECONDS, self._work)
-        self._unstored: set[Command] = set()
-        self._due: set[Command] = set()
-        self._busy: set[Command] = set()
-        self._failed: dict[Command, str] = {}
+        self._periodic = PeriodicCall(clock, RETRY_SECONDS, self._work)
+        self._unstored: set[QueuedCommand] = set()
+        self._due: set[QueuedCommand] = set()
+        self._busy: set[QueuedCommand] = set()
+        self._failed: dict[QueuedCommand, str] = {}
         cluster.problem_sources.append(self._problems)
 
     def startService(self) -> None:
@@ -73,17 +76,19 @@ class Postponed(BackgroundService):
 
     async def add(self, verb: str, app: str, machines: Iterable[str]) -> None:
         """Queue a command; without a majority it waits in memory until there is one."""
-        self._unstored.update(Command(machine, verb, app) for machine in machines)
+        self._unstored.update(QueuedCommand(machine, verb, app) for machine in machines)
         await self._store()
 
-    def owing(self, verb: str, app: str) -> list[str]:
+    def pending_machines(self, verb: str, app: str) -> list[str]:
         """Return the machines that have yet to execute a command."""
         waiting = {*self._unstored, *self._due, *self._busy}
-        return sorted(one for one in self._members.machines if Command(one, verb, app) in waiting)
+        return sorted(
+            one for one in self._members.machines if QueuedCommand(one, verb, app) in waiting
+        )
 
     async def _store(self) -> None:
         with suppress(UnavailableError, StoreError):
-            while self._unstored and self._shared.majority:
+            while self._unstored and self._shared.quorum:
                 command = self._unstored.pop()
                 try:
                     await self._shared.put({command.key: b""})
@@ -93,7 +98,7 @@ class Postponed(BackgroundService):
 
     def _changed(self, values: Mapping[str, bytes | None]) -> None:
         for key, value in values.items():
-            command = Command.from_key(key)
+            command = QueuedCommand.from_key(key)
             if value is None:
                 self._due.discard(command)
                 self._failed.pop(command, None)
@@ -106,26 +111,26 @@ class Postponed(BackgroundService):
             self._background.run("queuing commands for other servers", self._store())
         self._start(self._due)
 
-    def _start(self, commands: set[Command]) -> None:
+    def _start(self, commands: set[QueuedCommand]) -> None:
         for command in sorted(commands):
             if command in self._due and command not in self._busy and self._is_mine(command):
                 self._busy.add(command)
                 self._background.run(command.key, self._run(command))
 
-    def _is_mine(self, command: Command) -> bool:
+    def _is_mine(self, command: QueuedCommand) -> bool:
         """Whether this machine has to deal with a command now."""
         members = self._members
         if command.machine == members.me:
-            return self._shared.majority
-        if spokesman(members) != members.me:
+            return self._shared.quorum
+        if choose_coordinator(members) != members.me:
             return False
         machine = members.machines.get(command.machine)
         if machine is None:  # it has left, so its commands are dropped
             return True
-        unknown = is_first_series(machine) and command.key.startswith(QUEUE)
+        unknown = runs_ood_0_1(machine) and command.key.startswith(QUEUE)
         return unknown and machine.name in members.answering
 
-    async def _run(self, command: Command) -> None:
+    async def _run(self, command: QueuedCommand) -> None:
         try:
             while command in self._due:  # it may be given again meanwhile
                 self._due.discard(command)

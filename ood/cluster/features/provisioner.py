@@ -6,23 +6,23 @@ from contextlib import suppress
 
 from msgspec import structs
 
-from ood.cluster.features.parts import Parts
+from ood.cluster.features.parts import FeatureDependencies
 from ood.cluster.features.releases import SharedReleases
 from ood.data.appdata.users import home_of
 from ood.data.core.usernames import PREFIX as OWN_USERS
 from ood.errors import OodError
-from ood.model.data.persistent_files import Written
+from ood.model.data.persistent_files import WrittenPaths
 from ood.model.document import App
 from ood.model.values.node_versions import SYSTEM
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 
 
-class Provisioner:
+class AppProvisioner:
     """Provides what an app needs on this machine besides its release: user, Node and data."""
 
-    def __init__(self, parts: Parts, releases: SharedReleases) -> None:
-        self._data = parts.data
-        self._nodes = parts.nodes
+    def __init__(self, deps: FeatureDependencies, releases: SharedReleases) -> None:
+        self._data = deps.data
+        self._nodes = deps.nodes
         self._releases = releases
 
     def with_node(self, name: str, app: App) -> App:
@@ -57,7 +57,7 @@ class Provisioner:
         """
         if app.user and app.user.startswith(OWN_USERS) and home_of(app.user) is None:
             _ = await self._data.make_user(name, app.user)
-        _ = find(app.user, app.group)
+        _ = find_account(app.user, app.group)
 
     async def link_data(self, name: str, app: App, before: App | None) -> tuple[str, ...]:
         """Link this machine's data into a release; return newly found paths to share.
@@ -68,8 +68,8 @@ class Provisioner:
             return ()
         if before is not None and not (before.release and self._releases.has(name, before.release)):
             before = None
-        wrote = Written() if before is None else await self._data.written(name, before)
-        new = tuple(path for path in wrote.shared if path not in app.shared)
+        wrote = WrittenPaths() if before is None else await self._data.written(name, before)
+        new = tuple(path for path in wrote.persistent if path not in app.shared)
         app = structs.replace(app, shared=(*app.shared, *new))
         await self._data.share(name, app, before)
         return new

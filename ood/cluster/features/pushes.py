@@ -17,7 +17,7 @@ from twisted.logger import Logger
 from ood.api.problems import WebRequest
 from ood.api.requests import json_body
 from ood.api.router import Route, Router
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.common.background import BackgroundService
 from ood.common.clock import wall_time
 from ood.errors import OodError, UnavailableError
@@ -49,18 +49,18 @@ def _valid(records: Collection[_Record]) -> list[PushSecret]:
     return [PushSecret(address, last.push.secret) for address in addresses]
 
 
-class SharedPushes(BackgroundService):
-    """See :class:`~ood.control.pushes.OtherMachines`."""
+class SharedWebhooks(BackgroundService):
+    """See :class:`~ood.control.pushes.ClusterWebhooks`."""
 
     log = Logger()
 
-    def __init__(self, cluster: Cluster, parts: Parts) -> None:
+    def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
         super().__init__()
         self._members, self._shared = cluster.members, cluster.shared
-        self._parts, self._secrets = parts, parts.secrets
+        self._deps, self._secrets = deps, deps.secrets
         self._records: dict[str, dict[str, _Record]] = {}
         self._settled: dict[str, App] = {}
-        self._apps = {*parts.store.document.apps}
+        self._apps = {*deps.store.document.apps}
         self._deleted: set[str] = set()
         self._is_known = self._is_due = False
 
@@ -69,7 +69,7 @@ class SharedPushes(BackgroundService):
         self.on_stop(
             self._shared.watch(KEYS, self._shared_changed),
             self._shared.subscribe(self._agree_soon),
-            self._parts.store.subscribe(self._document_changed),
+            self._deps.store.subscribe(self._document_changed),
         )
 
     # -- for this machine's webhooks
@@ -78,9 +78,9 @@ class SharedPushes(BackgroundService):
         return _valid(self._records.get(app, {}).values())
 
     async def pass_on(self, app: str, commits: Collection[str]) -> bool:
-        machine = self._parts.controller.machines.of_data(app)
+        machine = self._deps.controller.machines.deployment_machine(app)
         if machine is None:
-            self._check_majority()
+            self._check_quorum()
             return False
         try:
             await self._members.ask(machine, "POST", f"/cluster/{KEYS}{app}", {"commits": commits})
@@ -91,34 +91,34 @@ class SharedPushes(BackgroundService):
             raise
         return True
 
-    async def take(self, request: WebRequest, app: str) -> object:
+    async def receive_push(self, request: WebRequest, app: str) -> object:
         """Deploy after a push that another machine has received."""
-        self._parts.store.document.app(app)
-        self._check_majority()
-        self._parts.pushes.deploy_here(app, json_body(request)["commits"])
+        self._deps.store.document.app(app)
+        self._check_quorum()
+        self._deps.pushes.deploy_here(app, json_body(request)["commits"])
         return {}
 
     async def pass_on_branch(self, machine: str, app: str, event: BranchEvent) -> None:
         path = f"/cluster/{KEYS}{app}/previews"
         await self._members.ask(machine, "POST", path, msgspec.to_builtins(event))
 
-    async def take_branch(self, request: WebRequest, app: str) -> object:
+    async def receive_branch_push(self, request: WebRequest, app: str) -> object:
         """Update a preview after a push that another machine has received."""
-        self._parts.store.document.app(app)
+        self._deps.store.document.app(app)
         event = msgspec.convert(json_body(request), BranchEvent)
-        if not self._parts.preview_queue.add(app, event, here=True):
+        if not self._deps.preview_queue.add(app, event, here=True):
             raise UnavailableError("too many previews are queued", "push again later")
         return {}
 
-    def _check_majority(self) -> None:
+    def _check_quorum(self) -> None:
         """:raises UnavailableError: a deployment would be refused, so the push has to wait."""
-        if not self._shared.majority:
+        if not self._shared.quorum:
             reason = f"{self._members.me} has no quorum"
             raise UnavailableError(reason, "see: ood cluster")
 
     async def renewed(self, app: str) -> None:
         last = max((record.renewal for record in self._records.get(app, {}).values()), default=0)
-        await self._publish(app, self._secrets.push(app), last + 1)
+        await self._publish(app, self._secrets.webhook_secret(app), last + 1)
 
     # -- agreeing
 
@@ -131,7 +131,7 @@ class SharedPushes(BackgroundService):
                 self._records.get(app, {}).pop(key, None)
             else:
                 self._records.setdefault(app, {})[key] = msgspec.json.decode(value, type=_Record)  # noqa: TID251 - ood's own
-        self._parts.edges.pushes_changed()
+        self._deps.proxies.pushes_changed()
         self._agree_soon()
 
     def _document_changed(self, document: Document) -> None:
@@ -141,7 +141,7 @@ class SharedPushes(BackgroundService):
 
     def _agree_soon(self) -> None:
         self._is_due = True
-        if self._is_known and self._shared.majority and not len(self._background):
+        if self._is_known and self._shared.quorum and not len(self._background):
             self._background.run("sharing the secrets of webhooks", self._agree())
 
     async def _agree(self) -> None:
@@ -150,7 +150,7 @@ class SharedPushes(BackgroundService):
                 self._is_due = False
                 for name in [*self._deleted]:
                     await self._forget(name)
-                for name, app in self._parts.store.document.apps.items():
+                for name, app in self._deps.store.document.apps.items():
                     if app.source and may_be_git(app.source, app.ref):
                         await self._agree_on(name, app)
 
@@ -164,21 +164,21 @@ class SharedPushes(BackgroundService):
         """Share this machine's secrets if a forge may know them; then store those to show."""
         if self._settled.get(name) == app or name not in self._apps:
             return
-        own, records = self._secrets.push(name), self._records.get(name, {}).values()
+        own, records = self._secrets.webhook_secret(name), self._records.get(name, {}).values()
         is_shared = own in (*(record.push for record in records), *_valid(records))
         if not is_shared and (app.has_webhook or not records):
             await self._publish(name, own, 0)
             self._is_due = True
             return
         try:
-            self._secrets.keep_push(name, self.secrets(name)[0])
+            self._secrets.set_webhook_secret(name, self.secrets(name)[0])
         except OSError as error:
             self.log.warn("the webhook of {app} can't be saved: {error}", app=name, error=error)
         self._settled[name] = app
 
-    async def _publish(self, name: str, push: PushSecret, renewal: int) -> None:
+    async def _publish(self, name: str, push: PushSecret, rotation: int) -> None:
         digest = hashlib.sha256(msgspec.json.encode(push)).hexdigest()[:16]  # keys aren't encrypted
-        key, record = f"{KEYS}{name}/{digest}", _Record(push, wall_time().timestamp(), renewal)
+        key, record = f"{KEYS}{name}/{digest}", _Record(push, wall_time().timestamp(), rotation)
         records = self._records.setdefault(name, {})
         records[key] = record
         try:
@@ -189,16 +189,16 @@ class SharedPushes(BackgroundService):
             raise
 
 
-def connect(cluster: Cluster, parts: Parts) -> None:
+def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Share the sites' webhooks."""
-    pushes = SharedPushes(cluster, parts)
-    parts.pushes.others = pushes
-    parts.previews.pass_on = pushes.pass_on_branch
+    pushes = SharedWebhooks(cluster, deps)
+    deps.pushes.others = pushes
+    deps.previews.pass_on = pushes.pass_on_branch
     router = Router(
         [
-            (Route("POST", "/{app}"), pushes.take),
-            (Route("POST", "/{app}/previews"), pushes.take_branch),
+            (Route("POST", "/{app}"), pushes.receive_push),
+            (Route("POST", "/{app}/previews"), pushes.receive_branch_push),
         ]
     )
     cluster.routes.mount(TOPIC, router)
-    pushes.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+    pushes.setServiceParent(deps.service)  # type: ignore[no-untyped-call]

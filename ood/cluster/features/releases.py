@@ -23,17 +23,17 @@ from twisted.protocols.basic import FileSender
 from ood.api.problems import WebRequest
 from ood.api.requests import json_body
 from ood.api.router import Handler, Route, Router
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.cluster.membership.client import WORK_SECONDS_MAX
-from ood.cluster.membership.members import while_answering
-from ood.common.atomic import room_bytes
+from ood.cluster.membership.members import cancel_if_gone
+from ood.common.atomic import unreserved_bytes
 from ood.common.background import BackgroundService
-from ood.common.clock import Periodic
-from ood.data.appdata.records import shared_places
-from ood.data.appdata.store import rescue
-from ood.deploy.core.releases import newest_first, superfluous
-from ood.deploy.releases.archive import Packed, platform, sha256_of
-from ood.deploy.releases.copies import ReleaseCopies
+from ood.common.clock import PeriodicCall
+from ood.data.appdata.records import persistent_paths_in_release
+from ood.data.appdata.store import rescue_written_files
+from ood.deploy.core.releases import newest_first, releases_to_prune
+from ood.deploy.releases.archive import ArchiveInfo, platform, sha256_of
+from ood.deploy.releases.copies import ReleaseArchives
 from ood.deploy.releases.files import PARTIAL
 from ood.deploy.releases.steps import Progress
 from ood.errors import NotFoundError, OodError, ReleaseError, UnavailableError
@@ -56,7 +56,7 @@ class SharedRelease(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar node: the Node versions that the release can run on; empty if it needs no Node."""
 
     release: Release
-    archive: Packed
+    archive: ArchiveInfo
     node: str = ""
 
     def obstacle(self) -> str:
@@ -78,8 +78,8 @@ class SharedReleases(BackgroundService):
 
     def __init__(
         self,
-        cluster: Cluster,
-        parts: Parts,
+        cluster: ClusterContext,
+        deps: FeatureDependencies,
         *,
         running: Callable[[str], str | None],
         changed: Callable[[], None],
@@ -88,23 +88,23 @@ class SharedReleases(BackgroundService):
         super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
-        self._store = parts.store
-        self._nodes = parts.nodes
+        self._store = deps.store
+        self._nodes = deps.nodes
         self._running = running
-        self._commanded = parts.controller.deployments.commanded
+        self._commanded = deps.controller.deployments.command_releases
         self._on_change = changed
         self._removed = removed
-        self._copies = ReleaseCopies(
-            parts.reactor, parts.clock, parts.home.apps, rescue, deferToThread
+        self._archives = ReleaseArchives(
+            deps.reactor, deps.clock, deps.home.apps, rescue_written_files, deferToThread
         )
-        self._copies.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
-        self._files = self._copies.files
+        self._archives.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
+        self._files = self._archives.files
         self._random = random.Random()  # noqa: S311 - spreads the load
         self._known: dict[str, dict[str, SharedRelease]] = {}
         self._nodes_here: dict[tuple[str, str], NodeChoice | None] = {}
         self.ready = False
         self._downloads: defaultdict[str, DeferredLock] = defaultdict(DeferredLock)
-        self._spares = Periodic(parts.clock, SPARES_SECONDS, self._keep_spares_soon)
+        self._spares = PeriodicCall(deps.clock, SPARES_SECONDS, self._keep_spares_soon)
         self._is_keeping = False
         routes: list[tuple[Route, Handler]] = [
             (Route("GET", "/{app}/{release}/{start}"), self.send),
@@ -145,21 +145,21 @@ class SharedReleases(BackgroundService):
         for name, app in self._store.document.apps.items():
             known = self._known.get(name, {})
             here = {*newest_first(self._files.entries(name))}
-            for release in superfluous(here | known.keys(), app.release):
+            for release in releases_to_prune(here | known.keys(), app.release):
                 if release in here and release not in known:
                     yield name, release
 
     async def _discard(self, name: str, release: str) -> None:
         app = self._store.document.apps.get(name)
         if release not in {app and app.release, self._running(name), *self._commanded(name)}:
-            await self._copies.remove(name, release)
+            await self._archives.remove(name, release)
             await self._removed()
 
     def has(self, name: str, release: str) -> bool:
         """Whether a release is complete on this machine."""
         return self._files.read(name, release) is not None
 
-    def made_here(self, name: str, release: str) -> bool:
+    def is_unpublished(self, name: str, release: str) -> bool:
         """Whether only this machine has a release."""
         known = self._known.get(name, {})
         return self.ready and release not in known and self.has(name, release)
@@ -188,8 +188,10 @@ class SharedReleases(BackgroundService):
         if not self.others(app):
             return
         on_step("copying the release to the other servers", "")
-        own = await deferToThread(shared_places, self._files.apps / name, release.name)
-        archive = await self._copies.pack(name, release.name, without=own)
+        own = await deferToThread(
+            persistent_paths_in_release, self._files.apps / name, release.name
+        )
+        archive = await self._archives.pack(name, release.name, without=own)
         node = await self._node_for(name, app, release)
         shared = SharedRelease(release=release, archive=archive, node=node)
         await self._shared.put({f"{KEYS}{name}/{release.name}": msgspec.json.encode(shared)})
@@ -211,12 +213,12 @@ class SharedReleases(BackgroundService):
         path = f"/cluster/{TOPIC}/{name}/{shared.release.name}"
         work = self._members.ask(machine, "PUT", path, shared, seconds=WORK_SECONDS_MAX)
         with suppress(OodError):  # it catches up, and reports a failure if it has to run the app
-            await while_answering(self._members, machine, work)
+            await cancel_if_gone(self._members, machine, work)
 
     async def offer(self, name: str, app: App, release: str) -> None:
         """Publish a release that was created before other machines joined."""
         record = self._files.read(name, release)
-        if record is not None and self.made_here(name, release):
+        if record is not None and self.is_unpublished(name, release):
             await self.publish(name, app, record, lambda _step, _line: None)
 
     async def _node_for(self, name: str, app: App, release: Release) -> str:
@@ -263,7 +265,7 @@ class SharedReleases(BackgroundService):
             raise ReleaseError(problem, "deploy it from a server of the same platform")
         await self._keep(name, shared)
         node = await self._node_here(app, shared)
-        await self._copies.unpack(name, app, structs.replace(shared.release, node=node))
+        await self._archives.unpack(name, app, structs.replace(shared.release, node=node))
         self._nodes_here[name, release] = node
 
     async def _keep(self, name: str, shared: SharedRelease) -> None:
@@ -271,7 +273,7 @@ class SharedReleases(BackgroundService):
         path = self._files.archive(name, shared.release.name)
         async with self._downloads[name]:
             try:
-                self._files.make_passages(name)
+                self._files.make_parents(name)
                 if not await self._is_complete(path, shared.archive):
                     await self._download(name, shared, path)
             except OSError as error:
@@ -280,7 +282,7 @@ class SharedReleases(BackgroundService):
 
     async def _keep_spare(self, name: str, shared: SharedRelease) -> None:
         """Fetch an archive in case it is needed, unless that takes the space that sites need."""
-        has_room = room_bytes(os.statvfs(self._files.apps.parent)) > shared.archive.size
+        has_room = unreserved_bytes(os.statvfs(self._files.apps.parent)) > shared.archive.size
         if has_room and not shared.obstacle():
             await self._keep(name, shared)
 
@@ -310,7 +312,7 @@ class SharedReleases(BackgroundService):
         finally:
             self._is_keeping = False
 
-    async def _is_complete(self, path: Path, archive: Packed) -> bool:
+    async def _is_complete(self, path: Path, archive: ArchiveInfo) -> bool:
         """Whether ``path`` contains the complete archive."""
         if not path.exists() or path.stat().st_size != archive.size:
             return False

@@ -20,15 +20,15 @@ from twisted.internet.threads import deferToThread
 from ood.api.problems import WebRequest
 from ood.api.requests import json_body
 from ood.api.router import Handler, Route, Router
-from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.membership.members import while_answering
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.membership.members import cancel_if_gone
 from ood.common import userfiles
 from ood.common.background import BackgroundService
-from ood.common.clock import Periodic
-from ood.data.appdata.records import shared_places
-from ood.data.inventory import outside_data
-from ood.errors import Fault, InvalidError, OodError, UnsafeError
-from ood.model.apps.types import LASTING, PROXY
+from ood.common.clock import PeriodicCall
+from ood.data.appdata.records import persistent_paths_in_release
+from ood.data.inventory import outside_data_paths
+from ood.errors import DataLossRiskError, Fault, InvalidError, OodError
+from ood.model.apps.types import LONG_RUNNING, PROXY
 from ood.model.cluster.members import runs_on
 from ood.model.deployment.release import data_directory
 from ood.model.document import App
@@ -44,15 +44,15 @@ PATHS_MAX = 3
 """Paths to name in a message."""
 
 
-class Relocation(BackgroundService):
-    """See :class:`~ood.control.cluster.Relocation`."""
+class RelocationChecker(BackgroundService):
+    """See :class:`~ood.control.cluster.RelocationChecks`."""
 
-    def __init__(self, cluster: Cluster, parts: Parts) -> None:
+    def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
         super().__init__()
         self._members, self._shared = cluster.members, cluster.shared
-        self._store, self._data, self._databases = parts.store, parts.data, parts.databases
-        self._apps = parts.home.apps
-        self._timer = Periodic(parts.clock, REPORT_SECONDS, self._search_again)
+        self._store, self._data, self._databases = deps.store, deps.data, deps.databases
+        self._apps = deps.home.apps
+        self._timer = PeriodicCall(deps.clock, REPORT_SECONDS, self._search_again)
         self._searched: dict[str, App] = {}
         self._reported: dict[str, list[str]] | None = None
         self._is_due = False
@@ -69,7 +69,7 @@ class Relocation(BackgroundService):
             self._store.subscribe(lambda _: self._report_soon()),
             self._shared.subscribe(self._report_soon),
         )
-        self._timer.now()
+        self._timer.call_now()
 
     # -- checks
 
@@ -90,13 +90,15 @@ class Relocation(BackgroundService):
             f"if {machine} is only disconnected, {name} also keeps running there until it "
             "reconnects; shut that server down if this is unsafe"
             for machine in old
-            if added and before.running and before.type in LASTING
+            if added and before.running and before.type in LONG_RUNNING
             if machine in self._members.machines and machine not in {*new, *here}
         ]
         if added and after.release is None:
             for machine in () if overwrite else added:
                 if await self._lacks_directory(machine, after.cwd):
-                    error = UnsafeError(f"{machine} doesn't have {after.cwd}, where {name} is")
+                    error = DataLossRiskError(
+                        f"{machine} doesn't have {after.cwd}, where {name} is"
+                    )
                     error.hint = f"copy it there, or create a release: ood deploy {quote(name)}"
                     raise error
             warnings.append(
@@ -114,7 +116,7 @@ class Relocation(BackgroundService):
             what = f"{name} has data on {machine} ({', '.join(paths)})" if paths else ""
             what = what or f"{name} may have data on {machine}, which can't be checked now"
             if added and not overwrite:
-                error = UnsafeError(f"{what}, and would run on {', '.join(added)} without it")
+                error = DataLossRiskError(f"{what}, and would run on {', '.join(added)} without it")
                 if machine not in new:
                     error.hint = self._how_to_move(name, machine, paths or ())
                 raise error
@@ -188,7 +190,7 @@ class Relocation(BackgroundService):
             if machine in self._members.answering:
                 path = f"/cluster/{TOPIC}/{name}"
                 work = self._members.ask(machine, "GET", path, seconds=ANSWER_SECONDS)
-                return (await while_answering(self._members, machine, work))["paths"], True
+                return (await cancel_if_gone(self._members, machine, work))["paths"], True
         key = f"{TOPIC}/{machine}/{name}"
         report = (await self._shared.read(key)).get(key)
         return [*app.shared[:PATHS_MAX]] or (None if report is None else _decoded(report)), False
@@ -222,9 +224,9 @@ class Relocation(BackgroundService):
         """Return some paths of what an app has written on this machine."""
         kept: list[str] = await deferToThread(_filled, data_directory(str(self._apps), name))
         if app.release is not None:
-            kept += await deferToThread(_filled_shared, self._apps / name, app.release)
+            kept += await deferToThread(_filled_persistent, self._apps / name, app.release)
         is_done = kept or app.release is None
-        found = sorted({*kept}) if is_done else [*(await self._data.written(name, app)).shared]
+        found = sorted({*kept}) if is_done else [*(await self._data.written(name, app)).persistent]
         if app.is_program:
             found = [*await deferToThread(_filled_outside, self._apps, name, app), *found]
         return [ascii(path)[1:-1] for path in found[:PATHS_MAX]]  # the site has chosen the names
@@ -237,7 +239,7 @@ class Relocation(BackgroundService):
 
     def _report_soon(self) -> None:
         self._is_due = True
-        if self._shared.majority and not len(self._background):
+        if self._shared.quorum and not len(self._background):
             self._background.run("reporting the apps' data", self._report())
 
     async def _report(self) -> None:
@@ -285,7 +287,7 @@ def _filled(directory: str) -> list[str]:
     It is also the home of the app's user, so the caches of package managers don't count.
     """
     try:
-        with userfiles.directory(directory) as top:
+        with userfiles.open_directory(directory) as top:
             names = sorted({*os.listdir(top)} - CACHES)
             return [name for name in names if _has_files(directory, name, top)]
     except FileNotFoundError:
@@ -294,9 +296,12 @@ def _filled(directory: str) -> list[str]:
         return [directory]
 
 
-def _filled_shared(home: Path, release: str) -> list[str]:
+def _filled_persistent(home: Path, release: str) -> list[str]:
     """Return the shared paths in a release that are or contain files."""
-    paths = {place: f"{home}/releases/{release}/{place}" for place in shared_places(home, release)}
+    paths = {
+        place: f"{home}/releases/{release}/{place}"
+        for place in persistent_paths_in_release(home, release)
+    }
     return [
         place
         for place, path in paths.items()
@@ -306,7 +311,7 @@ def _filled_shared(home: Path, release: str) -> list[str]:
 
 def _filled_outside(apps: Path, name: str, app: App) -> list[str]:
     """Return the paths outside an app's directories that it uses, unless they are empty."""
-    paths = outside_data(apps, name, app)
+    paths = outside_data_paths(apps, name, app)
     return [path for path in paths if not userfiles.is_directory(path) or _filled(path)]
 
 

@@ -19,14 +19,14 @@ from ood.api.problems import WebRequest
 from ood.api.requests import json_body
 from ood.api.router import Route, Router
 from ood.api.types import PREFIX, UPLOAD_BYTES_MAX, UPLOAD_PIECE_BYTES
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.cluster.membership.client import WORK_SECONDS_MAX
-from ood.cluster.membership.members import while_answering
+from ood.cluster.membership.members import cancel_if_gone
 from ood.common import userfiles
 from ood.deploy.releases import archive
 from ood.deploy.releases.files import PACKED
 from ood.errors import ConflictError, OodError, Remedy
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.runner import Runner
 
 TOPIC = "directories"
@@ -38,11 +38,11 @@ OTHER_SOURCES = ("source", "ref", "repeat", "security")
 Body = Mapping[str, Any]
 
 
-class Shipping:
-    def __init__(self, cluster: Cluster, parts: Parts) -> None:
+class FileTransfer:
+    def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
         self._members = cluster.members
-        self._store = parts.store
-        self._runner = Runner(parts.reactor, parts.clock)
+        self._store = deps.store
+        self._runner = Runner(deps.reactor, deps.clock)
         cluster.routes.mount(TOPIC, Router([(Route("POST", "/digest"), self._answer_digest)]))
 
     @asynccontextmanager
@@ -123,7 +123,7 @@ class Shipping:
         with TemporaryDirectory(dir=SPOOL) as spool:
             os.chmod(spool, 0o711)  # noqa: S103 - the directory's owner writes the archive
             packed, user = Path(spool, f"source{PACKED}"), userfiles.user_of(path)
-            account = find(None if user is None else str(user.uid), None)
+            account = find_account(None if user is None else str(user.uid), None)
             await archive.pack(self._runner, Path(path), packed, account, deferToThread)
             return await self._upload(machine, path, name + PACKED, os.open(packed, os.O_RDONLY))
 
@@ -155,7 +155,7 @@ class Shipping:
 
     async def _ask(self, machine: str, method: str, path: str, body: object) -> Any:
         work = self._members.ask(machine, method, path, body, seconds=WORK_SECONDS_MAX)
-        return await while_answering(self._members, machine, work)
+        return await cancel_if_gone(self._members, machine, work)
 
 
 def _path(upload: Body) -> str:

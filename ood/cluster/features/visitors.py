@@ -24,10 +24,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.common.background import BackgroundService
 from ood.common.clock import wall_time
-from ood.common.signing import key_pem, unsigned
+from ood.common.signing import certificate_builder, key_pem
 from ood.errors import StartupError, UnavailableError
 from ood.model.apps.types import PROXY, STATIC
 from ood.model.cluster.members import VISITORS_PORT, runs_on
@@ -37,7 +37,7 @@ from ood.proxy.ipc.state import ClusterState, MachinesCertificate, MachineState
 
 PREFIX = "visitors/"
 KEYS = f"{PREFIX}keys"
-AT = f"{PREFIX}at/"
+MACHINE_STATES = f"{PREFIX}at/"
 PAUSE_SECONDS = 0.2
 """Debounce delay for successive changes, as when workers are replaced."""
 RETRY_SECONDS = 2.0
@@ -50,31 +50,35 @@ NAMING_BYTES = 32
 NAME = "ood: machines of a cluster"
 
 
-class Keys(msgspec.Struct, frozen=True):
+class ProxyCertificateRecord(msgspec.Struct, frozen=True):
     """The certificate, and the machines that have had it."""
 
     certificate: MachinesCertificate
     machines: frozenset[str]
 
-    def fit(self, machines: Set[str], gone: Set[str]) -> bool:
+    def is_valid_for(self, machines: Set[str], gone: Set[str]) -> bool:
         """Whether all ``machines`` hold the certificate, and no removed machine does."""
         return machines <= self.machines and not self.machines & gone
 
 
-def keys_for(
-    known: Keys | None, machines: Set[str], gone: Set[str], naming: bytes, now: datetime
-) -> Keys:
+def certificate_for_machines(
+    known: ProxyCertificateRecord | None,
+    machines: Set[str],
+    gone: Set[str],
+    naming: bytes,
+    now: datetime,
+) -> ProxyCertificateRecord:
     """Return the current certificate if it suits these machines, otherwise a new one.
 
     :param gone: machines that have left the cluster, whose copy must be invalidated.
     :param naming: determines the names of cookies in a new cluster.
     """
     if known is None:
-        return Keys(new_certificate(now, naming), frozenset(machines))
+        return ProxyCertificateRecord(new_certificate(now, naming), frozenset(machines))
     if known.machines & gone:
         certificate = new_certificate(now, known.certificate.naming)
-        return Keys(certificate, frozenset(known.machines - gone | machines))
-    return Keys(known.certificate, known.machines | machines)
+        return ProxyCertificateRecord(certificate, frozenset(known.machines - gone | machines))
+    return ProxyCertificateRecord(known.certificate, known.machines | machines)
 
 
 def new_certificate(now: datetime, naming: bytes = b"") -> MachinesCertificate:
@@ -84,32 +88,36 @@ def new_certificate(now: datetime, naming: bytes = b"") -> MachinesCertificate:
     """
     key = ec.generate_private_key(ec.SECP256R1())
     constraints = x509.BasicConstraints(ca=False, path_length=None)
-    builder = unsigned(NAME, NAME, key, now, LIFETIME).add_extension(constraints, critical=True)
+    builder = certificate_builder(NAME, NAME, key, now, LIFETIME).add_extension(
+        constraints, critical=True
+    )
     made = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
     return MachinesCertificate(made, key_pem(key), naming or secrets.token_bytes(NAMING_BYTES))
 
 
-def connect(cluster: Cluster, parts: Parts) -> None:
+def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Forward requests between this machine and the others."""
-    Visitors(cluster, parts).setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+    VisitorForwarder(cluster, deps).setServiceParent(deps.service)  # type: ignore[no-untyped-call]
 
 
-class Visitors(BackgroundService):
+class VisitorForwarder(BackgroundService):
     """:param port: the port for forwarded requests."""
 
     name = "visitors"
     log = Logger()
 
-    def __init__(self, cluster: Cluster, parts: Parts, port: int = VISITORS_PORT) -> None:
+    def __init__(
+        self, cluster: ClusterContext, deps: FeatureDependencies, port: int = VISITORS_PORT
+    ) -> None:
         super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
-        self._parts = parts
+        self._deps = deps
         self._port = port
         self._sock: socket.socket | None = None
         self._timer: IDelayedCall | None = None
         self._is_due = False
-        self._keys: Keys | None = None
+        self._keys: ProxyCertificateRecord | None = None
         self._states: dict[str, MachineState] = {}
         self._known = False
         self._gone: set[str] = set()
@@ -117,17 +125,17 @@ class Visitors(BackgroundService):
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self._parts.edges.on_available(self._update_soon)
+        self._deps.proxies.on_available(self._update_soon)
         self.on_stop(
             self._shared.watch(PREFIX, self._shared_changed),
             self._shared.subscribe(self._update_soon),
             self._members.subscribe(self._members_changed),
-            self._parts.store.subscribe(lambda _: self._update_soon()),
+            self._deps.store.subscribe(lambda _: self._update_soon()),
         )
 
     def stopService(self) -> Deferred[None]:
         """Stop publishing; the edges close this port along with their other ports."""
-        self._parts.edges.on_available(lambda: None)
+        self._deps.proxies.on_available(lambda: None)
         if self._timer is not None:
             self._timer.cancel()
         return super().stopService()
@@ -138,34 +146,38 @@ class Visitors(BackgroundService):
         self._known = True
         for key, value in values.items():
             if key == KEYS:
-                self._keys = None if value is None else msgspec.msgpack.decode(value, type=Keys)
+                self._keys = (
+                    None
+                    if value is None
+                    else msgspec.msgpack.decode(value, type=ProxyCertificateRecord)
+                )
             elif value is None:
-                self._states.pop(key.removeprefix(AT), None)
+                self._states.pop(key.removeprefix(MACHINE_STATES), None)
             else:
                 found = msgspec.msgpack.decode(value, type=MachineState)
-                self._states[key.removeprefix(AT)] = found
-        self._update_edges()
+                self._states[key.removeprefix(MACHINE_STATES)] = found
+        self._update_proxies()
         self._update_soon()
 
     def _members_changed(self) -> None:
         names = frozenset(self._members.machines)
         self._gone = (self._gone | self._names) - names
         self._names = names
-        self._update_edges()
+        self._update_proxies()
         self._update_soon()
 
     def _answering(self) -> dict[str, MachineState]:
         """Return the responsive machines; without a quorum, assume that all of them are."""
-        responsive = self._members.answering if self._shared.majority else self._names
+        responsive = self._members.answering if self._shared.quorum else self._names
         return {name: one for name, one in self._states.items() if name in responsive & self._names}
 
-    def _update_edges(self) -> None:
+    def _update_proxies(self) -> None:
         """Send the state of the others to the edges."""
         if self._keys is None or self._members.me not in self._names:
             return
         machines = self._with_sleepers(self._answering())
         state = ClusterState(self._members.me, self._keys.certificate, machines)
-        self._parts.edges.join(state, self._absent(), self._sock)
+        self._deps.proxies.join(state, self._absent(), self._sock)
 
     def _with_sleepers(self, states: Mapping[str, MachineState]) -> dict[str, MachineState]:
         """Add the apps that have no worker anywhere, and that only another machine can wake.
@@ -174,7 +186,7 @@ class Visitors(BackgroundService):
         """
         awake = {name for state in states.values() for name in state.apps}
         sleepers: dict[str, dict[str, int]] = {machine: {} for machine in states}
-        for name, app in self._parts.store.document.apps.items():
+        for name, app in self._deps.store.document.apps.items():
             may_sleep = app.running and app.has_workers and app.may_sleep
             if may_sleep and app.machines and name not in awake:
                 machine = min(states.keys() & app.machines, default=None)
@@ -193,11 +205,11 @@ class Visitors(BackgroundService):
         if self._timer is not None:
             self._timer.cancel()
         self._is_due = True
-        self._timer = self._parts.clock.callLater(PAUSE_SECONDS, self._begin_update)
+        self._timer = self._deps.clock.callLater(PAUSE_SECONDS, self._begin_update)
 
     def _retry_later(self) -> None:
         if self._timer is None and self.running:
-            self._timer = self._parts.clock.callLater(RETRY_SECONDS, self._begin_update)
+            self._timer = self._deps.clock.callLater(RETRY_SECONDS, self._begin_update)
 
     def _begin_update(self) -> None:
         self._timer, self._is_due = None, False
@@ -209,13 +221,13 @@ class Visitors(BackgroundService):
     async def _update(self) -> None:
         """Publish this machine's state and the certificate; schedule a retry after a failure."""
         self._listen()
-        self._update_edges()
+        self._update_proxies()
         try:
             await self._agree_on_keys()
             await self._announce()
         except UnavailableError:  # no majority
             self._retry_later()
-        apps = self._parts.store.document.apps
+        apps = self._deps.store.document.apps
         if self._sock is None or any(self._runs_here(apps[name]) for name in self._absent()):
             self._retry_later()
 
@@ -233,15 +245,19 @@ class Visitors(BackgroundService):
 
     async def _agree_on_keys(self) -> None:
         """Ensure that all machines have the same certificate, and no removed one has it."""
-        if not self._known or (self._keys and self._keys.fit(self._names, self._gone)):
+        if not self._known or (self._keys and self._keys.is_valid_for(self._names, self._gone)):
             return
-        lease = await self._shared.alone(KEYS)
+        lease = await self._shared.acquire_lease(KEYS)
         try:
             found = (await self._shared.read(KEYS)).get(KEYS)
-            known = None if found is None else msgspec.msgpack.decode(found, type=Keys)
-            secret = self._parts.edges.cookie_secret
-            keys = keys_for(known, self._names, self._gone, secret, wall_time())
-            left = {f"{AT}{name}": None for name in self._gone}
+            known = (
+                None
+                if found is None
+                else msgspec.msgpack.decode(found, type=ProxyCertificateRecord)
+            )
+            secret = self._deps.proxies.cookie_secret
+            keys = certificate_for_machines(known, self._names, self._gone, secret, wall_time())
+            left = {f"{MACHINE_STATES}{name}": None for name in self._gone}
             if keys != known:
                 await self._shared.put({KEYS: msgspec.msgpack.encode(keys), **left})
         finally:
@@ -249,30 +265,30 @@ class Visitors(BackgroundService):
 
     async def _announce(self) -> None:
         """Publish the apps that this machine can serve."""
-        me, secret = self._members.me, self._parts.edges.cookie_secret
+        me, secret = self._members.me, self._deps.proxies.cookie_secret
         if self._sock is None or me not in self._names:
             return
         port = self._sock.getsockname()[1]
         state = MachineState(self._address, port, secret, self._apps())
         if state != self._states.get(me):
-            await self._shared.put({f"{AT}{me}": msgspec.msgpack.encode(state)})
+            await self._shared.put({f"{MACHINE_STATES}{me}": msgspec.msgpack.encode(state)})
 
     def _apps(self) -> dict[str, int]:
         """Return the apps that this machine can serve, with the number of their workers."""
         absent = self._absent()
         others = {
             name: 1
-            for name, app in self._parts.store.document.apps.items()
+            for name, app in self._deps.store.document.apps.items()
             if app.running and app.type in (STATIC, PROXY) and name not in absent
         }
-        return self._parts.edges.available() | others
+        return self._deps.proxies.available() | others
 
     def _absent(self) -> frozenset[str]:
         """Return the apps whose files this machine doesn't have.
 
         Programs are tracked by their workers instead, and upstreams are reachable from everywhere.
         """
-        apps = self._parts.store.document.apps.items()
+        apps = self._deps.store.document.apps.items()
         files = {name: app for name, app in apps if app.type == STATIC}
         return frozenset(
             name
@@ -285,4 +301,4 @@ class Visitors(BackgroundService):
         return machine is not None and runs_on(app, machine)
 
     def _has(self, name: str, app: App) -> bool:
-        return Path(self._parts.releases.placed(name, app).cwd).is_dir()
+        return Path(self._deps.releases.placed(name, app).cwd).is_dir()

@@ -37,10 +37,10 @@ from ood.errors import (
     UnavailableError,
     WorkerError,
 )
-from ood.net.connect import keep_alive
+from ood.net.connect import enable_tcp_keepalive
 from ood.net.httpsclient import SILENT_SECONDS, HttpsConnections, tls_problem
-from ood.net.passing import Side
-from ood.net.responses import Received, TooLongError, receive_body, whole_body
+from ood.net.passing import RelayEnd
+from ood.net.responses import ChunkCallback, TooLongError, read_whole_body, receive_body
 
 REQUESTS_AT_ONCE = 32
 """Concurrent requests to one machine; more wait, within their timeout."""
@@ -78,7 +78,7 @@ class UnreachableError(UnavailableError):
     """Another machine doesn't answer."""
 
 
-class BrokenError(UnreachableError):
+class ConnectionBrokenError(UnreachableError):
     """The connection was lost before the response was complete."""
 
 
@@ -86,7 +86,7 @@ MachineConnector = Callable[[str], "tuple[IStreamClientEndpoint, IOpenSSLClientC
 """Returns a machine's TCP endpoint and TLS options; may raise an OodError."""
 
 
-class Client:
+class MemberClient:
     """:param reactor: an IReactorTCP and IReactorTime.
     :param clock: for timeouts.
     """
@@ -117,7 +117,12 @@ class Client:
         return await self._limited(machine, exchange(), seconds)
 
     async def receive(
-        self, machine: str, path: str, received: Received, method: str = "GET", body: Any = None
+        self,
+        machine: str,
+        path: str,
+        received: ChunkCallback,
+        method: str = "GET",
+        body: Any = None,
     ) -> None:
         """Pass on a machine's stream until it ends.
 
@@ -137,15 +142,15 @@ class Client:
         except _BROKEN as error:
             raise _unreachable(machine, error) from None
 
-    async def upgrade(self, machine: str, path: str) -> Side:
+    async def upgrade(self, machine: str, path: str) -> RelayEnd:
         """Request a protocol upgrade at ``path`` on a machine; return the upgraded connection.
 
         :raises UnavailableError: it refuses, or can't be reached.
         """
 
-        async def begin() -> Side:
+        async def begin() -> RelayEnd:
             tcp, tls = self._connector(machine)
-            asking = Upgrade(quote(path))
+            asking = UpgradeClient(quote(path))
             factory = TLSMemoryBIOFactory(tls, True, Factory.forProtocol(lambda: asking))
             await tcp.connect(factory)
             await asking.accepted
@@ -181,7 +186,7 @@ class Client:
 
     def cut(self, machine: str) -> None:
         """Abort the connections to a machine."""
-        self._connections.cut(machine)
+        self._connections.disconnect(machine)
 
     async def close(self) -> None:
         """Abort all connections and wait until they are closed."""
@@ -191,14 +196,14 @@ class Client:
 def _unreachable(machine: str, error: Exception) -> UnreachableError:
     """Return the error for a missing response."""
     if tls_problem(error):
-        return BrokenError(
+        return ConnectionBrokenError(
             f"{machine} and this server don't accept each other's certificates",
             "was one of them removed from the cluster?",
         )
     if isinstance(error, ConnectError):
         reason = os.strerror(error.osError) if error.osError else "it doesn't respond"
         return UnreachableError(f"{machine} can't be reached: {reason}", "see: ood doctor")
-    return BrokenError(f"the connection to {machine} was lost", "try again").with_details(
+    return ConnectionBrokenError(f"the connection to {machine} was lost", "try again").with_details(
         "ood may be restarting there"
     )
 
@@ -224,7 +229,7 @@ async def _read(machine: str, response: Any) -> Any:
 
     :raises OodError: the other machine's error, which can be passed on.
     """
-    status, content = response.code, await whole_body(response, ANSWER_BYTES_MAX)
+    status, content = response.code, await read_whole_body(response, ANSWER_BYTES_MAX)
     try:
         if status >= 400:
             raise _error_of(status, msgspec.json.decode(content, type=_Problem).error)  # noqa: TID251 - ood's own answer
@@ -256,7 +261,7 @@ def _error_of(status: int, remote: _Error) -> OodError:
     return error
 
 
-def accept_upgrade(connection: Any, side: Side) -> None:
+def accept_upgrade(connection: Any, side: RelayEnd) -> None:
     """Hand the connection of a request over to ``side``."""
     connection.upgrade(side)
     connection.write(
@@ -264,7 +269,7 @@ def accept_upgrade(connection: Any, side: Side) -> None:
     )
 
 
-class Upgrade(Side):
+class UpgradeClient(RelayEnd):
     """Client side of an HTTP upgrade to another protocol.
 
     :ivar accepted: fires when the other machine accepts the upgrade; fails if it refuses.
@@ -278,7 +283,7 @@ class Upgrade(Side):
 
     def connectionMade(self) -> None:
         transport: Any = self.transport
-        keep_alive(transport.transport.getHandle(), SILENT_SECONDS)  # on the TCP socket
+        enable_tcp_keepalive(transport.transport.getHandle(), SILENT_SECONDS)  # on the TCP socket
         transport.setTcpNoDelay(True)
         lines = (f"GET {self._path} HTTP/1.1", "Host: ood", "Connection: Upgrade")
         transport.write("\r\n".join((*lines, f"Upgrade: {UPGRADE_PROTOCOL}")).encode() + HEAD_END)

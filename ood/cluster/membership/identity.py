@@ -25,7 +25,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from ood.common.atomic import replace_file
 from ood.common.clock import wall_time
-from ood.common.signing import SIGNS, key_pem, unsigned
+from ood.common.signing import CA_KEY_USAGE, certificate_builder, key_pem
 from ood.errors import StartupError
 
 AUTHORITY_FILE = "ca.pem"
@@ -50,7 +50,7 @@ LOOPBACK = ("127.0.0.1", "::1")
 T = TypeVar("T")
 
 
-class Authority(msgspec.Struct, frozen=True):
+class CertificateAuthority(msgspec.Struct, frozen=True):
     """The CA's certificate and key as PEM, as members exchange them.
 
     :ivar trusted: certificates of other CAs that are also accepted during a rollover.
@@ -61,16 +61,16 @@ class Authority(msgspec.Struct, frozen=True):
     trusted: tuple[str, ...] = ()
 
 
-def new_authority(now: datetime) -> Authority:
+def new_authority(now: datetime) -> CertificateAuthority:
     key = new_key()
-    return Authority(_pem(_sign_authority(key, now)), key_pem(key).decode())
+    return CertificateAuthority(_pem(_sign_authority(key, now)), key_pem(key).decode())
 
 
 def new_key() -> ec.EllipticCurvePrivateKey:
     return ec.generate_private_key(ec.SECP256R1())
 
 
-def pin_of(key: PublicKeyTypes) -> str:
+def public_key_pin(key: PublicKeyTypes) -> str:
     """Return the pin of a public key: SHA-256 of its DER, in hexadecimal."""
     der = key.public_bytes(
         serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
@@ -78,7 +78,7 @@ def pin_of(key: PublicKeyTypes) -> str:
     return hashlib.sha256(der).hexdigest()
 
 
-class Identity:
+class MemberIdentity:
     """The certificates of this machine, in files that only ood's own user can read.
 
     :param directory: ``$OOD_HOME/cluster``.
@@ -127,10 +127,10 @@ class Identity:
         name: str,
         address: str,
         *,
-        authority: Authority | None = None,
+        authority: CertificateAuthority | None = None,
         key: ec.EllipticCurvePrivateKey | None = None,
         now: Callable[[], datetime] = wall_time,
-    ) -> Identity:
+    ) -> MemberIdentity:
         """Write the files of a machine that creates or joins a cluster.
 
         :param authority: the CA; a new one if absent.
@@ -144,12 +144,12 @@ class Identity:
         replace_file(directory / MACHINE_FILE, key_pem(key or new_key()))
         return cls(directory, name, address, now=now)
 
-    def shared_authority(self) -> Authority:
+    def shared_authority(self) -> CertificateAuthority:
         """Return the CA for a machine that joins."""
         trusted = tuple(map(_pem, self._trusted))
-        return Authority(_pem(self.authority), key_pem(self._signer).decode(), trusted)
+        return CertificateAuthority(_pem(self.authority), key_pem(self._signer).decode(), trusted)
 
-    def adopt(self, authority: Authority) -> None:
+    def adopt(self, authority: CertificateAuthority) -> None:
         """Switch to another CA, and have it issue a new certificate for this machine.
 
         If this is interrupted, the stored CA key still matches one of the stored certificates.
@@ -176,8 +176,11 @@ class Identity:
         """Read all CAs; return the certificate of the one whose key this machine has."""
 
         def load(pem: bytes) -> x509.Certificate:
-            found = {pin_of(one.public_key()): one for one in x509.load_pem_x509_certificates(pem)}
-            current = found.pop(pin_of(self._signer.public_key()), None)
+            found = {
+                public_key_pin(one.public_key()): one
+                for one in x509.load_pem_x509_certificates(pem)
+            }
+            current = found.pop(public_key_pin(self._signer.public_key()), None)
             if current is None:
                 raise ValueError("it was issued by another CA")
             self._trusted = list(found.values())
@@ -194,7 +197,7 @@ class Identity:
     @property
     def pin(self) -> str:
         """The pin of this machine's key, which outlives its certificates."""
-        return pin_of(self.key.public_key())
+        return public_key_pin(self.key.public_key())
 
     def renew(self) -> bool:
         """Renew certificates after half of their lifetime; return whether there were any.
@@ -249,7 +252,7 @@ def _sign_authority(key: ec.EllipticCurvePrivateKey, now: datetime) -> x509.Cert
     return (
         _unsigned(AUTHORITY_NAME, key, now, AUTHORITY_DAYS)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(SIGNS, critical=True)
+        .add_extension(CA_KEY_USAGE, critical=True)
         .sign(key, hashes.SHA256())
     )
 
@@ -259,7 +262,7 @@ def _unsigned(
 ) -> x509.CertificateBuilder:
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     lifetime = timedelta(days=days)
-    builder = unsigned(subject, AUTHORITY_NAME, key, now, lifetime, backdated=BACKDATED)
+    builder = certificate_builder(subject, AUTHORITY_NAME, key, now, lifetime, backdated=BACKDATED)
     return builder.add_extension(identifier, critical=False)
 
 

@@ -21,10 +21,10 @@ from datetime import datetime, timedelta, timezone
 import msgspec
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
-from ood.cluster.membership.identity import Identity, pin_of
-from ood.common.clock import stamp, wall_time
+from ood.cluster.membership.identity import MemberIdentity, public_key_pin
+from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import Fault, InvalidError
-from ood.interfaces import IShared
+from ood.interfaces import IReplicatedStore
 
 SECRET_BYTES = 16
 """128 bits can't be guessed."""
@@ -38,7 +38,7 @@ LIFETIME = timedelta(hours=24)
 
 
 @dataclass(frozen=True)
-class Token:
+class JoinToken:
     """:ivar ends: time of expiry.
     :ivar check: the hash that identifies the cluster's CA.
     """
@@ -48,14 +48,14 @@ class Token:
     check: bytes
 
     @classmethod
-    def make(cls, authority_pin: str, ends: datetime) -> Token:
+    def make(cls, authority_pin: str, ends: datetime) -> JoinToken:
         """Return a new token for the cluster whose CA has this pin; it expires on the hour."""
         hours = -(-int(ends.timestamp()) // HOUR_SECONDS)
         secret = secrets.token_bytes(SECRET_BYTES)
         return cls(secret, _time(hours), _check(secret, hours, authority_pin))
 
     @classmethod
-    def parse(cls, text: str) -> Token:
+    def parse(cls, text: str) -> JoinToken:
         """Parse a user's input.
 
         :raises InvalidError: the text is not a token.
@@ -76,7 +76,7 @@ class Token:
         end = _hours(self.ends).to_bytes(END_BYTES, "big")
         return base64.b32encode(self.secret + end + self.check).decode().lower()
 
-    def is_of(self, authority_pin: str) -> bool:
+    def matches_authority(self, authority_pin: str) -> bool:
         """Whether the token was copied correctly and is for the CA with this pin."""
         expected = _check(self.secret, _hours(self.ends), authority_pin)
         return secrets.compare_digest(expected, self.check)
@@ -89,7 +89,7 @@ class Token:
     @property
     def pin(self) -> str:
         """The pin of the token's key; the pin alone doesn't allow a machine to join."""
-        return pin_of(self.key().public_key())
+        return public_key_pin(self.key().public_key())
 
 
 def _hours(moment: datetime) -> int:
@@ -112,7 +112,7 @@ class OpenInvitation(msgspec.Struct, frozen=True):
 
 
 class Invitations:
-    def __init__(self, shared: IShared, identity: Identity) -> None:
+    def __init__(self, shared: IReplicatedStore, identity: MemberIdentity) -> None:
         self._shared = shared
         self._identity = identity
         self._known: dict[str, OpenInvitation] = {}
@@ -126,15 +126,15 @@ class Invitations:
         found = self._known.get(pin)
         return found is not None and self._is_valid(found)
 
-    async def invite(self) -> Token:
+    async def invite(self) -> JoinToken:
         """Return a new token for one machine; ``str(token)`` is for the user.
 
         :raises UnavailableError: there is no majority.
         """
-        authority_pin = pin_of(self._identity.authority.public_key())
-        token = Token.make(authority_pin, wall_time() + LIFETIME)
+        authority_pin = public_key_pin(self._identity.authority.public_key())
+        token = JoinToken.make(authority_pin, wall_time() + LIFETIME)
         ended = {pin: None for pin, one in self._known.items() if not self._is_valid(one)}
-        await self._put({**ended, token.pin: OpenInvitation(stamp(token.ends))})
+        await self._put({**ended, token.pin: OpenInvitation(to_rfc3339(token.ends))})
         return token
 
     async def consume(self, pin: str) -> OpenInvitation | None:
@@ -162,7 +162,7 @@ class Invitations:
         )
 
     def _is_valid(self, invitation: OpenInvitation) -> bool:
-        return stamp(wall_time()) < invitation.ends
+        return to_rfc3339(wall_time()) < invitation.ends
 
     def _changed(self, values: Mapping[str, bytes | None]) -> None:
         for key in values:

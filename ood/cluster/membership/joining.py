@@ -19,13 +19,13 @@ from twisted.internet.interfaces import (
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.cluster.membership.client import BrokenError, Client, UnreachableError
-from ood.cluster.membership.identity import Authority, Identity, pin_of
-from ood.cluster.membership.invitations import Invitations, OpenInvitation, Token
+from ood.cluster.membership.client import ConnectionBrokenError, MemberClient, UnreachableError
+from ood.cluster.membership.identity import CertificateAuthority, MemberIdentity, public_key_pin
+from ood.cluster.membership.invitations import Invitations, JoinToken, OpenInvitation
 from ood.cluster.membership.roster import Roster
-from ood.cluster.membership.tls import DATE_ERRORS, client_connection, new_context
-from ood.common.clock import stamp, wall_time
-from ood.common.signing import unsigned
+from ood.cluster.membership.tls import DATE_ERRORS, client_connection, mutual_tls_context
+from ood.common.clock import to_rfc3339, wall_time
+from ood.common.signing import certificate_builder
 from ood.errors import ConflictError, UnavailableError
 from ood.model.cluster.members import MEMBERS_PORT, Machine
 from ood.model.values.hostnames import parse_host
@@ -42,7 +42,7 @@ CLOCK_SECONDS_MAX = 60
 """Maximum clock skew. Clocks set by NTP differ by a fraction of a second."""
 
 
-class Greeting(msgspec.Struct, frozen=True):
+class JoinGreeting(msgspec.Struct, frozen=True):
     """A member's answer to a valid token.
 
     :ivar name: the member's name.
@@ -72,7 +72,7 @@ class JoinRequest(msgspec.Struct, frozen=True):
             raise ValueError("the server's name is not a host name")
 
 
-class Admission(msgspec.Struct, frozen=True):
+class JoinResponse(msgspec.Struct, frozen=True):
     """The answer for an admitted machine.
 
     :ivar machine: the machine as the cluster knows it now.
@@ -81,7 +81,7 @@ class Admission(msgspec.Struct, frozen=True):
     """
 
     machine: Machine
-    authority: Authority
+    authority: CertificateAuthority
     data: dict[str, Any] = msgspec.field(name="more")
 
 
@@ -99,7 +99,7 @@ class JoinHandler:
 
     def __init__(
         self,
-        identity: Identity,
+        identity: MemberIdentity,
         roster: Roster,
         invitations: Invitations,
         prepare_join: PrepareJoin,
@@ -109,20 +109,20 @@ class JoinHandler:
         self._invitations = invitations
         self._prepare_join = prepare_join
 
-    def greet(self) -> Greeting:
+    def greet(self) -> JoinGreeting:
         """Return the answer to a valid token."""
-        return Greeting(self._roster.me.name, stamp(wall_time()))
+        return JoinGreeting(self._roster.me.name, to_rfc3339(wall_time()))
 
-    async def admit(self, invitation: str, join_request: JoinRequest) -> Admission:
+    async def admit(self, invitation: str, join_request: JoinRequest) -> JoinResponse:
         """Admit a machine.
 
         :param invitation: the pin of the token's key, which the machine has proved it holds.
         :raises OodError: it can't join; nothing was changed.
         """
-        async with self._roster.changing():
+        async with self._roster.locked():
             return await self._admit(invitation, join_request.machine, join_request.pin)
 
-    async def _admit(self, invitation: str, machine: Machine, pin: str) -> Admission:
+    async def _admit(self, invitation: str, machine: Machine, pin: str) -> JoinResponse:
         before = await self._invitations.consume(invitation)
         if before is None:
             raise ConflictError("the token has just been used by another server", INVITE)
@@ -133,7 +133,7 @@ class JoinHandler:
             await self._undo(machine, pin, invitation, before)
             raise
         self.log.info("{name} ({address}) has joined", name=machine.name, address=machine.address)
-        return Admission(machine, self._identity.shared_authority(), dict(data))
+        return JoinResponse(machine, self._identity.shared_authority(), dict(data))
 
     async def _undo(
         self, machine: Machine, pin: str, invitation: str, before: OpenInvitation
@@ -154,12 +154,14 @@ class JoinHandler:
 class _TokenTls:
     """Client TLS for a cluster that is identified only by a token."""
 
-    def __init__(self, token: Token, now: datetime) -> None:
+    def __init__(self, token: JoinToken, now: datetime) -> None:
         self._token = token
         self.refused = False
         key = token.key()
-        certificate = unsigned(GUEST_NAME, GUEST_NAME, key, now, timedelta(days=1)).sign(key, None)
-        self._context = new_context(certificate, key, self._verify)
+        certificate = certificate_builder(GUEST_NAME, GUEST_NAME, key, now, timedelta(days=1)).sign(
+            key, None
+        )
+        self._context = mutual_tls_context(certificate, key, self._verify)
 
     def clientConnectionForTLS(self, _tls_protocol: object) -> SSL.Connection:
         return client_connection(self._context)
@@ -169,14 +171,14 @@ class _TokenTls:
     ) -> bool:
         """Accept only certificates signed by the CA whose hash is in the token."""
         if error == SSL.X509VerificationCodes.ERR_SELF_SIGNED_CERT_IN_CHAIN and depth == 1:
-            pin = pin_of(certificate.to_cryptography().public_key())
-            good = self._token.is_of(pin)
+            pin = public_key_pin(certificate.to_cryptography().public_key())
+            good = self._token.matches_authority(pin)
         accepted = bool(good) or error in DATE_ERRORS
         self.refused = self.refused or not accepted
         return accepted
 
 
-async def join(
+async def request_admission(
     reactor: Any,
     clock: IReactorTime,
     *,
@@ -186,7 +188,7 @@ async def join(
     pin: str,
     port: int = MEMBERS_PORT,
     now: Callable[[], datetime] = wall_time,
-) -> Admission:
+) -> JoinResponse:
     """Ask a member to admit this machine to its cluster.
 
     :param reactor: an IReactorTCP, IReactorTime and IReactorPluggableNameResolver.
@@ -196,36 +198,36 @@ async def join(
     :param pin: the pin of its key, see :func:`~ood.cluster.membership.identity.new_key`.
     :raises OodError: it can't join; nothing was changed.
     """
-    parsed = Token.parse(token)
+    parsed = JoinToken.parse(token)
     tls = _TokenTls(parsed, now())
 
     def connector(_: str) -> tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]:
         endpoint: Any = HostnameEndpoint
         return endpoint(reactor, host, port, timeout=CONNECT_SECONDS), tls
 
-    client = Client(reactor, clock, connector)
+    client = MemberClient(reactor, clock, connector)
     try:
         _check_clock(await _greeting(client, host, port, tls, expired=parsed.ends <= now()), now())
         join_request = JoinRequest(machine, pin)
         answer = await client.ask(host, "POST", JOIN_PATH, join_request, JOIN_SECONDS)
-    except BrokenError as error:
+    except ConnectionBrokenError as error:
         hint = f"see whether {machine.name} has joined: ood cluster on {quote(host)}"
         raise UnavailableError(error.message, hint) from None
     finally:
         await client.close()
-    return msgspec.convert(answer, Admission)
+    return msgspec.convert(answer, JoinResponse)
 
 
 async def _greeting(
-    client: Client, host: str, port: int, tls: _TokenTls, *, expired: bool
-) -> Greeting:
+    client: MemberClient, host: str, port: int, tls: _TokenTls, *, expired: bool
+) -> JoinGreeting:
     """Return a member's answer to the token.
 
     :raises OodError: there is none; the message says why.
     """
     try:
         answer = await client.ask(host, "GET", JOIN_PATH, None, GREETING_SECONDS)
-    except BrokenError:
+    except ConnectionBrokenError:
         if tls.refused:
             what = f"is not for the cluster of {host}, or was not copied correctly"
         else:
@@ -235,10 +237,10 @@ async def _greeting(
         raise UnavailableError(
             error.message, f"is ood running there, and can this server reach port {port}?"
         ) from None
-    return msgspec.convert(answer, Greeting)
+    return msgspec.convert(answer, JoinGreeting)
 
 
-def _check_clock(greeting: Greeting, now: datetime) -> None:
+def _check_clock(greeting: JoinGreeting, now: datetime) -> None:
     theirs = datetime.fromisoformat(greeting.time.replace("Z", "+00:00"))
     ahead = (now - theirs).total_seconds()
     if abs(ahead) > CLOCK_SECONDS_MAX:

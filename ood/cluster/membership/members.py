@@ -19,18 +19,18 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.cluster.membership.client import Client
-from ood.cluster.membership.identity import Identity
-from ood.cluster.membership.probe import Verdict, probe
-from ood.cluster.membership.roster import Entry, Roster
+from ood.cluster.membership.client import MemberClient
+from ood.cluster.membership.identity import MemberIdentity
+from ood.cluster.membership.probe import ProbeVerdict, probe_membership
+from ood.cluster.membership.roster import Roster, RosterEntry
 from ood.cluster.membership.tls import ClientTls
 from ood.common.background import TaskService, deferred
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.errors import NotFoundError, UnavailableError
-from ood.interfaces import IMembers, IShared
+from ood.interfaces import IMembers, IReplicatedStore
 from ood.model.cluster.members import Machine
-from ood.net.passing import Side
-from ood.net.responses import Received
+from ood.net.passing import RelayEnd
+from ood.net.responses import ChunkCallback
 
 ALIVE = "alive/"
 CONNECT_SECONDS = 5.0
@@ -45,7 +45,7 @@ RENEWAL_SECONDS = 12 * 3600.0
 T = TypeVar("T")
 
 
-async def is_gone(clock: IReactorTime, members: IMembers, machine: str) -> bool:
+async def wait_until_gone(clock: IReactorTime, members: IMembers, machine: str) -> bool:
     """Whether a machine that doesn't answer is gone; waits until all machines know it."""
     deadline = clock.seconds() + GONE_SECONDS_MAX
     while machine in members.answering:
@@ -55,7 +55,7 @@ async def is_gone(clock: IReactorTime, members: IMembers, machine: str) -> bool:
     return True
 
 
-async def while_answering(members: IMembers, machine: str, work: Deferred[T]) -> T:
+async def cancel_if_gone(members: IMembers, machine: str, work: Deferred[T]) -> T:
     """Wait for a request to a machine; cancel it if the machine goes away.
 
     :raises UnavailableError: it has gone away.
@@ -84,7 +84,12 @@ class Members(TaskService):
     log = Logger()
 
     def __init__(
-        self, reactor: Any, clock: IReactorTime, shared: IShared, identity: Identity, roster: Roster
+        self,
+        reactor: Any,
+        clock: IReactorTime,
+        shared: IReplicatedStore,
+        identity: MemberIdentity,
+        roster: Roster,
     ) -> None:
         super().__init__()
         self._reactor = reactor
@@ -92,12 +97,12 @@ class Members(TaskService):
         self._shared = shared
         self._identity = identity
         self._roster = roster
-        self._client = Client(reactor, clock, self._connector)
+        self._client = MemberClient(reactor, clock, self._connector)
         self._alive: frozenset[str] = frozenset()
         self._subscribers: list[Callable[[], None]] = []
         self._ends: list[Callable[[], None]] = []
-        self._renewal = Periodic(clock, RENEWAL_SECONDS, self._renew)
-        self._known: Mapping[str, Entry] = roster.entries
+        self._renewal = PeriodicCall(clock, RENEWAL_SECONDS, self._renew)
+        self._known: Mapping[str, RosterEntry] = roster.entries
 
     @property
     def me(self) -> str:
@@ -111,7 +116,7 @@ class Members(TaskService):
     @property
     def answering(self) -> frozenset[str]:
         """The machines with a connection to the majority; empty if this one has none."""
-        return self._alive & self._roster.entries.keys() if self._shared.majority else frozenset()
+        return self._alive & self._roster.entries.keys() if self._shared.quorum else frozenset()
 
     def subscribe(self, changed: Callable[[], None]) -> Callable[[], None]:
         self._subscribers.append(changed)
@@ -125,7 +130,7 @@ class Members(TaskService):
             self._shared.subscribe(self._notify),
             self._shared.announce(f"{ALIVE}{self.me}", b""),
         ]
-        self._renewal.now()
+        self._renewal.call_now()
 
     @deferred
     async def stopService(self) -> None:
@@ -145,16 +150,21 @@ class Members(TaskService):
         return self.tracked(lambda: self._client.ask(machine, method, path, body, seconds))
 
     def receive(
-        self, machine: str, path: str, received: Received, method: str = "GET", body: Any = None
+        self,
+        machine: str,
+        path: str,
+        received: ChunkCallback,
+        method: str = "GET",
+        body: Any = None,
     ) -> Deferred[None]:
         return self.tracked(lambda: self._client.receive(machine, path, received, method, body))
 
-    def upgrade(self, machine: str, path: str) -> Deferred[Side]:
+    def upgrade(self, machine: str, path: str) -> Deferred[RelayEnd]:
         return self.tracked(lambda: self._client.upgrade(machine, path))
 
-    def probe(self, machine: str) -> Deferred[Verdict]:
+    def probe(self, machine: str) -> Deferred[ProbeVerdict]:
         """Find out whether a machine accepts this one."""
-        return self.tracked(lambda: probe(self._clock, *self._connector(machine)))
+        return self.tracked(lambda: probe_membership(self._clock, *self._connector(machine)))
 
     def _connector(
         self, host: str

@@ -33,7 +33,7 @@ ALERT, DAMAGED = " alert ", "alert bad record mac"
 """OpenSSL's words for a server's objection, which vary with the CA, and for a network's fault."""
 
 
-class Verdict(Enum):
+class ProbeVerdict(Enum):
     """:cvar STRANGER: the machine has another key, so it is in another cluster now."""
 
     ACCEPTS = "accepts"
@@ -46,7 +46,7 @@ class Verdict(Enum):
 class _Probe(Protocol):
     def __init__(self) -> None:
         self._is_verified = False
-        self.verdict: Deferred[Verdict] = Deferred(lambda _: self._abort())
+        self.verdict: Deferred[ProbeVerdict] = Deferred(lambda _: self._abort())
 
     def handshakeCompleted(self) -> None:
         self._is_verified = True
@@ -55,30 +55,30 @@ class _Probe(Protocol):
 
     def dataReceived(self, data: bytes) -> None:  # noqa: ARG002
         self._abort()
-        self._conclude(Verdict.ACCEPTS)
+        self._conclude(ProbeVerdict.ACCEPTS)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         error = str(reason.value) if isinstance(reason.value, SSL.Error) else ""
         if self._is_verified and ALERT in error and DAMAGED not in error:
-            self._conclude(Verdict.REFUSES)
+            self._conclude(ProbeVerdict.REFUSES)
         elif "certificate verify failed" in error:
-            self._conclude(Verdict.STRANGER)
+            self._conclude(ProbeVerdict.STRANGER)
         else:
-            self._conclude(Verdict.SILENT)
+            self._conclude(ProbeVerdict.SILENT)
 
     def _abort(self) -> None:
         transport: Any = self.transport
         transport.abortConnection()
 
-    def _conclude(self, verdict: Verdict) -> None:
+    def _conclude(self, verdict: ProbeVerdict) -> None:
         if not self.verdict.called:
             self.verdict.callback(verdict)
 
 
-async def probe(
+async def probe_membership(
     clock: IReactorTime, tcp: IStreamClientEndpoint, tls: IOpenSSLClientConnectionCreator
-) -> Verdict:
-    async def ask() -> Verdict:
+) -> ProbeVerdict:
+    async def ask() -> ProbeVerdict:
         asking = _Probe()
         await tcp.connect(TLSMemoryBIOFactory(tls, True, Factory.forProtocol(lambda: asking)))
         return await asking.verdict
@@ -86,4 +86,4 @@ async def probe(
     try:
         return await with_timeout(ask(), ANSWER_SECONDS, clock)
     except (ConnectError, TimeoutError):
-        return Verdict.SILENT
+        return ProbeVerdict.SILENT

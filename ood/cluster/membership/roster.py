@@ -20,12 +20,12 @@ import msgspec
 from twisted.logger import Logger
 
 import ood
-from ood.cluster.membership.identity import Identity
+from ood.cluster.membership.identity import MemberIdentity
 from ood.common.atomic import replace_file
 from ood.common.background import Background
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import ConflictError, NotFoundError, Remedy, UnavailableError
-from ood.interfaces import IShared, Lease
+from ood.interfaces import IReplicatedStore, Lease
 from ood.model.cluster.members import Machine
 
 MACHINES = "machines/"
@@ -38,7 +38,7 @@ SERIAL_DIGITS = 32
 """Hexadecimal digits that fit into a certificate's serial number (RFC 5280: 20 bytes)."""
 
 
-class Entry(msgspec.Struct, frozen=True):
+class RosterEntry(msgspec.Struct, frozen=True):
     """The cluster's data about a machine.
 
     :ivar pin: the pin of its key.
@@ -64,8 +64,8 @@ class Roster:
     def __init__(
         self,
         directory: Path,
-        shared: IShared,
-        identity: Identity,
+        shared: IReplicatedStore,
+        identity: MemberIdentity,
         me: Machine,
         *,
         now: Callable[[], datetime] = wall_time,
@@ -80,7 +80,7 @@ class Roster:
         self._changed: Callable[[], None] = lambda: None
         self._known = False
         self._removed: dict[str, bytes] = {}
-        self.entries: Mapping[str, Entry] = self._load()
+        self.entries: Mapping[str, RosterEntry] = self._load()
         self.pins = frozenset(entry.pin for entry in self.entries.values())
 
     def start(self, changed: Callable[[], None]) -> None:
@@ -106,29 +106,29 @@ class Roster:
         """Whether the key with this pin belongs to a machine of the cluster."""
         return pin in self.pins
 
-    def excludes_me(self, entries: Mapping[str, Entry]) -> bool:
+    def excludes_me(self, entries: Mapping[str, RosterEntry]) -> bool:
         """Whether a list of machines lacks this one; another one may have its name by now."""
         return bool(entries) and all(entry.pin != self._identity.pin for entry in entries.values())
 
     @asynccontextmanager
-    async def changing(self, seconds: int | None = None) -> AsyncIterator[Lease]:
+    async def locked(self, seconds: int | None = None) -> AsyncIterator[Lease]:
         """Lock the list against changes by others.
 
         :param seconds: how long the lock outlasts a loss of the majority, if not the usual time.
         """
-        lease = await self._shared.alone("machines", seconds)
+        lease = await self._shared.acquire_lease("machines", seconds)
         try:
             yield lease
         finally:
             lease.release()
 
     async def add(self, machine: Machine, pin: str) -> Machine:
-        """Add a machine, within :meth:`changing`; return it as the cluster knows it.
+        """Add a machine, within :meth:`locked`; return it as the cluster knows it.
 
         :raises ConflictError: another machine has its name or its address.
         :raises UnavailableError: there is no majority.
         """
-        known = read_entries(await self._shared.read(MACHINES))
+        known = decode_roster(await self._shared.read(MACHINES))
         for entry in known.values():
             if entry.pin == pin:
                 continue  # it repeats its request, because the first response was lost
@@ -147,16 +147,16 @@ class Roster:
                     f"{entry.machine.name} already has the address {machine.address}",
                     f"if it is gone: ood cluster remove {quote(entry.machine.name)}",
                 )
-        joined = msgspec.structs.replace(machine, joined=stamp(self._now()))
-        await self._put(Entry(joined, pin))
+        joined = msgspec.structs.replace(machine, joined=to_rfc3339(self._now()))
+        await self._put(RosterEntry(joined, pin))
         return joined
 
     async def undo_add(self, machine: Machine, pin: str) -> None:
-        """Undo :meth:`add`, within :meth:`changing`, if it took effect.
+        """Undo :meth:`add`, within :meth:`locked`, if it took effect.
 
         :raises UnavailableError: there is no majority.
         """
-        known = read_entries(await self._shared.read(MACHINES)).get(machine.name)
+        known = decode_roster(await self._shared.read(MACHINES)).get(machine.name)
         if known is not None and known.pin == pin:
             await self._shared.put({f"{MACHINES}{machine.name}": None})
 
@@ -166,11 +166,11 @@ class Roster:
         :raises NotFoundError: it is not on the list.
         :raises UnavailableError: there is no majority.
         """
-        async with self.changing():
-            entry = read_entries(await self._shared.read(MACHINES)).get(name)
+        async with self.locked():
+            entry = decode_roster(await self._shared.read(MACHINES)).get(name)
             if entry is None:
                 raise NotFoundError(f"the cluster has no server {name}", "see: ood cluster")
-            now = stamp(self._now()).encode()
+            now = to_rfc3339(self._now()).encode()
             ended = [f"{REMOVED}{one}" for one, until in self._removed.items() if until < now]
             # A machine that never took part has no known certificate, but did receive the CA's key.
             serials = entry.serials or (entry.pin[:SERIAL_DIGITS],)
@@ -179,19 +179,19 @@ class Roster:
 
     def update_entry(self) -> None:
         """Update this machine's entry in the list if necessary."""
-        if self._known and self._shared.majority and self._new_entry(self.entries) is not None:
+        if self._known and self._shared.quorum and self._new_entry(self.entries) is not None:
             self._background.run("announcing this server to the cluster", self._update_entry())
 
     async def _update_entry(self) -> None:
         try:
-            async with self.changing():
-                entry = self._new_entry(read_entries(await self._shared.read(MACHINES)))
+            async with self.locked():
+                entry = self._new_entry(decode_roster(await self._shared.read(MACHINES)))
                 if entry is not None:
                     await self._put(entry)
         except UnavailableError:
             self.log.info("this server will be announced once the cluster has quorum")
 
-    def _new_entry(self, entries: Mapping[str, Entry]) -> Entry | None:
+    def _new_entry(self, entries: Mapping[str, RosterEntry]) -> RosterEntry | None:
         """Return this machine's new entry; None if it is up to date, or was removed."""
         if self.excludes_me(entries):
             return None
@@ -200,16 +200,16 @@ class Roster:
         serials = dict.fromkeys(
             [*(listed.serials if listed else ()), f"{certificate.serial_number:x}"]
         )
-        joined = listed.machine.joined if listed else stamp(self._now())
-        entry = Entry(
+        joined = listed.machine.joined if listed else to_rfc3339(self._now())
+        entry = RosterEntry(
             msgspec.structs.replace(self.me, joined=joined),
             self._identity.pin,
             tuple(serials)[-SERIALS_MAX:],
-            stamp(certificate.not_valid_after_utc),
+            to_rfc3339(certificate.not_valid_after_utc),
         )
         return None if entry == listed else entry
 
-    async def _put(self, entry: Entry) -> None:
+    async def _put(self, entry: RosterEntry) -> None:
         await self._shared.put({f"{MACHINES}{entry.machine.name}": msgspec.json.encode(entry)})
 
     # -- changes by others
@@ -220,10 +220,10 @@ class Roster:
         self._known = True
         gone = {key.removeprefix(MACHINES) for key in values}
         kept = {name: entry for name, entry in before.items() if name not in gone}
-        self._replace({**kept, **read_entries(values)})
+        self._replace({**kept, **decode_roster(values)})
         self.update_entry()
 
-    def _replace(self, entries: Mapping[str, Entry]) -> None:
+    def _replace(self, entries: Mapping[str, RosterEntry]) -> None:
         if entries == self.entries:
             return
         self.entries = dict(sorted(entries.items()))
@@ -234,9 +234,9 @@ class Roster:
             self.log.error("{path} can't be written: {error}", path=self._file, error=error)
         self._changed()
 
-    def _load(self) -> Mapping[str, Entry]:
+    def _load(self) -> Mapping[str, RosterEntry]:
         try:
-            return msgspec.json.decode(self._file.read_bytes(), type=dict[str, Entry])  # noqa: TID251 - ood's own file
+            return msgspec.json.decode(self._file.read_bytes(), type=dict[str, RosterEntry])  # noqa: TID251 - ood's own file
         except FileNotFoundError:
             pass  # the first start
         except (OSError, msgspec.DecodeError) as error:
@@ -258,10 +258,10 @@ class Roster:
             self._changed()  # once more, because the file is complete now
 
 
-def read_entries(values: Mapping[str, bytes | None]) -> dict[str, Entry]:
+def decode_roster(values: Mapping[str, bytes | None]) -> dict[str, RosterEntry]:
     """Decode the machines in the cluster's values."""
     return {
-        key.removeprefix(MACHINES): msgspec.json.decode(value, type=Entry)  # noqa: TID251 - ood's own record
+        key.removeprefix(MACHINES): msgspec.json.decode(value, type=RosterEntry)  # noqa: TID251 - ood's own record
         for key, value in values.items()
         if value is not None
     }

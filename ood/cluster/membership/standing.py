@@ -19,14 +19,14 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.cluster.membership.members import Members
-from ood.cluster.membership.probe import Verdict
-from ood.cluster.membership.roster import MACHINES, Roster, read_entries
-from ood.common.background import BackgroundService, completed
+from ood.cluster.membership.probe import ProbeVerdict
+from ood.cluster.membership.roster import MACHINES, Roster, decode_roster
+from ood.common.background import BackgroundService, wait_shielded
 from ood.common.clock import Condition
 from ood.common.recordfile import RecordFile
 from ood.common.waiting import Waiters
 from ood.errors import StoreError, UnavailableError
-from ood.interfaces import IShared
+from ood.interfaces import IReplicatedStore
 from ood.system import processes
 
 STANDING_FILE = "standing.json"
@@ -41,7 +41,7 @@ REMOVED = (
 )
 
 
-class State(Enum):
+class MemberState(Enum):
     """:cvar ASKING: ood has just started, and no attempt to hear from the others has ended yet.
     :cvar WAITING: it hasn't heard from a majority since the machine booted.
     """
@@ -52,10 +52,10 @@ class State(Enum):
     REMOVED = "removed"
 
 
-class Standing:
+class MemberStanding:
     """This machine's state in the cluster."""
 
-    def __init__(self, state: State = State.MEMBER) -> None:
+    def __init__(self, state: MemberState = MemberState.MEMBER) -> None:
         self.state = state
         self._subscribers: list[Callable[[], None]] = []
         self._changed = Waiters()
@@ -64,14 +64,14 @@ class Standing:
         self._subscribers.append(changed)
         return lambda: self._subscribers.remove(changed)
 
-    def set(self, state: State) -> None:
+    def set(self, state: MemberState) -> None:
         self.state = state
         for changed in tuple(self._subscribers):
             changed()
         self._changed.release()
 
     async def until_member(self) -> None:
-        while self.state is not State.MEMBER:
+        while self.state is not MemberState.MEMBER:
             await self._changed.wait()
 
     async def confirm(self) -> None:
@@ -81,9 +81,9 @@ class Standing:
         """
 
     def problems(self) -> Iterator[str]:
-        if self.state is State.REMOVED:
+        if self.state is MemberState.REMOVED:
             yield REMOVED
-        elif self.state is State.WAITING:
+        elif self.state is MemberState.WAITING:
             yield (
                 "it has had no quorum since it started, so apps with data here, jobs and "
                 f"floating IPs wait; if the other servers are gone for good: {LEAVE}"
@@ -100,13 +100,13 @@ class _Record(msgspec.Struct, frozen=True):
     acquainted: frozenset[str] = frozenset()
 
 
-def this_boot() -> str:
+def current_boot_id() -> str:
     """Identify the time since the machine, or its container, has started."""
     first = processes.read(1)
     return f"{BOOT_ID.read_text('ascii').strip()} {first.started if first else ''}"
 
 
-class CheckedStanding(Standing, BackgroundService):
+class StandingMonitor(MemberStanding, BackgroundService):
     """:param directory: ``$OOD_HOME/cluster``.
     :param catch_up: applies the cluster's current document.
     :param votes: whether the machines are etcd's members, so that changes need most of them.
@@ -119,14 +119,14 @@ class CheckedStanding(Standing, BackgroundService):
         self,
         clock: IReactorTime,
         directory: Path,
-        shared: IShared,
+        shared: IReplicatedStore,
         roster: Roster,
         members: Members,
         *,
         catch_up: Callable[[], Deferred[None]],
         votes: bool,
         is_leaving: Callable[[], bool],
-        boot: Callable[[], str] = this_boot,
+        boot: Callable[[], str] = current_boot_id,
     ) -> None:
         BackgroundService.__init__(self)
         self._clock = clock
@@ -140,7 +140,7 @@ class CheckedStanding(Standing, BackgroundService):
         self._changes = Condition(clock)
         self._file = RecordFile(directory / STANDING_FILE, _Record)
         is_removed = self._file.record.removed or roster.excludes_me(roster.entries)
-        Standing.__init__(self, State.REMOVED if is_removed else State.ASKING)
+        MemberStanding.__init__(self, MemberState.REMOVED if is_removed else MemberState.ASKING)
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -149,12 +149,12 @@ class CheckedStanding(Standing, BackgroundService):
         self._background.run("confirming this server's membership", self._keep_confirming())
         self._background.run("asking the other servers", self._keep_asking())
 
-    def _become(self, state: State) -> None:
+    def _become(self, state: MemberState) -> None:
         if state is self.state or self._is_leaving():
             return
-        if state is State.MEMBER:
+        if state is MemberState.MEMBER:
             self._file.change(boot=self._boot, removed=False)
-        elif state is State.REMOVED:
+        elif state is MemberState.REMOVED:
             self._file.change(boot="", removed=True)
             self.log.warn("{problem}", problem=REMOVED)
         self.set(state)
@@ -165,31 +165,31 @@ class CheckedStanding(Standing, BackgroundService):
     def _members_changed(self) -> None:
         entries = self._roster.entries
         if self._roster.excludes_me(entries):
-            self._become(State.REMOVED)
+            self._become(MemberState.REMOVED)
         else:
             met = {entries[name].pin for name in self._members.answering}
             self._file.change(acquainted=(self._file.record.acquainted | met) & self._roster.pins)
         self._changes.notify()
 
     async def confirm(self) -> None:
-        if self._roster.excludes_me(read_entries(await self._shared.read(MACHINES))):
+        if self._roster.excludes_me(decode_roster(await self._shared.read(MACHINES))):
             raise UnavailableError("this server was removed from the cluster", "see: ood cluster")
-        await completed(self._catch_up())
+        await wait_shielded(self._catch_up())
 
     async def _keep_confirming(self) -> None:
         def is_due() -> bool:
             is_listed = not self._roster.excludes_me(self._roster.entries)
-            return self.state is not State.MEMBER and self._shared.majority and is_listed
+            return self.state is not MemberState.MEMBER and self._shared.quorum and is_listed
 
         while True:
             await self._changes.until(is_due, inf, PATIENCE_SECONDS)
             try:
                 await self.confirm()
-                self._become(State.MEMBER)
+                self._become(MemberState.MEMBER)
             except UnavailableError as error:
                 self.log.debug("{error}", error=str(error))
             except StoreError:  # it can't follow the document, as the store reports, but is listed
-                self._become(State.MEMBER)
+                self._become(MemberState.MEMBER)
             await deferLater(self._clock, PAUSE_SECONDS)
 
     # -- without one
@@ -197,13 +197,13 @@ class CheckedStanding(Standing, BackgroundService):
     async def _keep_asking(self) -> None:
         patient_until = self._clock.seconds() + PATIENCE_SECONDS
         while True:
-            await self._changes.until(lambda: not self._shared.majority, inf, PATIENCE_SECONDS)
+            await self._changes.until(lambda: not self._shared.quorum, inf, PATIENCE_SECONDS)
             verdicts = await self._ask()
-            if not self._shared.majority:
+            if not self._shared.quorum:
                 self._conclude(verdicts, is_patient=self._clock.seconds() < patient_until)
             await deferLater(self._clock, PAUSE_SECONDS)
 
-    async def _ask(self) -> Mapping[str, Verdict]:
+    async def _ask(self) -> Mapping[str, ProbeVerdict]:
         """Return the other machines' verdicts by their pins."""
         entries = self._roster.entries
         others = {entry.pin: name for name, entry in entries.items() if name != self._members.me}
@@ -213,15 +213,17 @@ class CheckedStanding(Standing, BackgroundService):
         except FirstError as error:
             raise cast(Exception, error.subFailure.value) from None
 
-    def _conclude(self, verdicts: Mapping[str, Verdict], *, is_patient: bool) -> None:
-        refusing = {pin for pin, verdict in verdicts.items() if verdict is Verdict.REFUSES}
+    def _conclude(self, verdicts: Mapping[str, ProbeVerdict], *, is_patient: bool) -> None:
+        refusing = {pin for pin, verdict in verdicts.items() if verdict is ProbeVerdict.REFUSES}
         # A machine that was off when this one joined refuses it, too, but those are a minority.
         if refusing & self._file.record.acquainted or 2 * len(refusing) > len(verdicts) + 1:
-            self._become(State.REMOVED)
-        elif self.state in {State.ASKING, State.WAITING}:
-            heard = {*verdicts.values()} - {Verdict.SILENT}
-            is_alone = not heard or (heard == {Verdict.ACCEPTS} and not is_patient)
-            self._become(State.MEMBER if is_alone and self._may_go_alone() else State.WAITING)
+            self._become(MemberState.REMOVED)
+        elif self.state in {MemberState.ASKING, MemberState.WAITING}:
+            heard = {*verdicts.values()} - {ProbeVerdict.SILENT}
+            is_alone = not heard or (heard == {ProbeVerdict.ACCEPTS} and not is_patient)
+            self._become(
+                MemberState.MEMBER if is_alone and self._may_go_alone() else MemberState.WAITING
+            )
 
     def _may_go_alone(self) -> bool:
         """Whether this machine is merely cut off, or the others can decide nothing without it."""

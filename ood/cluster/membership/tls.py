@@ -16,7 +16,7 @@ from OpenSSL import SSL, crypto
 from twisted.internet.interfaces import IOpenSSLClientConnectionCreator, IOpenSSLContextFactory
 from zope.interface import implementer
 
-from ood.cluster.membership.identity import Identity, pin_of
+from ood.cluster.membership.identity import MemberIdentity, public_key_pin
 
 DATE_ERRORS = frozenset(
     {
@@ -29,7 +29,7 @@ VerifyCallback = Callable[[Any, crypto.X509, int, int, int], bool]
 """``verify(connection, certificate, error, depth, good)`` verifies one certificate of a chain."""
 
 
-def new_context(
+def mutual_tls_context(
     certificate: x509.Certificate,
     key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey,
     verify: VerifyCallback,
@@ -50,13 +50,13 @@ def new_context(
 def pin_of_peer(transport: Any) -> str:
     """Return the pin of the peer's key; empty until the handshake has verified it."""
     certificate = transport.getPeerCertificate()
-    return "" if certificate is None else pin_of(certificate.to_cryptography().public_key())
+    return "" if certificate is None else public_key_pin(certificate.to_cryptography().public_key())
 
 
 class _MemberTls:
     """This machine's certificate as client or server, reloaded after renewals."""
 
-    def __init__(self, identity: Identity) -> None:
+    def __init__(self, identity: MemberIdentity) -> None:
         self._identity = identity
         self._certificate: x509.Certificate | None = None
         self._context: SSL.Context | None = None
@@ -65,7 +65,7 @@ class _MemberTls:
         identity = self._identity
         if self._context is None or self._certificate is not identity.certificate:
             self._certificate = identity.certificate
-            self._context = new_context(identity.certificate, identity.key, self._verify)
+            self._context = mutual_tls_context(identity.certificate, identity.key, self._verify)
             authority = crypto.X509.from_cryptography(identity.authority)
             store = self._context.get_cert_store()
             assert store is not None, "a new context has one"
@@ -77,7 +77,9 @@ class _MemberTls:
     def _verify(
         self, _connection: Any, certificate: crypto.X509, _error: int, depth: int, _good: int
     ) -> bool:
-        return depth > 0 or self._accepts(pin_of(certificate.to_cryptography().public_key()))
+        return depth > 0 or self._accepts(
+            public_key_pin(certificate.to_cryptography().public_key())
+        )
 
     def _accepts(self, pin: str) -> bool:
         raise NotImplementedError
@@ -93,7 +95,7 @@ class ServerTls(_MemberTls):
 
     def __init__(
         self,
-        identity: Identity,
+        identity: MemberIdentity,
         is_member: Callable[[str], bool],
         is_invited: Callable[[str], bool],
     ) -> None:
@@ -112,7 +114,7 @@ class ClientTls(_MemberTls):
     :param pin: the pin of its key.
     """
 
-    def __init__(self, identity: Identity, pin: str) -> None:
+    def __init__(self, identity: MemberIdentity, pin: str) -> None:
         super().__init__(identity)
         self._pin = pin
 

@@ -21,7 +21,7 @@ KILLS_MAX = 100
 KILL_PAUSE_SECONDS = 0.01
 
 
-def family(session: int) -> set[int]:
+def session_processes(session: int) -> set[int]:
     """Return the living processes of a session, and their descendants."""
     found: set[int] = set()
     children: dict[int, list[int]] = {}
@@ -43,9 +43,9 @@ def family(session: int) -> set[int]:
     return found
 
 
-def kill(session: int) -> None:
+def kill_session(session: int) -> None:
     for _ in range(KILLS_MAX):
-        processes = family(session)
+        processes = session_processes(session)
         if not processes:
             return
         for pid in processes:
@@ -56,19 +56,19 @@ def kill(session: int) -> None:
         time.sleep(KILL_PAUSE_SECONDS)  # noqa: TID251 - this program does nothing else
 
 
-def watch(path: str, session: int) -> None:
+def kill_at_deadline(path: str, session: int) -> None:
     """:raises FileNotFoundError: the right was released."""
     try:
         leader = [os.pidfd_open(session)]
     except ProcessLookupError:
         leader = []
-    while leader or family(session):
+    while leader or session_processes(session):
         if time.monotonic() >= os.stat(path).st_mtime:
-            kill(session)
+            kill_session(session)
             return
         if select.select(leader, [], [], POLL_SECONDS)[0]:
             leader = []
 
 
 if __name__ == "__main__" and os.fork() == 0:  # no ood has to reap it, which may be a later one
-    watch(sys.argv[1], int(sys.argv[2]))
+    kill_at_deadline(sys.argv[1], int(sys.argv[2]))

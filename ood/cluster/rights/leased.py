@@ -16,12 +16,12 @@ from twisted.logger import Logger
 
 from ood.cluster.rights import fence
 from ood.common.background import BackgroundService, deferred
-from ood.common.clock import Periodic
-from ood.common.daemons import start_program
+from ood.common.clock import PeriodicCall
+from ood.common.daemons import start_daemon
 from ood.errors import OodError
-from ood.interfaces import IShared, Lease
+from ood.interfaces import IReplicatedStore, Lease
 
-RIGHT_SECONDS = 20
+LOCK_LEASE_SECONDS = 20
 """Time after a machine's failure until another one can have its rights. It is long enough that an
 election, or a restart of etcd, ends no work.
 """
@@ -33,13 +33,13 @@ CHECK_SECONDS = 0.5
 """Interval of checks of the lease."""
 UPGRADE_SECONDS = 80.0
 """Time for which processes that outlive this ood may wait for the next version."""
-RESUME_SECONDS = 2.0 * RIGHT_SECONDS
+RESUME_SECONDS = 2.0 * LOCK_LEASE_SECONDS
 """Time allowed to regain the right of an earlier ood, whose lease may have to expire first."""
 FENCES_DIRECTORY = "fences"
 
 
-class LeasedRight:
-    """See :class:`~ood.common.rights.Right`.
+class LeasedLock:
+    """See :class:`~ood.common.rights.ClusterLock`.
 
     :param path: the file with the deadline for :mod:`.fence`.
     :param lease: None while the right of an earlier ood is being regained.
@@ -54,7 +54,7 @@ class LeasedRight:
         clock: IReactorTime,
         path: Path,
         lease: Lease | None,
-        released: Callable[[LeasedRight], None],
+        released: Callable[[LeasedLock], None],
     ) -> None:
         self._reactor = reactor
         self._clock = clock
@@ -63,8 +63,8 @@ class LeasedRight:
         self._released = released
         self._grace = clock.seconds() + RESUME_SECONDS
         self._is_lost = self._is_over = False
-        self._guarded: dict[int, Callable[[], None]] = {}
-        self._checks = Periodic(clock, CHECK_SECONDS, self._check)
+        self._tied: dict[int, Callable[[], None]] = {}
+        self._checks = PeriodicCall(clock, CHECK_SECONDS, self._check)
         self._checks.start()
 
     @property
@@ -77,10 +77,10 @@ class LeasedRight:
             self._is_lost = True
         return self._is_lost and not self._is_over
 
-    def guard(self, pid: int, lost: Callable[[], None]) -> Callable[[], None]:
+    def tie_process(self, pid: int, lost: Callable[[], None]) -> Callable[[], None]:
         if self._is_over:  # background work that began under the right
             return lambda: None
-        self._guarded[pid] = lost
+        self._tied[pid] = lost
         try:
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             if not self._path.exists():
@@ -88,14 +88,14 @@ class LeasedRight:
             self._set_deadline(self._ends - KILL_SECONDS)
             command = [sys.executable, "-I", "-S", fence.__file__, str(self._path), str(pid)]
             environment = {"PATH": os.defpath}
-            start_program(self._reactor, command, environment, Path("/")).close()
+            start_daemon(self._reactor, command, environment, Path("/")).close()
         except (OSError, OodError) as error:  # a full disk must not block work that frees it
             self.log.warn(
                 "process {pid} will keep running if ood crashes: {error}", pid=pid, error=error
             )
 
         def ended() -> None:
-            self._guarded.pop(pid, None)
+            self._tied.pop(pid, None)
 
         return ended
 
@@ -110,7 +110,7 @@ class LeasedRight:
         self._checks.stop()
         if self.lease is not None and not self.lease.held:
             self._set_deadline(0)
-        for lost in list(self._guarded.values()):
+        for lost in list(self._tied.values()):
             lost()
 
     def hand_over(self) -> None:
@@ -131,45 +131,47 @@ class LeasedRight:
         self._released(self)
 
 
-class Rights(BackgroundService):
+class LockManager(BackgroundService):
     """:param directory: ``$OOD_HOME/cluster``."""
 
-    def __init__(self, reactor: Any, clock: IReactorTime, shared: IShared, directory: Path) -> None:
+    def __init__(
+        self, reactor: Any, clock: IReactorTime, shared: IReplicatedStore, directory: Path
+    ) -> None:
         super().__init__()
         self._reactor = reactor
         self._clock = clock
         self._shared = shared
         self._directory = directory / FENCES_DIRECTORY
-        self._held: dict[LeasedRight, Deferred[None] | None] = {}
+        self._held: dict[LeasedLock, Deferred[None] | None] = {}
 
     def stopService(self) -> Deferred[None]:
-        for right in self._held:
-            right.hand_over()
+        for lock in self._held:
+            lock.hand_over()
         return super().stopService()
 
     @deferred
-    async def acquire(self, what: str) -> LeasedRight:
+    async def acquire(self, what: str) -> LeasedLock:
         """Acquire the right to a task. Cancel the Deferred to stop waiting."""
-        return self._right(what, await self._shared.alone(what, RIGHT_SECONDS))
+        return self._new_lock(what, await self._shared.acquire_lease(what, LOCK_LEASE_SECONDS))
 
-    def resume(self, what: str) -> LeasedRight:
+    def resume(self, what: str) -> LeasedLock:
         """Return the right for work that an earlier ood began; it is lost unless regained soon."""
-        right = self._right(what, None)
+        lock = self._new_lock(what, None)
 
         async def regain() -> None:
-            right.lease = await self._shared.alone(what, RIGHT_SECONDS)
+            lock.lease = await self._shared.acquire_lease(what, LOCK_LEASE_SECONDS)
 
         regaining = self._background.start(regain())
-        self._held[right] = regaining.addErrback(lambda _: None)  # then the right is lost
-        return right
+        self._held[lock] = regaining.addErrback(lambda _: None)  # then the right is lost
+        return lock
 
-    def _right(self, what: str, lease: Lease | None) -> LeasedRight:
+    def _new_lock(self, what: str, lease: Lease | None) -> LeasedLock:
         path = self._directory / sha256(what.encode()).hexdigest()
-        right = LeasedRight(self._reactor, self._clock, path, lease, self._released)
-        self._held[right] = None
-        return right
+        lock = LeasedLock(self._reactor, self._clock, path, lease, self._released)
+        self._held[lock] = None
+        return lock
 
-    def _released(self, right: LeasedRight) -> None:
-        regaining = self._held.pop(right)
+    def _released(self, lock: LeasedLock) -> None:
+        regaining = self._held.pop(lock)
         if regaining is not None:
             regaining.cancel()

@@ -24,7 +24,7 @@ DOCUMENT_BYTES_MAX = 1_400_000
 UPDATE_HINT = "upgrade ood on this server, or run the command on one with a newer version"
 
 
-class _Parts(msgspec.Struct):
+class _RawDocument(msgspec.Struct):
     """A document with undecoded apps."""
 
     schema: int = 1
@@ -34,7 +34,7 @@ class _Parts(msgspec.Struct):
 
 
 @dataclass(frozen=True)
-class Unread:
+class UnreadableSettings:
     """The parts of a document that this version can't read, as plain values.
 
     :ivar apps: whole apps, by name.
@@ -48,7 +48,7 @@ class Unread:
     services: list[Any] | None = None
     keys: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
-    def after(self, before: Document, new: Document) -> Unread:
+    def after_change(self, before: Document, new: Document) -> UnreadableSettings:
         """Return what remains unread after a change from ``before`` to ``new``.
 
         :raises ConflictError: the change might contradict or overwrite something unread.
@@ -72,7 +72,7 @@ class Unread:
             elif now is not None:
                 raise self.refusal(name)
         keys = {name: keys for name, keys in self.keys.items() if not name or name in apps}
-        return Unread(apps, self.settings, self.services, keys)
+        return UnreadableSettings(apps, self.settings, self.services, keys)
 
     def describe(self, app: str) -> str:
         """Name what is unreadable of an app or, for ``""``, of the rest."""
@@ -82,7 +82,7 @@ class Unread:
         return ConflictError(f"this server's ood can't read {self.describe(app)}", UPDATE_HINT)
 
 
-ALL_READ = Unread()
+ALL_READ = UnreadableSettings()
 
 
 class DocumentCodec:
@@ -95,7 +95,7 @@ class DocumentCodec:
     def __init__(self) -> None:
         self._known: dict[str, tuple[bytes, App]] = {}
 
-    def learn(self, document: Document) -> None:
+    def cache_apps(self, document: Document) -> None:
         """Cache the apps of ``document``."""
         known, self._known = self._known, {}
         for name, app in document.apps.items():
@@ -104,17 +104,17 @@ class DocumentCodec:
                 before = (msgspec.json.encode(app), app)
             self._known[name] = before
 
-    def encode(self, document: Document, unread: Unread = ALL_READ) -> bytes:
+    def encode(self, document: Document, unread: UnreadableSettings = ALL_READ) -> bytes:
         """:raises StoreError: the document is too large."""
-        self.learn(document)
+        self.cache_apps(document)
         apps = {name: msgspec.Raw(content) for name, (content, _) in self._known.items()}
-        parts = {
+        sections = {
             "schema": document.schema,
             "settings": {**to_plain(document.settings), **unread.settings},
             "apps": {**apps, **unread.apps},
             "services": document.services if unread.services is None else unread.services,
         }
-        content = zlib.compress(msgspec.json.encode(parts))
+        content = zlib.compress(msgspec.json.encode(sections))
         if len(content) > DOCUMENT_BYTES_MAX:
             raise StoreError(
                 f"the configuration is too large for a cluster: {len(content)} bytes, compressed",
@@ -122,7 +122,9 @@ class DocumentCodec:
             ).with_details(f"at most {DOCUMENT_BYTES_MAX}")
         return content
 
-    def decode(self, content: bytes, last: Document | None = None) -> tuple[Document, Unread]:
+    def decode(
+        self, content: bytes, last: Document | None = None
+    ) -> tuple[Document, UnreadableSettings]:
         """Return the document, and the parts of it that are unreadable.
 
         :param last: the document in effect, which stands in for those parts.
@@ -130,24 +132,24 @@ class DocumentCodec:
         """
         last = last or Document()
         try:
-            parts = msgspec.json.decode(zlib.decompress(content), type=_Parts)  # noqa: TID251 - a member's
-            parse_document({"schema": parts.schema})
+            sections = msgspec.json.decode(zlib.decompress(content), type=_RawDocument)  # noqa: TID251 - a member's
+            parse_document({"schema": sections.schema})
         except (InvalidError, msgspec.MsgspecError) as error:
             reason = error.message if isinstance(error, InvalidError) else error
             raise StoreError(
                 f"the cluster's configuration can't be used here: {reason}",
                 "upgrade ood on this server if the others run a newer version",
             ) from None
-        apps, unread_apps, keys = self._apps(parts.apps, last)
-        settings, unread_settings = _settings(parts.settings, last.settings)
-        services = _services(parts.services)
+        apps, unread_apps, keys = self._apps(sections.apps, last)
+        settings, unread_settings = _settings(sections.settings, last.settings)
+        services = _services(sections.services)
         if others := (*unread_settings, *(("services",) if services is None else ())):
             keys[""] = others
         document = Document(
             settings=settings, apps=apps, services=last.services if services is None else services
         )
-        unread_services = parts.services if services is None else None
-        return document, Unread(unread_apps, unread_settings, unread_services, keys)
+        unread_services = sections.services if services is None else None
+        return document, UnreadableSettings(unread_apps, unread_settings, unread_services, keys)
 
     def _apps(
         self, encoded: Mapping[str, msgspec.Raw], last: Document
@@ -195,7 +197,7 @@ def _settings(plain: Mapping[str, Any], last: Settings) -> tuple[Settings, dict[
             parse_value(SETTINGS_KEYS, key, value)
         except InvalidError:
             unread[key] = value
-    kept = {key: value for key, value in as_sent(last).items() if key in unread}
+    kept = {key: value for key, value in json_round_trip(last).items() if key in unread}
     readable = {key: value for key, value in plain.items() if key not in unread}
     return check_settings({**readable, **kept}), unread
 
@@ -207,6 +209,6 @@ def _services(plain: list[Any]) -> tuple[Service, ...] | None:
         return None
 
 
-def as_sent(value: msgspec.Struct) -> dict[str, Any]:
+def json_round_trip(value: msgspec.Struct) -> dict[str, Any]:
     """Return a value as another machine would receive it."""
     return msgspec.json.decode(msgspec.json.encode(value), type=dict[str, Any])  # noqa: TID251 - ood's own

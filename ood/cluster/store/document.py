@@ -13,15 +13,15 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.cluster.etcd.writer import CHANGE_SECONDS, NoMajorityError
-from ood.cluster.store.codec import ALL_READ, DocumentCodec, Unread
-from ood.cluster.store.values import Value, Values
+from ood.cluster.etcd.writer import CHANGE_SECONDS, NoQuorumError
+from ood.cluster.store.codec import ALL_READ, DocumentCodec, UnreadableSettings
+from ood.cluster.store.values import EncryptedValues, VersionedValue
 from ood.common.atomic import replace_file
-from ood.common.background import BackgroundService, InThread, Pending
-from ood.common.rights import check_rights
+from ood.common.background import BackgroundService, InThread, PendingWork
+from ood.common.rights import check_locks_held
 from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
 from ood.interfaces import IStore
-from ood.model.cluster.merge import merged, on_machine, shared_part
+from ood.model.cluster.merge import merge_documents, with_machine_settings, without_machine_settings
 from ood.model.conflicts import check_conflicts
 from ood.model.document import Document, Settings
 from ood.model.schema import parse_document
@@ -42,7 +42,7 @@ LAST_SHARED_FILE = "last-shared.json"
 
 
 @dataclass(frozen=True)
-class Shared:
+class SharedDocument:
     """The shared part of the document.
 
     :ivar revision: its revision in etcd; 0: there is none yet; :data:`UNKNOWN`: not read yet.
@@ -51,7 +51,7 @@ class Shared:
 
     revision: int
     document: Document
-    unread: Unread = ALL_READ
+    unread: UnreadableSettings = ALL_READ
 
 
 @implementer(IStore)
@@ -70,19 +70,19 @@ class ClusterStore(BackgroundService):
     log = Logger()
 
     def __init__(
-        self, file: FileStore, values: Values, directory: Path, in_thread: InThread
+        self, file: FileStore, values: EncryptedValues, directory: Path, in_thread: InThread
     ) -> None:
         super().__init__()
         self._file = file
         self._values = values
-        self._last = LastShared(directory, in_thread)
+        self._last = LastWrittenDocument(directory, in_thread)
         self._codec = DocumentCodec()
-        self._codec.learn(file.document)
+        self._codec.cache_apps(file.document)
         self._in_file, self._edited_before = self._at_start()
-        self._shared = Shared(UNKNOWN, self._in_file)
+        self._shared = SharedDocument(UNKNOWN, self._in_file)
         """The shared part of the document in effect."""
         self._lock = DeferredLock()
-        self._pending = Pending()
+        self._pending = PendingWork()
         self._behind = self._following = False
         self.check: Callable[[Document, Document], None] = lambda _before, _after: None
         self.fault = ""
@@ -90,7 +90,7 @@ class ClusterStore(BackgroundService):
 
     def _at_start(self) -> tuple[Document, Document | None]:
         """Return the document that ood wrote to the file, and the edited one."""
-        found = shared_part(self.document)
+        found = without_machine_settings(self.document)
         before = None if self._is_faulty() else self._last.edited_from(found)
         return (found, None) if before is None else (before, self.document)
 
@@ -111,7 +111,7 @@ class ClusterStore(BackgroundService):
         return self._file.unsaved
 
     @property
-    def unread(self) -> Unread:
+    def unread(self) -> UnreadableSettings:
         """The parts of the cluster's document that are not in effect here."""
         return self._shared.unread
 
@@ -133,12 +133,12 @@ class ClusterStore(BackgroundService):
         """Replace the document by ``change(document)`` on all machines; see :class:`IStore`.
 
         If another machine commits first, ``change`` is called again on the new document. Without a
-        quorum this fails with :class:`~ood.cluster.etcd.writer.NoMajorityError`.
+        quorum this fails with :class:`~ood.cluster.etcd.writer.NoQuorumError`.
 
         :param must_last: applies only to this machine's own settings.
         """
         work = Deferred.fromCoroutine(self._update(change, must_last=must_last))
-        return self._pending.wait_for(work)
+        return self._pending.track(work)
 
     async def _update(self, change: Change, *, must_last: bool) -> Document:
         end = self._values.clock.seconds() + CHANGE_SECONDS
@@ -156,8 +156,8 @@ class ClusterStore(BackgroundService):
             return self.document
 
     async def _commit(
-        self, change: Change, edited: Document | None, shared: Shared, end: float
-    ) -> tuple[Document, Shared]:
+        self, change: Change, edited: Document | None, shared: SharedDocument, end: float
+    ) -> tuple[Document, SharedDocument]:
         """Return the changed document once etcd has its shared part.
 
         :param edited: an edit of the file, to which the change is applied.
@@ -168,16 +168,16 @@ class ClusterStore(BackgroundService):
             before = shared.document
             if edited is not None:
                 before = self._with_edit(before, edited)
-            new = self._file.completed(change(on_machine(before, settings)))
-            wanted = shared_part(new)
+            new = self._file.completed(change(with_machine_settings(before, settings)))
+            wanted = without_machine_settings(new)
             if wanted != shared.document or not shared.revision:
                 self.check(shared.document, wanted)
-                unread = shared.unread.after(shared.document, wanted)
+                unread = shared.unread.after_change(shared.document, wanted)
                 values = {DOCUMENT: self._codec.encode(wanted, unread)}
-                check_rights()
+                check_locks_held()
                 written = await self._values.change(values, {DOCUMENT: shared.revision}, end)
                 if isinstance(written, int):
-                    return new, Shared(written, wanted, unread)
+                    return new, SharedDocument(written, wanted, unread)
                 shared = self._decoded(written[DOCUMENT])
             elif _machine_settings(new) != _machine_settings(self.document):
                 return new, shared  # other machines aren't affected
@@ -190,9 +190,9 @@ class ClusterStore(BackgroundService):
 
     def _with_edit(self, shared: Document, edited: Document) -> Document:
         """Apply manual edits of the file to the shared document."""
-        document = merged(self._in_file, shared_part(edited), shared)
+        document = merge_documents(self._in_file, without_machine_settings(edited), shared)
         try:
-            check_conflicts(on_machine(document, edited.settings))
+            check_conflicts(with_machine_settings(document, edited.settings))
         except InvalidError as error:
             problem = f"{self._file.path} conflicts with changes on other servers: {error.message}"
             raise StoreError(problem, "fix it, then run: ood config --reload") from None
@@ -211,23 +211,28 @@ class ClusterStore(BackgroundService):
 
         await self._file.update(change, must_last=must_last)
 
-    async def _read(self, end: float) -> Value:
-        return (await self._values.read(DOCUMENT, end)).get(DOCUMENT, Value())
+    async def _read(self, end: float) -> VersionedValue:
+        return (await self._values.read(DOCUMENT, end)).get(DOCUMENT, VersionedValue())
 
-    def _decoded(self, value: Value) -> Shared:
+    def _decoded(self, value: VersionedValue) -> SharedDocument:
         """Decode etcd's document; if there is none yet, seed it from this machine's."""
         if not value.revision:
-            return Shared(0, shared_part(self.document))
+            return SharedDocument(0, without_machine_settings(self.document))
         try:
             decoded = self._codec.decode(value.content, self._shared.document)
         except StoreError as error:
             self.fault = error.message
             raise
         self.fault = ""
-        return Shared(value.revision, *decoded)
+        return SharedDocument(value.revision, *decoded)
 
     async def _apply(
-        self, shared: Shared, settings: Settings, edited: Document | None, *, save: bool = True
+        self,
+        shared: SharedDocument,
+        settings: Settings,
+        edited: Document | None,
+        *,
+        save: bool = True,
     ) -> None:
         """Apply the agreed document on this machine.
 
@@ -235,7 +240,7 @@ class ClusterStore(BackgroundService):
         """
         self._shared = shared
         save = save and await self._last.keep(self._in_file, shared.document)
-        await self._file.accept(on_machine(shared.document, settings), edited, save=save)
+        await self._file.accept(with_machine_settings(shared.document, settings), edited, save=save)
         if not self._file.unsaved:
             self._in_file, self._edited_before = shared.document, None
 
@@ -246,7 +251,7 @@ class ClusterStore(BackgroundService):
 
         Fails with :class:`~ood.errors.StoreError` without a majority, or if there is a ``fault``.
         """
-        return self._pending.wait_for(Deferred.fromCoroutine(self._catch_up()))
+        return self._pending.track(Deferred.fromCoroutine(self._catch_up()))
 
     def _changed(self, _: object) -> None:
         self._behind = True
@@ -261,7 +266,7 @@ class ClusterStore(BackgroundService):
                 self._behind = False
                 try:
                     await self._catch_up()
-                except NoMajorityError:
+                except NoQuorumError:
                     self._behind = True
                     await deferLater(self._values.clock, RETRY_SECONDS)
                 except StoreError as error:
@@ -285,7 +290,7 @@ class ClusterStore(BackgroundService):
                     end = now + CHANGE_SECONDS
                     new, shared = await self._commit(lambda document: document, edit, shared, end)
                     settings = new.settings
-            except NoMajorityError:
+            except NoQuorumError:
                 raise
             except OodError as error:
                 self.log.warn("{path} was edited: {error}", path=self._file.path, error=str(error))
@@ -295,7 +300,7 @@ class ClusterStore(BackgroundService):
 
 def _machine_settings(document: Document) -> Settings:
     """Return a document's settings that belong to this machine."""
-    return on_machine(Document(), document.settings).settings
+    return with_machine_settings(Document(), document.settings).settings
 
 
 class _Content(msgspec.Struct):
@@ -308,7 +313,7 @@ class _Content(msgspec.Struct):
     document: msgspec.Raw = msgspec.Raw(b"{}")
 
 
-class LastShared:
+class LastWrittenDocument:
     """The cluster's document as ood last wrote it to ``config.json``.
 
     It lets ood distinguish manual edits from an outdated file at startup.

@@ -14,13 +14,13 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from ood.cluster.etcd import messages as m
-from ood.cluster.etcd.client import Client
-from ood.cluster.etcd.gateway import NoAnswerError, RefusedError
+from ood.cluster.etcd.client import EtcdClient
+from ood.cluster.etcd.gateway import EtcdRefusedError, NoAnswerError
 from ood.cluster.etcd.writer import CHANGE_SECONDS
-from ood.cluster.store.values import Value, Values
-from ood.common.background import Pending
+from ood.cluster.store.values import EncryptedValues, VersionedValue
+from ood.common.background import PendingWork
 from ood.errors import UnavailableError
-from ood.interfaces import IShared, Lease
+from ood.interfaces import IReplicatedStore, Lease
 
 SHARED = "shared/"
 """Prefix of these values among those of the cluster."""
@@ -34,21 +34,21 @@ LEASE_SECONDS = 9
 KEPT_ALIVE_SECONDS = 3.0
 """Interval of renewals: one may fail before the lease expires."""
 
-FAILURES = (UnavailableError, NoAnswerError, RefusedError)
+FAILURES = (UnavailableError, NoAnswerError, EtcdRefusedError)
 
 
-@implementer(IShared)
-class Shared(Service):
-    """:class:`~ood.interfaces.IShared` in etcd; runs with ``values``.
+@implementer(IReplicatedStore)
+class ReplicatedStore(Service):
+    """:class:`~ood.interfaces.IReplicatedStore` in etcd; runs with ``values``.
 
     Stopping it releases this machine's leases.
     """
 
     log = Logger()
 
-    def __init__(self, values: Values) -> None:
+    def __init__(self, values: EncryptedValues) -> None:
         self._values = values
-        self._pending = Pending()
+        self._pending = PendingWork()
         self._running: set[Deferred[Any]] = set()
         self.setServiceParent(values)  # type: ignore[no-untyped-call]
 
@@ -68,7 +68,7 @@ class Shared(Service):
             self._running.discard(running)
             return result
 
-        return self._pending.wait_for(running.addBoth(ended))
+        return self._pending.track(running.addBoth(ended))
 
     def _run_detached(self, work: Coroutine[Deferred[Any], Any, None]) -> Callable[[], None]:
         """Run a coroutine in the background; return a function that cancels it."""
@@ -82,7 +82,7 @@ class Shared(Service):
     # -- values
 
     @property
-    def majority(self) -> bool:
+    def quorum(self) -> bool:
         return self._values.mirror.has_quorum
 
     def subscribe(self, changed: Callable[[], None]) -> Callable[[], None]:
@@ -100,7 +100,7 @@ class Shared(Service):
         self, prefix: str, changed: Callable[[Mapping[str, bytes | None]], None]
     ) -> Callable[[], None]:
 
-        def decoded(values: Mapping[str, Value | None]) -> None:
+        def decoded(values: Mapping[str, VersionedValue | None]) -> None:
             changed(
                 {
                     name.removeprefix(SHARED): None if value is None else value.content
@@ -118,7 +118,7 @@ class Shared(Service):
         if values:
             done = await self._values.change({SHARED + name: one for name, one in values.items()})
             assert isinstance(done, int)
-            await self._values.mirror.reach(done)
+            await self._values.mirror.wait_for_revision(done)
 
     # -- leases
 
@@ -137,13 +137,15 @@ class Shared(Service):
                 self.log.failure("announcing {name} failed; retrying", name=name)
             await deferLater(self._values.clock, PAUSE_SECONDS)
 
-    def alone(self, what: str, seconds: int | None = None) -> Deferred[Lease]:
+    def acquire_lease(self, what: str, seconds: int | None = None) -> Deferred[Lease]:
         return self._run(self._acquire(LOCKS + what, seconds or LEASE_SECONDS))
 
     async def _acquire(self, name: str, seconds: int) -> Lease:
         while True:
             await self._until_free(self._values.key(name))
-            lease = await self._set(name, b"", seconds, m.is_at(self._values.key(name), 0))
+            lease = await self._set(
+                name, b"", seconds, m.revision_equals(self._values.key(name), 0)
+            )
             if lease is not None:
                 _ = self._run_detached(lease.keep())
                 return lease
@@ -153,9 +155,9 @@ class Shared(Service):
         self, name: str, value: bytes, seconds: int, *conditions: dict[str, Any]
     ) -> EtcdLease | None:
         values, key = self._values, self._values.key(name)
-        sealed = values.sealed(name, value)
+        encrypted = values.encrypt(name, value)
         return await _set_with_lease(
-            values.client, values.clock, key, sealed, conditions, seconds=seconds
+            values.client, values.clock, key, encrypted, conditions, seconds=seconds
         )
 
     async def _until_free(self, key: bytes) -> None:
@@ -181,7 +183,7 @@ class EtcdLease:
     """
 
     def __init__(
-        self, client: Client, clock: IReactorTime, number: int, seconds: int, requested: float
+        self, client: EtcdClient, clock: IReactorTime, number: int, seconds: int, requested: float
     ) -> None:
         self._client = client
         self._clock = clock
@@ -233,7 +235,7 @@ class EtcdLease:
 
 
 async def _set_with_lease(
-    client: Client,
+    client: EtcdClient,
     clock: IReactorTime,
     key: bytes,
     value: bytes,

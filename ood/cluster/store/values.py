@@ -1,7 +1,7 @@
 """The cluster's values in etcd: encrypted, with transactions and subscriptions.
 
 The services that use them, :class:`.Shared` and :class:`.ClusterStore`, run as children of
-:class:`Values`. If ood runs etcd itself, that is started before and stopped after it.
+:class:`EncryptedValues`. If ood runs etcd itself, that is started before and stopped after it.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.cluster.etcd import messages as m
-from ood.cluster.etcd.client import Client
-from ood.cluster.etcd.mirror import Changes, Mirror
-from ood.cluster.etcd.writer import PAUSE_SECONDS, Writer, no_majority
+from ood.cluster.etcd.client import EtcdClient
+from ood.cluster.etcd.mirror import Changes, EtcdMirror
+from ood.cluster.etcd.writer import PAUSE_SECONDS, ExactlyOnceWriter, no_quorum_error
 from ood.errors import StoreError, UnavailableError
 
 CHANGE_BYTES_MAX = 1_500_000
@@ -40,7 +40,7 @@ FORM = b"\x01"
 """Version of the format, at the beginning of every value."""
 
 
-class Vault:
+class ValueCipher:
     """Encrypts values with AES-256-GCM.
 
     :param key: the members' secret, of :data:`KEY_BYTES`.
@@ -49,20 +49,20 @@ class Vault:
     def __init__(self, key: bytes) -> None:
         self._cipher = AESGCM(key)
 
-    def seal(self, name: bytes, value: bytes) -> bytes:
+    def encrypt(self, name: bytes, value: bytes) -> bytes:
         """Encrypt ``value``; it can only be decrypted with the same ``name``."""
         nonce = secrets.token_bytes(NONCE_BYTES)
         return FORM + nonce + self._cipher.encrypt(nonce, value, name)
 
-    def open(self, name: bytes, sealed: bytes) -> bytes:
+    def decrypt(self, name: bytes, encrypted: bytes) -> bytes:
         """Decrypt a value.
 
         :raises StoreError: it was encrypted with another key, or another name.
         """
-        nonce = sealed[1 : 1 + NONCE_BYTES]
-        if sealed[:1] == FORM and len(nonce) == NONCE_BYTES:
+        nonce = encrypted[1 : 1 + NONCE_BYTES]
+        if encrypted[:1] == FORM and len(nonce) == NONCE_BYTES:
             try:
-                return self._cipher.decrypt(nonce, sealed[1 + NONCE_BYTES :], name)
+                return self._cipher.decrypt(nonce, encrypted[1 + NONCE_BYTES :], name)
             except InvalidTag:
                 pass
         shown = name.decode("utf-8", "replace")
@@ -78,14 +78,14 @@ def new_key() -> bytes:
 
 
 @dataclass(frozen=True)
-class Value:
+class VersionedValue:
     """:ivar revision: the revision at which the value was set; 0 if it doesn't exist."""
 
     revision: int = 0
     content: bytes = b""
 
 
-class Values(MultiService):
+class EncryptedValues(MultiService):
     """Values by their names, which are paths such as ``shared/certs/shop.example``.
 
     :param prefix: the prefix of this cluster's keys in etcd.
@@ -96,16 +96,21 @@ class Values(MultiService):
     log = Logger()
 
     def __init__(
-        self, client: Client, clock: IReactorTime, vault: Vault, prefix: str, machine: str
+        self,
+        client: EtcdClient,
+        clock: IReactorTime,
+        cipher: ValueCipher,
+        prefix: str,
+        machine: str,
     ) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
         self.client = client
         self.clock = clock
-        self._vault = vault
+        self._cipher = cipher
         self._prefix = prefix.encode()
-        self.mirror = Mirror(client, clock, self._prefix)
+        self.mirror = EtcdMirror(client, clock, self._prefix)
         self.mirror.setServiceParent(self)  # type: ignore[no-untyped-call]
-        self._writer = Writer(client, clock, self.key(f"writers/{machine}"))
+        self._writer = ExactlyOnceWriter(client, clock, self.key(f"writers/{machine}"))
 
     def stopService(self) -> Deferred[None]:
         """Stop the services that use the values, then close the connections to etcd."""
@@ -120,22 +125,22 @@ class Values(MultiService):
         """Return the value's name for a key in etcd."""
         return key[len(self._prefix) :].decode()
 
-    def sealed(self, name: str, value: bytes) -> bytes:
+    def encrypt(self, name: str, value: bytes) -> bytes:
         """Encrypt a value for etcd."""
-        return self._vault.seal(self.key(name), value)
+        return self._cipher.encrypt(self.key(name), value)
 
     async def change(
         self,
         values: Mapping[str, bytes | None],
         expected: Mapping[str, int] | None = None,
         end: float | None = None,
-    ) -> int | Mapping[str, Value]:
+    ) -> int | Mapping[str, VersionedValue]:
         """Set all ``values``; None removes one. Return the revision of the change.
 
         :param expected: the revisions at which values were last set; if any has changed since,
             nothing is written and the current values are returned.
         :param end: deadline on the monotonic clock.
-        :raises NoMajorityError: see :class:`~ood.cluster.etcd.writer.Writer`.
+        :raises NoQuorumError: see :class:`~ood.cluster.etcd.writer.ExactlyOnceWriter`.
         :raises StoreError: it is too large.
         """
         expected = expected or {}
@@ -143,53 +148,55 @@ class Values(MultiService):
         operations = [
             m.delete(self.key(name))
             if value is None
-            else m.put(self.key(name), self.sealed(name, value))
+            else m.put(self.key(name), self.encrypt(name, value))
             for name, value in values.items()
         ]
-        conditions = [m.is_at(self.key(name), revision) for name, revision in expected.items()]
+        conditions = [
+            m.revision_equals(self.key(name), revision) for name, revision in expected.items()
+        ]
         written = await self._writer.change(
             conditions, operations, [m.get(self.key(name)) for name in expected], end
         )
         if written.revision is not None:
             return written.revision
-        return {name: self.opened(written.found.get(self.key(name))) for name in expected}
+        return {name: self.decrypt(written.found.get(self.key(name))) for name in expected}
 
-    async def read(self, prefix: str, end: float) -> dict[str, Value]:
+    async def read(self, prefix: str, end: float) -> dict[str, VersionedValue]:
         """Read the values whose names begin with ``prefix``, with quorum consistency.
 
         :param end: deadline on the monotonic clock.
-        :raises NoMajorityError: there was no quorum before the deadline.
+        :raises NoQuorumError: there was no quorum before the deadline.
         """
         key = self.key(prefix)
         while True:
             try:
-                reply = await self.client.range(key, m.after_prefix(key))
-                return {self.name(pair.key): self.opened(pair) for pair in reply.kvs}
+                reply = await self.client.range(key, m.prefix_end(key))
+                return {self.name(pair.key): self.decrypt(pair) for pair in reply.kvs}
             except UnavailableError as error:
                 if self.clock.seconds() >= end:
-                    raise no_majority(error.message) from None
+                    raise no_quorum_error(error.message) from None
             await deferLater(self.clock, PAUSE_SECONDS)
 
-    def opened(self, pair: m.KeyValue | None) -> Value:
+    def decrypt(self, pair: m.KeyValue | None) -> VersionedValue:
         """Decrypt a value from etcd.
 
         :raises StoreError: it wasn't encrypted by this cluster.
         """
         if pair is None:
-            return Value()
-        return Value(pair.mod_revision, self._vault.open(pair.key, pair.value))
+            return VersionedValue()
+        return VersionedValue(pair.mod_revision, self._cipher.decrypt(pair.key, pair.value))
 
     def watch(
-        self, prefix: str, changed: Callable[[Mapping[str, Value | None]], None]
+        self, prefix: str, changed: Callable[[Mapping[str, VersionedValue | None]], None]
     ) -> Callable[[], None]:
         """Call ``changed`` as :meth:`.Mirror.watch` does, with names and decrypted values."""
 
         def opened(changes: Changes) -> None:
-            values: dict[str, Value | None] = {}
+            values: dict[str, VersionedValue | None] = {}
             for key, pair in changes.items():
                 name = self.name(key)
                 try:
-                    values[name] = None if pair is None else self.opened(pair)
+                    values[name] = None if pair is None else self.decrypt(pair)
                 except StoreError as error:
                     self.log.error("{error}", error=str(error))
             changed(values)

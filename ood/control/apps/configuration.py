@@ -11,20 +11,25 @@ from typing import Any
 import msgspec
 
 from ood.common.background import deferred
-from ood.control.dependencies import Parts, changed
+from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.machines import Machines
-from ood.control.settings.checks import check_files, check_same, check_user, normalize_new
-from ood.control.settings.generated_secrets import with_renewed_secrets
+from ood.control.settings.checks import (
+    check_files,
+    check_same_settings,
+    check_user,
+    normalize_new_app,
+)
+from ood.control.settings.generated_secrets import with_rotated_secrets
 from ood.control.settings.provenance import with_user_changes, without_unset_variables
 from ood.control.settings.users import NEW, choose_user
 from ood.errors import ConflictError, OodError
-from ood.model.access.changes import openings, site_openings
-from ood.model.access.weak_rules import change_warnings, check_new_guards
+from ood.model.access.changes import opened_access_warnings, opened_path_warnings
+from ood.model.access.weak_rules import check_new_access_rules, rule_change_warnings
 from ood.model.apps.types import PROXY
 from ood.model.conflicts import check_change, check_listeners
 from ood.model.deployment.clones import check_isolated, new_password
-from ood.model.deployment.previews import original_for
+from ood.model.deployment.previews import preview_original
 from ood.model.document import App, Document, free_port, to_plain
 from ood.model.schema import (
     APP_KEYS,
@@ -36,18 +41,18 @@ from ood.model.schema import (
     check_settable,
 )
 from ood.model.schema.conditions import OVERWRITE, check_unchanged, split_conditions
-from ood.model.schema.key import every_key
+from ood.model.schema.key import values_with_defaults
 from ood.model.schema.needs import FILE_KEYS, NODE_KEYS, OWNER_KEYS
 from ood.model.schema.settings import effective_settings
 from ood.net import interfaces
 
 
-class Configuration:
+class ConfigCommands:
     """Implements ``ood config``."""
 
-    def __init__(self, parts: Parts, machines: Machines, deployments: Deployments) -> None:
-        self._parts = parts
-        self._store, self._overrides = parts.store, parts.overrides
+    def __init__(self, deps: Dependencies, machines: Machines, deployments: Deployments) -> None:
+        self._deps = deps
+        self._store, self._overrides = deps.store, deps.overrides
         self._machines = machines
         self._deployments = deployments
 
@@ -59,7 +64,7 @@ class Configuration:
         if name is None:
             shown = effective_settings(document.settings, root=os.geteuid() == 0)
             return {**shown, **self._overrides}
-        return every_key(document.app(name), APP_KEYS)
+        return values_with_defaults(document.app(name), APP_KEYS)
 
     @deferred
     async def add(self, name: str, values: Mapping[str, Any]) -> dict[str, Any]:
@@ -68,16 +73,16 @@ class Configuration:
         existing = self._store.document.apps.get(name)
         if existing is not None:
             wanted = {key: value for key, value in values.items() if (key, value) != ("user", NEW)}
-            check_same(name, existing, wanted)
+            check_same_settings(name, existing, wanted)
             return {**self.show(name), "changed": False}
 
         def planned(document: Document) -> App:
             app = check_app(name, {"port": self.free_port(document), **values})
-            check_new_guards({}, to_plain(app))
-            return normalize_new(app)
+            check_new_access_rules({}, to_plain(app))
+            return normalize_new_app(app)
 
-        user = await choose_user(self._parts.data, name, planned(self._store.document))
-        former = self._parts.sites.former(name)
+        user = await choose_user(self._deps.data, name, planned(self._store.document))
+        former = self._deps.snapshots.former_settings(name)
 
         def change(document: Document) -> Document:
             if name in document.apps:
@@ -85,7 +90,7 @@ class Configuration:
                     f"the app {name} already exists",
                     f"change it with: ood config --app {quote(name)} --set KEY VALUE",
                 )
-            app = with_renewed_secrets(
+            app = with_rotated_secrets(
                 msgspec.structs.replace(planned(document), user=user), former
             )
             check_user(app)
@@ -95,9 +100,11 @@ class Configuration:
             return self.checked(document.with_app(name, app))
 
         node = await self._machines.choose_node(name, change(self._store.document).apps[name])
-        await self._store.update(lambda document: changed(change(document), name, node_choice=node))
+        await self._store.update(
+            lambda document: with_app_values(change(document), name, node_choice=node)
+        )
         shown, added = self.show(name), self._store.document.app(name)
-        warnings = [*site_openings(name, App(), added), *change_warnings(shown, values)]
+        warnings = [*opened_path_warnings(name, App(), added), *rule_change_warnings(shown, values)]
         if former is not None and former.is_program and former.release and added.is_program:
             warnings.append(
                 f"the persistent files of the deleted app {name} are not in {added.cwd}, because "
@@ -133,14 +140,14 @@ class Configuration:
     ) -> dict[str, Any]:
         if name is not None:
             present = self._store.document.app(name)
-            if present.is_site and changes.get("port", "") is None:
+            if present.serves_http and changes.get("port", "") is None:
                 changes = {**changes, "port": self.free_port(self._store.document)}
             if changes.get("type") == PROXY:
                 changes = {"user": None, "confine": None, **changes}  # ood may have chosen them
             app = changed_app(name, present, changes)
             first_user = app.is_program and not present.is_program and app.user is None
             if "user" in changes or first_user:
-                changes = {**changes, "user": await choose_user(self._parts.data, name, app)}
+                changes = {**changes, "user": await choose_user(self._deps.data, name, app)}
 
         def change(document: Document) -> Document:
             if conditions:
@@ -157,13 +164,13 @@ class Configuration:
         else:
             node = await self._machines.choose_node(name, change(before).apps[name])
             after = await self._store.update(
-                lambda document: changed(change(document), name, node_choice=node)
+                lambda document: with_app_values(change(document), name, node_choice=node)
             )
         if name is not None and OWNER_KEYS & set(changes):
             with suppress(OodError):  # the settings are saved; the app's status shows the rest
                 await self._machines.settled(name, again=True)
         shown = self.show(name)
-        warnings = [*openings(before, after), *change_warnings(shown, changes)]
+        warnings = [*opened_access_warnings(before, after), *rule_change_warnings(shown, changes)]
         return _with_warnings({**shown, "changed": after != before}, warnings)
 
     def _with_changes(self, document: Document, name: str, changes: Mapping[str, Any]) -> Document:
@@ -171,14 +178,14 @@ class Configuration:
         if not before.port and changes.get("type", before.type) != before.type:
             before = msgspec.structs.replace(before, port=self.free_port(document))
         app = with_user_changes(changed_app(name, before, changes), changes)
-        check_new_guards(to_plain(before), to_plain(app))
+        check_new_access_rules(to_plain(before), to_plain(app))
         if app.origins or before.origins:  # keys that are reset get the release's values
-            app = self._deployments.guards.as_released(document, name, app)
+            app = self._deployments.access_rules.with_release_settings(document, name, app)
             app = without_unset_variables(before, app, changes)
         if OWNER_KEYS & set(changes):
             check_user(app)
         if FILE_KEYS & set(changes):
-            check_files(self._parts.releases.placed(name, app))
+            check_files(self._deps.releases.placed(name, app))
         document = document.with_app(name, app)
         if app.preview_branches and any(key.startswith("preview") for key in changes):
             return self._ready_for_previews(document, name)
@@ -187,10 +194,12 @@ class Configuration:
     def _ready_for_previews(self, document: Document, name: str) -> Document:
         """:raises OodError: every push would fail."""
         app = document.app(name)
-        original_for(document, name)
+        preview_original(document, name)
         if not app.preview_unisolated:
-            check_isolated(self._parts.isolation_fault())
-        return changed(document, name, preview_password=app.preview_password or new_password())
+            check_isolated(self._deps.isolation_fault())
+        return with_app_values(
+            document, name, preview_password=app.preview_password or new_password()
+        )
 
     @deferred
     async def reload(self) -> dict[str, Any]:
@@ -207,10 +216,10 @@ class Configuration:
         plain = [to_plain(document.settings) for document in (before, after)]
         later = [key for key in sorted(AT_START) if plain[0].get(key) != plain[1].get(key)]
         result = {"changed": after != before, "atNextStart": later}
-        return _with_warnings(result, openings(before, after))
+        return _with_warnings(result, opened_access_warnings(before, after))
 
     def free_port(self, document: Document) -> int:
-        return free_port(document, self._parts.port_is_free)
+        return free_port(document, self._deps.port_is_free)
 
     def checked(self, document: Document) -> Document:
         """Return ``document`` after checking it for conflicts, with and without the options."""
@@ -223,7 +232,10 @@ class Configuration:
                 _overridden(one, overrides) for one in (self._store.document, document)
             )
             check_change(
-                before, after, root=os.geteuid() == 0, machine=frozenset(interfaces.addresses())
+                before,
+                after,
+                root=os.geteuid() == 0,
+                machine=frozenset(interfaces.machine_addresses()),
             )
         return document
 

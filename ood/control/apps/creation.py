@@ -10,35 +10,25 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from ood.common.background import to_the_end
-from ood.common.reporting import added_to, reported
-from ood.control.apps.configuration import Configuration
-from ood.control.apps.new_app import NewApp
-from ood.control.dependencies import Parts
+from ood.common.background import run_shielded
+from ood.common.reporting import append_error_to, warn_on_error
+from ood.control.apps.configuration import ConfigCommands
+from ood.control.apps.new_app import NewAppTarget
+from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.pipeline import Pipeline, dry_run
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.machines import Machines
-from ood.control.settings.checks import (
-    check_same,
-    check_user,
-    normalize_new,
-)
-from ood.control.settings.generated_secrets import with_renewed_secrets
-from ood.control.settings.provenance import remembered
+from ood.control.settings.checks import check_same_settings, check_user, normalize_new_app
+from ood.control.settings.generated_secrets import with_rotated_secrets
+from ood.control.settings.provenance import complete_order
 from ood.control.settings.users import NEW
 from ood.deploy.planning.ownapi import ApiAddress
 from ood.detect.building.facts import API, DIRECTORY
-from ood.errors import (
-    ConflictError,
-    Fault,
-    InvalidError,
-    QuestionError,
-    SiteWithApi,
-)
-from ood.model.access.weak_rules import check_new_guards
+from ood.errors import ConflictError, Fault, FrontendWithApi, InvalidError, QuestionError
+from ood.model.access.weak_rules import check_new_access_rules
 from ood.model.apps.types import PROXY
-from ood.model.deployment.release import Order
+from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, to_plain
 from ood.model.logins import ASK, DATABASE, NONE
 from ood.model.plan import Plan
@@ -55,7 +45,7 @@ ONLY_FOR_API = ("releaseCommand",)
 _CLEANUP_FAILED = "can't remove the data or the user created for {}"
 
 
-class _Remains(NamedTuple):
+class _Leftovers(NamedTuple):
     """What a deleted app has left under a name.
 
     :ivar engines: those of its databases.
@@ -65,24 +55,24 @@ class _Remains(NamedTuple):
     engines: set[str]
 
 
-class Creation:
+class AppCreator:
     """Creates apps with their first release."""
 
     def __init__(
         self,
-        parts: Parts,
+        deps: Dependencies,
         machines: Machines,
         deployments: Deployments,
-        configuration: Configuration,
+        configuration: ConfigCommands,
     ) -> None:
-        self._store, self._releases, self._data = parts.store, parts.releases, parts.data
-        self._databases, self._sites = parts.databases, parts.sites
-        self._parts, self._machines = parts, machines
+        self._store, self._releases, self._data = deps.store, deps.releases, deps.data
+        self._databases, self._snapshots = deps.databases, deps.snapshots
+        self._deps, self._machines = deps, machines
         self._deployments = deployments
         self._configuration = configuration
 
     async def init(
-        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+        self, name: str, order: DeployOrder, values: Mapping[str, Any], progress: DeploymentProgress
     ) -> bool:
         """Create an app, or two if its front end and its API are both servers.
 
@@ -100,40 +90,40 @@ class Creation:
     async def _init_both(
         self,
         name: str,
-        site: SiteWithApi,
-        order: Order,
+        layout: FrontendWithApi,
+        order: DeployOrder,
         values: Mapping[str, Any],
         progress: DeploymentProgress,
     ) -> bool:
         """Create an app for the API, and a front-end app that routes the API's paths to it."""
         api = _api_of(name)
         progress.note(
-            f"the API in {site.api} becomes a separate app, {api}, which serves "
-            f"{', '.join(site.paths)}"
+            f"the API in {layout.api} becomes a separate app, {api}, which serves "
+            f"{', '.join(layout.paths)}"
         )
-        earlier = self._remains(api)
+        earlier = self._leftovers(api)
         is_new = await self._init(
-            api, _for(order, site.api), _for_api(name, values), progress.of_part(api)
+            api, _for(order, layout.api), _for_api(name, values), progress.for_component(api)
         )
         try:
-            pages, own = _for_pages(name, site, order, values, self._store.document.app(api).port)
+            pages, own = _for_pages(name, layout, order, values, self._store.document.app(api).port)
             return await self._init(name, pages, own, progress)
         except BaseException as error:
             if is_new:
-                await to_the_end(self._undo(api, earlier, error))
+                await run_shielded(self._undo(api, earlier, error))
             raise
 
-    async def _undo(self, name: str, earlier: _Remains, error: BaseException) -> None:
+    async def _undo(self, name: str, earlier: _Leftovers, error: BaseException) -> None:
         app = self._store.document.app(name)
         await self._store.update(lambda document: document.without_app(name))
         if earlier.exist:
-            with added_to(error, f"can't record which release has the data of {name}"):
-                self._sites.remember(name, app)  # its release has the data now
-        with added_to(error, _CLEANUP_FAILED.format(name)):
+            with append_error_to(error, f"can't record which release has the data of {name}"):
+                self._snapshots.record_settings(name, app)  # its release has the data now
+        with append_error_to(error, _CLEANUP_FAILED.format(name)):
             await self._remove(name, app.user or "", earlier)
 
     async def _init(
-        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+        self, name: str, order: DeployOrder, values: Mapping[str, Any], progress: DeploymentProgress
     ) -> bool:
         values = _checked(values)
         app = self._planned(name, order, values)
@@ -148,43 +138,47 @@ class Creation:
             await self._data.prepare(name, app)
             if app.user and "user" not in values:
                 progress.note(f"runs as {app.user}, its own user")
-            target = NewApp(
-                self._parts,
+            target = NewAppTarget(
+                self._deps,
                 self._machines,
                 self._configuration,
                 progress,
                 name=name,
                 app=app,
-                order=remembered(app, order),
+                order=complete_order(app, order),
                 free_port="port" not in values,
             )
             await Pipeline(self._releases, target, progress).run()
         return True
 
-    async def preview(
-        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+    async def dry_run_plans(
+        self, name: str, order: DeployOrder, values: Mapping[str, Any], progress: DeploymentProgress
     ) -> dict[str, Plan]:
         """Return the plans that :meth:`init` would follow, by app."""
         try:
-            return {name: await self._preview(name, order, values, progress)}
+            return {name: await self._dry_run_plan(name, order, values, progress)}
         except QuestionError as question:
-            site, api = question.site, _api_of(name)
-            if site is None or api in self._store.document.apps:
+            layout, api = question.site, _api_of(name)
+            if layout is None or api in self._store.document.apps:
                 raise
         port = self._configuration.free_port(self._store.document)
         return {
-            name: await self._preview(name, *_for_pages(name, site, order, values, port), progress),
-            api: await self._preview(api, _for(order, site.api), _for_api(name, values), progress),
+            name: await self._dry_run_plan(
+                name, *_for_pages(name, layout, order, values, port), progress
+            ),
+            api: await self._dry_run_plan(
+                api, _for(order, layout.api), _for_api(name, values), progress
+            ),
         }
 
-    async def _preview(
-        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+    async def _dry_run_plan(
+        self, name: str, order: DeployOrder, values: Mapping[str, Any], progress: DeploymentProgress
     ) -> Plan:
         values = _checked(values)
         planned = self._planned(name, order, values)
         async with self._set_up(name, planned, values, progress, "preparing a dry run") as app:
             plan: Plan = await self._releases.with_draft(
-                name, app, remembered(app, order), progress.step, dry_run
+                name, app, complete_order(app, order), progress.step, dry_run
             )
         return plan
 
@@ -199,23 +193,23 @@ class Creation:
     ) -> AsyncIterator[App]:
         """Give a future app its user and sandbox; leave nothing unless the block adds the app."""
         async with self._deployments.locked(name):
-            user, earlier = "", self._remains(name)
+            user, earlier = "", self._leftovers(name)
             try:
                 if app.user is None and os.geteuid() == 0:
                     progress.step(step)
                     user = await self._data.make_user(name)
                     app = msgspec.structs.replace(app, user=user)
                     if "confine" not in values:
-                        app = self._confined(name, app, progress)
+                        app = self._sandboxed(name, app, progress)
                 if "snapshotRequired" not in values and not self._machines.outdated():
                     app = msgspec.structs.replace(app, snapshot_required=True)
-                yield with_renewed_secrets(app, self._sites.former(name))
+                yield with_rotated_secrets(app, self._snapshots.former_settings(name))
             finally:
                 if name not in self._store.document.apps:
-                    with reported(_CLEANUP_FAILED.format(name), progress.note):
-                        await to_the_end(self._remove(name, user, earlier))
+                    with warn_on_error(_CLEANUP_FAILED.format(name), progress.note):
+                        await run_shielded(self._remove(name, user, earlier))
 
-    def _confined(self, name: str, app: App, progress: DeploymentProgress) -> App:
+    def _sandboxed(self, name: str, app: App, progress: DeploymentProgress) -> App:
         """Confine a new app; if a machine's ood can't, say so and add it as that ood would."""
         outdated = ", ".join(self._machines.outdated())
         if not outdated:
@@ -227,12 +221,12 @@ class Creation:
         )
         return app
 
-    def _check_databases(self, name: str, order: Order) -> None:
+    def _check_databases(self, name: str, order: DeployOrder) -> None:
         """Check that an existing app, or one of its parts, has the requested databases.
 
         :raises ConflictError: one is missing.
         """
-        apps = (name, *self._store.document.parts(name))
+        apps = (name, *self._store.document.components(name))
         present = {engine for app in apps for engine in self._databases.engines(app)}
         for engine in order.answers.get(DATABASE, "").split(","):
             if engine not in {"", ASK, NONE, *present}:
@@ -240,7 +234,7 @@ class Creation:
                 command = shlex.join(("ood", "database", "add", name, engine))
                 raise ConflictError(reason, f"to add one: {command}")
 
-    def _planned(self, name: str, order: Order, values: Mapping[str, Any]) -> App:
+    def _planned(self, name: str, order: DeployOrder, values: Mapping[str, Any]) -> App:
         """Return the app as far as it is known before its release.
 
         :raises InvalidError: with all errors.
@@ -250,22 +244,24 @@ class Creation:
         origin = {"source": order.source, **({} if order.ref is None else {"ref": order.ref})}
         port = self._configuration.free_port(self._store.document)
         app = check_app(name, {"port": port, **origin, **values})
-        check_new_guards({}, to_plain(app))
+        check_new_access_rules({}, to_plain(app))
         check_user(app)
         if app.type == PROXY:
             problem = "is proxy, which has no source: its servers run elsewhere"
             raise InvalidError([Fault("type", problem, "node, static")])
-        return normalize_new(app)
+        return normalize_new_app(app)
 
-    def _remains(self, name: str) -> _Remains:
-        has_traces = self._sites.has_traces(name)
-        return _Remains(has_traces or bool(self._releases.listed(name, None)), self._engines(name))
+    def _leftovers(self, name: str) -> _Leftovers:
+        has_traces = self._snapshots.has_traces(name)
+        return _Leftovers(
+            has_traces or bool(self._releases.listed(name, None)), self._engines(name)
+        )
 
     def _engines(self, name: str) -> set[str]:
         """Return the engines of an app's databases: a deleted app may have left some."""
         return {login.engine for login in self._databases.of(name)}
 
-    async def _remove(self, name: str, user: str, earlier: _Remains) -> None:
+    async def _remove(self, name: str, user: str, earlier: _Leftovers) -> None:
         """Remove what a failed attempt has created, but nothing that a deleted app has left."""
         for engine in self._engines(name) - earlier.engines:
             await self._databases.remove(name, engine)
@@ -280,20 +276,22 @@ def _api_of(name: str) -> str:
     return f"{name.replace('.', '-')}-api"  # with a dot it would be a host name
 
 
-def _for_api(site: str, values: Mapping[str, Any]) -> dict[str, Any]:
+def _for_api(parent: str, values: Mapping[str, Any]) -> dict[str, Any]:
     return {key: values[key] for key in (*SHARED_WITH_API, *ONLY_FOR_API) if key in values} | {
-        "partOf": site
+        "partOf": parent
     }
 
 
 def _for_pages(
-    name: str, site: SiteWithApi, order: Order, values: Mapping[str, Any], api_port: int
-) -> tuple[Order, dict[str, Any]]:
+    name: str, layout: FrontendWithApi, order: DeployOrder, values: Mapping[str, Any], api_port: int
+) -> tuple[DeployOrder, dict[str, Any]]:
     """Return order and settings of a front end that routes some paths to its API."""
-    answers = {API: str(ApiAddress.of(site, api_port)), DATABASE: ""}
-    route = f"{_api_of(name)} strip" if site.strip else _api_of(name)
+    answers = {API: str(ApiAddress.of(layout, api_port)), DATABASE: ""}
+    route = f"{_api_of(name)} strip" if layout.strip else _api_of(name)
     own = {key: value for key, value in values.items() if key not in ONLY_FOR_API}
-    return _for(order, site.frontend, **answers), own | {"routes": dict.fromkeys(site.paths, route)}
+    return _for(order, layout.frontend, **answers), own | {
+        "routes": dict.fromkeys(layout.paths, route)
+    }
 
 
 def _checked(values: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -303,13 +301,13 @@ def _checked(values: Mapping[str, Any]) -> Mapping[str, Any]:
     return {key: value for key, value in values.items() if key != "user" or not is_new}
 
 
-def _for(order: Order, directory: str, **answers: str) -> Order:
+def _for(order: DeployOrder, directory: str, **answers: str) -> DeployOrder:
     """Return the order for one of several programs in the sources."""
     answers = {**order.answers, DIRECTORY: directory, **answers}
     return msgspec.structs.replace(order, answers=answers)
 
 
-def _check_same_source(name: str, app: App, order: Order, values: Mapping[str, Any]) -> None:
+def _check_same_source(name: str, app: App, order: DeployOrder, values: Mapping[str, Any]) -> None:
     """Check that the existing app is identical to the requested one.
 
     :raises ConflictError: it isn't.
@@ -319,4 +317,4 @@ def _check_same_source(name: str, app: App, order: Order, values: Mapping[str, A
         command = shlex.join(("ood", "deploy", name, order.source or "SOURCE"))
         reason = f"the app {name} already exists, {source}"
         raise ConflictError(reason, f"to deploy a new release: {command}")
-    check_same(name, app, values)
+    check_same_settings(name, app, values)

@@ -10,14 +10,14 @@ from ood.common.background import deferred
 from ood.control.apps.statuses import AppStatuses
 from ood.control.cluster import RemoteRequest
 from ood.control.databases.checks import missing_databases
-from ood.control.databases.health import Verdicts
-from ood.control.dependencies import Parts
+from ood.control.databases.health import ReadinessChecker
+from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
-from ood.control.housekeeping.nodejs_versions import NodejsVersions
-from ood.control.machines import Machines, keeps_node
-from ood.control.outcome import Switch, observe
-from ood.control.verification.background_workers import background_warnings
-from ood.control.verification.start_failures import naming_start_command, suggest_databases
+from ood.control.housekeeping.nodejs_versions import NodejsCommands
+from ood.control.machines import Machines, keeps_node_version
+from ood.control.outcome import SwitchMode, check_after_switch
+from ood.control.verification.background_workers import background_worker_warnings
+from ood.control.verification.start_failures import start_command_hint, suggest_databases
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.model.apps.types import JOB, NODE
 from ood.model.remarks import not_ready_text
@@ -27,87 +27,89 @@ from ood.model.status import AppStatus, Remark
 class AppLifecycle:
     def __init__(
         self,
-        parts: Parts,
+        deps: Dependencies,
         machines: Machines,
         deployments: Deployments,
         *,
-        nodes: NodejsVersions,
-        verdicts: Verdicts,
+        nodes: NodejsCommands,
+        readiness: ReadinessChecker,
         statuses: AppStatuses,
     ) -> None:
-        self._parts, self._store = parts, parts.store
+        self._deps, self._store = deps, deps.store
         self._machines = machines
         self._deployments = deployments
         self._nodes = nodes
-        self._verdicts = verdicts
+        self._readiness = readiness
         self._statuses = statuses
 
     @deferred
     async def start(self, name: str) -> AppStatus:
         warnings: list[str | Remark] = []
         if not self._store.document.app(name).running:
-            self._verdicts.note_version(name)
+            self._readiness.note_version(name)
         try:
             status = await self._with_components(
                 name, "start", partial(self._start, warnings=warnings)
             )
         except WorkerError as error:
-            causes, _ = await self._verdicts.of_site(name)
+            causes, _ = await self._readiness.check_with_components(name)
             error.with_details(*_unreported_cause(causes, error), *map(str, warnings))
-            for app in (name, *self._store.document.parts(name)):
-                needs = await missing_databases(self._parts, app)
+            for app in (name, *self._store.document.components(name)):
+                needs = await missing_databases(self._deps, app)
                 suggest_databases(error, app, [need.engine for need in needs])
             raise
-        return await self._verdicts.after_start(status, *warnings)
+        return await self._readiness.after_start(status, *warnings)
 
     async def _start(self, name: str, warnings: list[str | Remark], *, now: bool = True) -> None:
         """:param now: whether a job also runs at once."""
-        await self._parts.sites.resumed(name)
+        await self._deps.snapshots.resumed(name)
         again = self._store.document.app(
             name
         ).running  # an explicit start is a reason to retry failed workers
-        online = again and self._parts.apps.find(name).status().state == "online"
-        await self._nodes.settle(name)
-        guard = self._deployments.restarting(name, self._store.document.app(name), warnings.append)
-        async with nullcontext() if online else guard:
-            await self._parts.sites.resumed(name)  # a restore may have begun meanwhile
-            await self._parts.change_app(name, running=True)
-            with naming_start_command(
-                name, self._parts.releases.plan(name, self._store.document.app(name))
+        online = again and self._deps.apps.find(name).status().state == "online"
+        await self._nodes.select_version(name)
+        loss_detection = self._deployments.restarting(
+            name, self._store.document.app(name), warnings.append
+        )
+        async with nullcontext() if online else loss_detection:
+            await self._deps.snapshots.resumed(name)  # a restore may have begun meanwhile
+            await self._deps.change_app(name, running=True)
+            with start_command_hint(
+                name, self._deps.releases.plan(name, self._store.document.app(name))
             ):
                 await self._machines.settled(name, again=again, now=now)
-            app, first_start = self._store.document.app(name), self._parts.first_start
+            app, first_start = self._store.document.app(name), self._deps.first_start
             if not online and app.type == NODE:
                 running, placed = (
-                    self._parts.apps.find(name),
-                    self._parts.releases.placed(name, app),
+                    self._deps.apps.find(name),
+                    self._deps.releases.placed(name, app),
                 )
                 page = await first_start.watch(name, running, placed)
-                facts = partial(self._parts.facts, name, app)
+                facts = partial(self._deps.facts, name, app)
                 warnings += await first_start.warnings(name, running, placed, page, facts)
         if online:
-            causes, others = await observe(self._parts, name, Switch.VERIFIED)
+            causes, others = await check_after_switch(self._deps, name, SwitchMode.VERIFIED)
             warnings += (*map(Remark.not_ready, causes), *others)
         else:
-            warnings += await background_warnings(
-                self._parts.clock, name, self._parts.apps.find(name)
+            warnings += await background_worker_warnings(
+                self._deps.clock, name, self._deps.apps.find(name)
             )
 
     @deferred
     async def stop(self, name: str) -> AppStatus:
-        return await self._with_components(name, "stop", self.stop_alone, site_first=True)
+        return await self._with_components(name, "stop", self.stop_single, parent_first=True)
 
-    async def stop_alone(self, name: str) -> None:
+    async def stop_single(self, name: str) -> None:
         """Stop an app without its components."""
         with suppress(ConflictError):  # it is paused
-            await self._parts.sites.resumed(name)
+            await self._deps.snapshots.resumed(name)
         # An app that fills the disk must be stoppable.
-        await self._parts.change_app(name, must_last=False, running=False)
+        await self._deps.change_app(name, must_last=False, running=False)
         await self._machines.settled(name)
 
     @deferred
     async def restart(self, name: str, verify: bool = True) -> AppStatus:
-        apps = (name, *self._store.document.parts(name))
+        apps = (name, *self._store.document.components(name))
         if not any(self._store.document.app(app).running for app in apps):
             return await self.start(name)
         warnings: list[str | Remark] = []
@@ -118,8 +120,8 @@ class AppLifecycle:
         except WorkerError as error:
             error.with_details(*map(str, warnings))
             raise
-        switch = Switch.VERIFIED if verify else Switch.FORCED
-        return await self._verdicts.after_replacement(status, switch, *warnings)
+        switch = SwitchMode.VERIFIED if verify else SwitchMode.FORCED
+        return await self._readiness.after_replacement(status, switch, *warnings)
 
     async def _restart(self, name: str, warnings: list[str | Remark], *, verify: bool) -> None:
         app = self._store.document.app(name)
@@ -129,7 +131,9 @@ class AppLifecycle:
         async with self._deployments.restarting(name, app, warnings.append):
             app = self._store.document.app(name)  # it may have been updated during the snapshot
             node = (
-                app.node_choice if keeps_node(app) else await self._machines.choose_node(name, app)
+                app.node_choice
+                if keeps_node_version(app)
+                else await self._machines.choose_node(name, app)
             )
             await self._machines.switch_node(name, node, restart=True, verify=verify)
 
@@ -139,13 +143,13 @@ class AppLifecycle:
         verb: str,
         here: Callable[[str], Awaitable[None]],
         *,
-        site_first: bool = False,
+        parent_first: bool = False,
     ) -> AppStatus:
         """Execute a command for an app and its components; return the app's state.
 
         :raises OodError: the first failure, after all were tried.
         """
-        parts = self._store.document.parts(name)
+        components = self._store.document.components(name)
         states: dict[str, AppStatus] = {}
         errors: list[OodError] = []
 
@@ -154,7 +158,7 @@ class AppLifecycle:
             await here(app)
             return self._statuses.after_command(app)
 
-        for app in (name, *parts) if site_first else (*parts, name):
+        for app in (name, *components) if parent_first else (*components, name):
             request = RemoteRequest("POST", f"/apps/{app}/{verb}", {})
             try:
                 if app == name:
@@ -174,13 +178,15 @@ class AppLifecycle:
         if self._machines.runs_here(self._store.document.app(name)):
             await self._start(name, [], now=False)
         elif not self._store.document.app(name).running:
-            async with self._machines.alone(name):  # its server may have paused it for a restore
-                await self._parts.change_app(name, running=True)
-            await self._machines.agree(name)
+            async with self._machines.cluster_lock(
+                name
+            ):  # its server may have paused it for a restore
+                await self._deps.change_app(name, running=True)
+            await self._machines.wait_for_peers(name)
 
 
 def _unreported_cause(causes: Sequence[str], error: WorkerError) -> list[str]:
     """Return the first reason why an app is not ready, omitting clauses that ``error`` has."""
-    new = (part for cause in causes[:1] for part in cause.split("; "))
-    text = "; ".join(part for part in new if part not in f"{error.message} {error.hint}")
+    new = (clause for cause in causes[:1] for clause in cause.split("; "))
+    text = "; ".join(clause for clause in new if clause not in f"{error.message} {error.hint}")
     return [not_ready_text(text)] if text else []

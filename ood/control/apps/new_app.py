@@ -9,55 +9,59 @@ from functools import partial
 
 import msgspec
 
-from ood.common.reporting import reported
-from ood.control.apps.configuration import Configuration
-from ood.control.dependencies import Parts
+from ood.common.reporting import warn_on_error
+from ood.control.apps.configuration import ConfigCommands
+from ood.control.dependencies import Dependencies
 from ood.control.deploying.progress import DeploymentProgress
-from ood.control.deploying.risks import Risk
+from ood.control.deploying.risks import DataRisk
 from ood.control.machines import Machines
 from ood.control.settings.checks import (
     check_files,
     single_machine_reason,
 )
-from ood.control.settings.provenance import notes, on_release, with_written
-from ood.control.verification.start_failures import naming_start_command
-from ood.data.contents.guard.watch import Watch
+from ood.control.settings.provenance import (
+    configure_for_release,
+    describe_release_settings,
+    with_persistent_paths,
+)
+from ood.control.verification.start_failures import start_command_hint
+from ood.data.contents.guard.watch import LossWatch
 from ood.data.core.losses import ANY_ROW
-from ood.data.core.snapshot_retention import before_failures
+from ood.data.core.snapshot_retention import snapshot_before_failures
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.model.apps.types import STATIC
-from ood.model.copies import FAILED, UPDATE, Occasion, rollback_command
-from ood.model.deployment.release import NO_SNAPSHOT_WANTED, Order, Release
+from ood.model.copies import FAILED, UPDATE, SnapshotOccasion, rollback_command
+from ood.model.deployment.release import NO_SNAPSHOT_WANTED, DeployOrder, Release
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
 from ood.model.settings.snapshots import NEVER
 
 
-class NewApp:
-    """See :class:`~ood.control.deploying.pipeline.Target`.
+class NewAppTarget:
+    """See :class:`~ood.control.deploying.pipeline.DeploymentTarget`.
 
     :param free_port: whether ood chose the port, which another app may take during the build.
     """
 
     def __init__(
         self,
-        parts: Parts,
+        deps: Dependencies,
         machines: Machines,
-        configuration: Configuration,
+        configuration: ConfigCommands,
         progress: DeploymentProgress,
         *,
         name: str,
         app: App,
-        order: Order,
+        order: DeployOrder,
         free_port: bool,
     ) -> None:
         self.name, self.app, self.order = name, app, order
-        self._store, self._releases, self._data = parts.store, parts.releases, parts.data
-        self._databases, self._sites, self._facts = parts.databases, parts.sites, parts.facts
+        self._store, self._releases, self._data = deps.store, deps.releases, deps.data
+        self._databases, self._snapshots, self._facts = deps.databases, deps.snapshots, deps.facts
         self._machines, self._configuration = machines, configuration
-        self._progress, self._free_port, self._watch = progress, free_port, parts.watch
+        self._progress, self._free_port, self._watch = progress, free_port, deps.watch_tables
         self._moved: list[str] = []  # a deleted app's paths, shared for the release command
-        self._snapshot: Occasion | None = None
+        self._snapshot: SnapshotOccasion | None = None
 
     def building(self) -> AbstractAsyncContextManager[None]:
         return nullcontext()
@@ -66,16 +70,16 @@ class NewApp:
         """Do nothing: a first deployment has no rehearsal."""
 
     async def validate(self, release: Release) -> None:
-        final, _ = on_release(self.name, self.app, release, self.order)
-        with naming_start_command(self.name, release.plan, is_new=True):
+        final, _ = configure_for_release(self.name, self.app, release, self.order)
+        with start_command_hint(self.name, release.plan, is_new=True):
             check_files(self._releases.placed(self.name, final))
         self._added(final, self._store.document)
 
-    async def copy_ahead(self, _: Risk) -> None:
+    async def copy_ahead(self, _: DataRisk) -> None:
         """Do nothing: no visitors wait for a deleted app's snapshot."""
 
     @asynccontextmanager
-    async def migrating(self, stage: str, _: Risk) -> AsyncIterator[Watch]:
+    async def migrating(self, stage: str, _: DataRisk) -> AsyncIterator[LossWatch]:
         if self.app.snapshots != NEVER and self.order.snapshot != NO_SNAPSHOT_WANTED:
             await self._take_snapshot()
         watch = await self._watch(self.name, self.app, True)
@@ -83,30 +87,30 @@ class NewApp:
             yield watch
 
     async def _take_snapshot(self) -> None:
-        name, sites = self.name, self._sites
+        name, snapshots = self.name, self._snapshots
         if self._snapshot is not None:
             return
-        deleted = await self._inherited(name, self.app) or sites.former(name)
+        deleted = await self._inherited(name, self.app) or snapshots.former_settings(name)
         if deleted is None or not self._machines.has_files(name, deleted):
             return
         # Like an update, it counts as failed until it ends; a retry copies the damage.
-        self._snapshot = occasion = sites.occasion("the unfinished update", kind=FAILED)
-        await sites.keep(name, occasion, deleted)
-        copies = sites.copies(name)
-        own = next(copy for copy in copies if copy.name == occasion.name)
-        undo = rollback_command(name, before_failures(copies, own).name)
+        self._snapshot = occasion = snapshots.occasion("the unfinished update", kind=FAILED)
+        await snapshots.take(name, occasion, deleted)
+        taken = snapshots.list_snapshots(name)
+        own = next(snapshot for snapshot in taken if snapshot.name == occasion.name)
+        undo = rollback_command(name, snapshot_before_failures(taken, own).name)
         self._progress.note(f"to undo the release command once {name} exists again: {undo}")
 
     @asynccontextmanager
     async def data_attached(self, release: Release) -> AsyncIterator[None]:
         name = self.name
-        new, _ = on_release(name, self.app, release, self.order)
+        new, _ = configure_for_release(name, self.app, release, self.order)
         if not new.is_program:
             yield
             return
         former = await self._inherited(name, self.app)
         former = former or msgspec.structs.replace(self.app, cwd="")  # which has no data
-        self._moved += (await self._data.written(name, former)).shared
+        self._moved += (await self._data.written(name, former)).persistent
         async with self._data.attached(name, former, former, release.name, new.directory):
             yield
 
@@ -115,8 +119,8 @@ class NewApp:
         yield
         if self._snapshot is not None:
             done = msgspec.structs.replace(self._snapshot, kind=UPDATE, reason="the update")
-            with reported("the snapshot is still labelled as unfinished", self._progress.note):
-                await self._sites.conclude(self.name, done)
+            with warn_on_error("the snapshot is still labelled as unfinished", self._progress.note):
+                await self._snapshots.conclude(self.name, done)
 
     def starting(self, _: Release) -> AbstractAsyncContextManager[None]:
         return nullcontext()  # a new app is stopped, and its first start is watched
@@ -127,14 +131,14 @@ class NewApp:
     async def verify_and_switch(self, release: Release, _: Verification) -> None:
         """Add the app to the document."""
         name, app, order, progress = self.name, self.app, self.order, self._progress
-        final, overruled = on_release(name, app, release, order)
-        for note in notes(name, release, overruled):
+        final, overruled = configure_for_release(name, app, release, order)
+        for note in describe_release_settings(name, release, overruled):
             progress.note(note)
         final = msgspec.structs.replace(final, node_choice=release.node)
         runtime = (await self._facts(name, final)).runtime if final.is_program else RuntimeFacts()
         has_database = bool(self._databases.of(name))
         why = "its database is here" if has_database else single_machine_reason(final, runtime)
-        earlier = self._machines.of_deleted(name)
+        earlier = self._machines.of_deleted_app(name)
         if earlier and not why:
             why = f"the deleted app {name} ran here"
         pinned = self._machines.pinned(final) if why else final
@@ -169,9 +173,9 @@ class NewApp:
             await self._data.share(name, app, None)
             return app
         wrote = await self._data.written(name, former)
-        paths = dict.fromkeys((*former.shared, *moved, *wrote.shared))
+        paths = dict.fromkeys((*former.shared, *moved, *wrote.persistent))
         if new := [path for path in paths if path not in app.shared]:
-            app = with_written(app, new)
+            app = with_persistent_paths(app, new)
         await self._data.share(name, app, former)
         if paths:
             progress.note(f"reusing the data of the deleted app {name}: {', '.join(paths)}")
@@ -185,15 +189,15 @@ class NewApp:
         If the last app of that name had no release or was static, as a placeholder is, an earlier
         one may have left some.
         """
-        former = self._sites.former(name)
+        former = self._snapshots.former_settings(name)
         is_program = former is not None and former.release is not None and former.is_program
         if former is not None and is_program and self._machines.has_files(name, former):
             return former
         releases = self._releases.listed(name, None)
         names = (release.name for release in releases if release.found.get("type") != STATIC)
-        shared = app.shared if former is None else former.shared
+        persistent = app.shared if former is None else former.shared
         earlier = (
-            msgspec.structs.replace(app, release=release, shared=shared)
+            msgspec.structs.replace(app, release=release, shared=persistent)
             for release in names
             if release != app.release
         )

@@ -27,12 +27,12 @@ class AppSource(Protocol):
         """Apply ``document`` to its apps."""
 
 
-AppHere = Callable[[str, App], App]
+LocalAdapter = Callable[[str, App], App]
 """``here(name, app)`` returns a configured app, adapted to what this machine can run now."""
 
 
 @implementer(IApps)
-class Apps:
+class AppRegistry:
     """Passes each document to the sources of apps, and finds an app in the source for its type.
 
     :param sources: by type of app.
@@ -42,9 +42,9 @@ class Apps:
         self._sources = sources
         self._having: dict[str, AppSource] = {}
         self._document = Document()
-        self._here: AppHere | None = None
+        self._here: LocalAdapter | None = None
 
-    def adapt(self, here: AppHere) -> None:
+    def adapt(self, here: LocalAdapter) -> None:
         """Use ``here`` to adapt each configured app before running it."""
         self._here = here
         self.converge(self._document)

@@ -10,23 +10,23 @@ from msgspec import structs
 from twisted.internet.defer import Deferred
 
 from ood.common.background import deferred
-from ood.control.apps.creation import Creation
+from ood.control.apps.creation import AppCreator
 from ood.control.apps.statuses import AppStatuses
-from ood.control.databases.health import Verdicts
-from ood.control.dependencies import Parts
+from ood.control.databases.health import ReadinessChecker
+from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
-from ood.control.deploying.overlap import with_overlap
+from ood.control.deploying.overlap import with_overlap_entry
 from ood.control.deploying.progress import DeploymentProgress
-from ood.control.housekeeping.nodejs_versions import NodejsVersions
+from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.housekeeping.security_updates import SecurityUpdates
 from ood.control.machines import Machines
-from ood.control.outcome import Switch
-from ood.control.pushes import push_hook
+from ood.control.outcome import SwitchMode
+from ood.control.pushes import webhook_config
 from ood.deploy.planning.recorded import recorded_plan
 from ood.metering import reporting_tasks
-from ood.model.copies import Replaced
+from ood.model.copies import ReplacementResult
 from ood.model.deployment.pushes import PushHook
-from ood.model.deployment.release import OnStep, Order
+from ood.model.deployment.release import DeployOrder, OnStep
 from ood.model.plan import Plan
 from ood.model.status import AppStatus
 
@@ -36,78 +36,85 @@ class ReleaseCommands:
 
     def __init__(
         self,
-        parts: Parts,
+        deps: Dependencies,
         machines: Machines,
         deployments: Deployments,
         *,
-        nodes: NodejsVersions,
-        verdicts: Verdicts,
+        nodes: NodejsCommands,
+        readiness: ReadinessChecker,
         statuses: AppStatuses,
-        creation: Creation,
+        creation: AppCreator,
     ) -> None:
-        self._parts, self._store = parts, parts.store
+        self._deps, self._store = deps, deps.store
         self._machines = machines
         self._deployments = deployments
-        self._verdicts = verdicts
+        self._readiness = readiness
         self._statuses = statuses
         self._creation = creation
-        self.security = SecurityUpdates(parts, machines, deployments, nodes, self.deploy)
+        self.security = SecurityUpdates(deps, machines, deployments, nodes, self.deploy)
 
     def init_from(
-        self, name: str, order: Order, values: Mapping[str, Any], report: OnStep
+        self, name: str, order: DeployOrder, values: Mapping[str, Any], report: OnStep
     ) -> Deferred[AppStatus]:
         async def work(report: OnStep) -> AppStatus:
             await self._creation.init(
-                name, order, values, DeploymentProgress(report, self._parts.clock)
+                name, order, values, DeploymentProgress(report, self._deps.clock)
             )
             return self._statuses.of(name)
 
-        return self._parts.builds.record(name, order, report, work)
+        return self._deps.builds.record(name, order, report, work)
 
-    def deploy(self, name: str, order: Order, report: OnStep) -> Deferred[AppStatus]:
+    def deploy(self, name: str, order: DeployOrder, report: OnStep) -> Deferred[AppStatus]:
         async def work(report: OnStep) -> AppStatus:
             deploy = self.security.update if order.security else self._deployments.deploy
-            with reporting_tasks(self._parts.clock, report) as on_step:
+            with reporting_tasks(self._deps.clock, report) as on_step:
                 await deploy(name, order, on_step)
-            switch = Switch.VERIFIED if order.verify else Switch.FORCED
-            return await self._verdicts.after_replacement(
+            switch = SwitchMode.VERIFIED if order.verify else SwitchMode.FORCED
+            return await self._readiness.after_replacement(
                 self._statuses.after_command(name), switch
             )
 
-        return self._parts.builds.record(name, order, report, work)
+        return self._deps.builds.record(name, order, report, work)
 
     def plan(self, name: str) -> Plan:
         releases = self._deployments.listed(name)
         plan = next((recorded_plan(release) for release in releases if release.current), Plan())
-        objection = self._parts.overlap_objection(name, self._store.document.app(name))
-        return with_overlap(plan, objection)
+        objection = self._deps.overlap_objection(name, self._store.document.app(name))
+        return with_overlap_entry(plan, objection)
 
     @deferred
-    async def preview(
-        self, name: str, order: Order, values: Mapping[str, Any], report: OnStep
+    async def dry_run_plans(
+        self, name: str, order: DeployOrder, values: Mapping[str, Any], report: OnStep
     ) -> dict[str, Plan]:
         planner = self._deployments if name in self._store.document.apps else self._creation
-        return await planner.preview(
-            name, order, values, DeploymentProgress(report, self._parts.clock)
+        return await planner.dry_run_plans(
+            name, order, values, DeploymentProgress(report, self._deps.clock)
         )
 
     @deferred
     async def rollback(
-        self, name: str, release: str | None, copy: str | None = None, *, overwrite: bool = False
+        self,
+        name: str,
+        release: str | None,
+        snapshot: str | None = None,
+        *,
+        overwrite: bool = False,
     ) -> AppStatus:
-        if copy is None:
+        if snapshot is None:
             notes = await self._deployments.rollback(name, release, overwrite=overwrite)
-            replaced = Replaced(notes=tuple(notes)) if notes else None
+            replaced = ReplacementResult(notes=tuple(notes)) if notes else None
         else:
-            replaced = await self._deployments.take_back(name, copy, overwrite=overwrite)
-        status = await self._verdicts.after_replacement(
-            self._statuses.after_command(name), Switch.ROLLED_BACK
+            replaced = await self._deployments.restore_snapshot(name, snapshot, overwrite=overwrite)
+        status = await self._readiness.after_replacement(
+            self._statuses.after_command(name), SwitchMode.ROLLED_BACK
         )
         return structs.replace(status, replaced=replaced)
 
     def push_hook(self, name: str) -> PushHook:
-        secret = self._parts.push_secret(name)
-        return push_hook(secret, name, self._store.document.app(name), self._statuses.of(name).urls)
+        secret = self._deps.push_secret(name)
+        return webhook_config(
+            secret, name, self._store.document.app(name), self._statuses.of(name).urls
+        )
 
     @asynccontextmanager
     async def restoring(self, name: str) -> AsyncIterator[None]:

@@ -6,22 +6,22 @@ from shlex import quote
 
 from ood.common.background import deferred
 from ood.control.apps.statuses import AppStatuses
-from ood.control.dependencies import Parts
+from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
 from ood.errors import ConflictError
 from ood.model.http.rules import Maintenance
 from ood.model.status import AppStatus
 
 
-class Serving:
-    def __init__(self, parts: Parts, machines: Machines, statuses: AppStatuses) -> None:
-        self._parts, self._store = parts, parts.store
+class ProxyCommands:
+    def __init__(self, deps: Dependencies, machines: Machines, statuses: AppStatuses) -> None:
+        self._deps, self._store = deps, deps.store
         self._machines = machines
         self._statuses = statuses
 
     @deferred
-    async def maintenance(self, name: str, wanted: Maintenance | None) -> AppStatus:
-        await self._parts.change_app(name, maintenance=wanted)
+    async def set_maintenance(self, name: str, wanted: Maintenance | None) -> AppStatus:
+        await self._deps.change_app(name, maintenance=wanted)
         return self._statuses.of(name)
 
     @deferred
@@ -30,6 +30,6 @@ class Serving:
             raise ConflictError(
                 f"{name} has no cache", f"to enable it: ood config -a {quote(name)} -s cache true"
             )
-        await self._parts.caches.clear(name, path)
+        await self._deps.caches.clear(name, path)
         await self._machines.clear_cache(name, path)
         return self._statuses.of(name)

@@ -10,12 +10,12 @@ from shlex import quote
 import msgspec
 
 from ood.common.background import deferred
-from ood.common.clock import stamp
-from ood.control.databases.health import Verdicts
-from ood.control.dependencies import Parts
+from ood.common.clock import to_rfc3339
+from ood.control.databases.health import ReadinessChecker
+from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
 from ood.model.death import DeathList
-from ood.model.deployment.previews import expiry
+from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document
 from ood.model.remarks import NO_PASSWORD
 from ood.model.schema import changed_settings
@@ -27,7 +27,7 @@ UNSAVED = (
     "restarts"
 )
 """Message for an app that was stopped while the disk was full."""
-TOOLS: Mapping[str, str] = {
+UNPROTECTED_TOOLS: Mapping[str, str] = {
     "node-red": "Node-RED",
     "tiddlywiki": "TiddlyWiki",
     "tiddlywiki5": "TiddlyWiki",
@@ -38,17 +38,19 @@ TOOLS: Mapping[str, str] = {
 }
 """Tools without a password by default, by their package or repository."""
 
-_NAME = re.compile(rf"(?:^npm:|/)({'|'.join(TOOLS)})(?:\.git|@[^/]*)?(?:/|$)", re.IGNORECASE)
+_NAME = re.compile(
+    rf"(?:^npm:|/)({'|'.join(UNPROTECTED_TOOLS)})(?:\.git|@[^/]*)?(?:/|$)", re.IGNORECASE
+)
 
 
 class AppStatuses:
     """Adds data from other parts to an app's status."""
 
-    def __init__(self, parts: Parts, machines: Machines, verdicts: Verdicts) -> None:
-        self._parts = parts
-        self._store = parts.store
+    def __init__(self, deps: Dependencies, machines: Machines, readiness: ReadinessChecker) -> None:
+        self._deps = deps
+        self._store = deps.store
         self._machines = machines
-        self._verdicts = verdicts
+        self._readiness = readiness
 
     def all(self) -> Iterator[AppStatus]:
         """Yield the state of all apps, each read when it is needed."""
@@ -57,40 +59,46 @@ class AppStatuses:
                 yield self.of(name)
 
     def of(self, name: str) -> AppStatus:
-        status = self._parts.apps.find(name).status()
+        status = self._deps.apps.find(name).status()
         app = self._store.document.app(name)
-        certificate, node = self._parts.certificate(name), app.node_choice
-        placed = self._parts.releases.placed(name, app) if app.cache else app
+        certificate, node = self._deps.certificate(name), app.node_choice
+        placed = self._deps.releases.placed(name, app) if app.cache else app
         unsaved = (UNSAVED,) if self._store.unsaved and not status.running else ()
         return msgspec.structs.replace(
             status,
             trouble=(
                 *unsaved,
-                *_without_site(self._store.document, name),
+                *_missing_parent_warning(self._store.document, name),
                 *self._unisolated(name),
                 *status.trouble,
                 *self._machines.trouble(name),
-                *self._parts.trouble(name),
-                *self._parts.sites.trouble(name),
+                *self._deps.trouble(name),
+                *self._deps.snapshots.trouble(name),
                 *([f"it runs on {node}"] if node is not None and node.lacking else []),
             ),
             certificate=certificate,
             maintenance=app.maintenance is not None,
-            cache=self._parts.caches.status(name) if app.cache else None,
-            advice=(*status.advice, *open_tool(name, app), *cached_nextjs(name, placed)),
+            cache=self._deps.caches.status(name) if app.cache else None,
+            advice=(
+                *status.advice,
+                *unprotected_tool_advice(name, app),
+                *nextjs_cache_advice(name, placed),
+            ),
             urls=(*self._secure_urls(app, certificate), *status.urls),
-            parts=self._store.document.parts(name),
-            node=self._parts.nodes.number(app.node_version()) if app.is_program else "",
+            parts=self._store.document.components(name),
+            node=self._deps.nodes.number(app.node_version()) if app.is_program else "",
             clone_of=app.clone_of or "",
             preview_of=app.preview_of or "",
             preview_branch=app.preview_branch,
-            preview_expires=stamp(expiry(self._store.document, app)) if app.preview_of else "",
-            findings=tuple(finding for source in self._parts.findings for finding in source(name)),
-            problems=self._parts.problems(name),
+            preview_expires=to_rfc3339(preview_expiry(self._store.document, app))
+            if app.preview_of
+            else "",
+            findings=tuple(finding for source in self._deps.findings for finding in source(name)),
+            problems=self._deps.problems(name),
         )
 
     def _unisolated(self, name: str) -> Iterator[str]:
-        if self._parts.databases.misplaced(name):
+        if self._deps.databases.misplaced(name):
             others = "production" if self._store.document.app(name).clone_of else "clones"
             yield (
                 f"it is not isolated from {others} until its database has moved to another "
@@ -105,23 +113,23 @@ class AppStatuses:
 
     def after_command(self, name: str) -> AppStatus:
         """Return an app's state, with the servers that a command didn't reach."""
-        return self.of(name).with_trouble(*self._machines.missed(name))
+        return self.of(name).with_trouble(*self._machines.unreached(name))
 
     def deaths(self, name: str) -> DeathList:
         self._store.document.app(name)
-        return self._parts.apps.find(name).deaths()
+        return self._deps.apps.find(name).deaths()
 
     @deferred
     async def diagnose(self, name: str) -> DeathList:
         deaths = self.deaths(name)
-        needs, symptoms = await self._verdicts.of_site(name)
+        needs, symptoms = await self._readiness.check_with_components(name)
         return msgspec.structs.replace(
             deaths, needs=tuple(needs), symptoms=tuple(map(str, symptoms))
         )
 
     def _secure_urls(self, app: App, certificate: AppCertificate | None) -> list[str]:
         """Return the HTTPS addresses with certificates that browsers trust."""
-        settings = changed_settings(self._store.document.settings, self._parts.overrides)
+        settings = changed_settings(self._store.document.settings, self._deps.overrides)
         _, port = settings.ports(root=os.geteuid() == 0)
         if certificate is None or not port or settings.is_behind_web_server:
             return []
@@ -130,28 +138,28 @@ class AppStatuses:
         return [f"https://{host}{suffix}" for host in hosts if host not in app.redirects]
 
 
-def _without_site(document: Document, name: str) -> Iterator[str]:
-    site = document.missing_site(name)
-    if site and document.apps[name].is_site:
+def _missing_parent_warning(document: Document, name: str) -> Iterator[str]:
+    parent = document.missing_parent(name)
+    if parent and document.apps[name].serves_http:
         yield (
-            f"it refuses visitors because it is a component of {site}, which doesn't exist; "
+            f"it refuses visitors because it is a component of {parent}, which doesn't exist; "
             "restore or create that app, or unset partOf"
         )
 
 
-def open_tool(name: str, app: App) -> tuple[Advice, ...]:
-    """Return advice to protect an app if it is one of :data:`TOOLS`."""
-    if not app.running or not app.is_site or app.basic_auth or app.allow:
+def unprotected_tool_advice(name: str, app: App) -> tuple[Advice, ...]:
+    """Return advice to protect an app if it is one of :data:`UNPROTECTED_TOOLS`."""
+    if not app.running or not app.serves_http or app.basic_auth or app.allow:
         return ()
     found = _NAME.search(app.source or "") or _NAME.search(f"/{app.script or ''}")
     if found is None:
         return ()
-    risk = f"anyone who finds this app can use {TOOLS[found[1].lower()]}"
+    risk = f"anyone who finds this app can use {UNPROTECTED_TOOLS[found[1].lower()]}"
     text = f"{risk}; to protect it: ood password {quote(name)} NAME"
     return (Advice(text=text, code=NO_PASSWORD, summary=risk),)
 
 
-def cached_nextjs(name: str, app: App) -> tuple[Advice, ...]:
+def nextjs_cache_advice(name: str, app: App) -> tuple[Advice, ...]:
     """Return a warning if ood's cache keeps pages that Next.js may invalidate.
 
     :param app: with its real working directory.

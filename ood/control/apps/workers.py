@@ -9,9 +9,9 @@ from twisted.logger import Logger
 
 from ood.common.background import deferred
 from ood.control.apps.statuses import AppStatuses
-from ood.control.dependencies import Parts, changed
+from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
-from ood.control.housekeeping.nodejs_versions import NodejsVersions
+from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.machines import Machines
 from ood.control.settings.checks import (
     check_can_scale,
@@ -21,7 +21,7 @@ from ood.control.settings.checks import (
 )
 from ood.errors import ConflictError
 from ood.model.document import Document
-from ood.model.schema import scaled
+from ood.model.schema import scaled_instances
 from ood.model.status import Advice, AppStatus
 
 
@@ -30,14 +30,14 @@ class WorkerCommands:
 
     def __init__(
         self,
-        parts: Parts,
+        deps: Dependencies,
         machines: Machines,
         deployments: Deployments,
         *,
-        nodes: NodejsVersions,
+        nodes: NodejsCommands,
         statuses: AppStatuses,
     ) -> None:
-        self._parts, self._store = parts, parts.store
+        self._deps, self._store = deps, deps.store
         self._machines = machines
         self._deployments = deployments
         self._nodes = nodes
@@ -48,17 +48,22 @@ class WorkerCommands:
         def change(document: Document) -> Document:
             app = document.app(name)
             check_has_workers(name, app)
-            return changed(document, name, instances=scaled(app, instances))
+            return with_app_values(document, name, instances=scaled_instances(app, instances))
 
         before, after = self._store.document.app(name), change(self._store.document).apps[name]
         advice: tuple[Advice, ...] = ()
         if before.worker_count() < 2 <= after.worker_count():
-            check_can_scale(name, after, self._parts.store_evidence(name))
-            facts, spread = await self._parts.facts(name, after), self._machines.spreads(after)
+            check_can_scale(name, after, self._deps.store_evidence(name))
+            facts, spread = (
+                await self._deps.facts(name, after),
+                self._machines.may_run_on_several(after),
+            )
             advice = scaling_advice(name, after, facts.runtime, several_machines=spread)
         warnings: list[str] = []
-        guard = self._deployments.restarting(name, before, warnings.append)
-        async with guard if before.running and self._machines.runs_here(before) else nullcontext():
+        loss_detection = self._deployments.restarting(name, before, warnings.append)
+        async with (
+            loss_detection if before.running and self._machines.runs_here(before) else nullcontext()
+        ):
             await self._store.update(change)
             if self._store.document.app(name).running:
                 await self._machines.settled(name)
@@ -74,7 +79,7 @@ class WorkerCommands:
     @deferred
     async def run_job(self, name: str, job: str) -> AppStatus:
         check_job_can_run(name, self._store.document.app(name), job)
-        await self._parts.run_job(name, job)
+        await self._deps.run_job(name, job)
         return self._statuses.of(name)
 
     async def prepare_command(self, name: str) -> None:
@@ -90,19 +95,19 @@ class WorkerCommands:
             )
             raise ConflictError(reason)
         self._machines.check_here(name)
-        await self._parts.sites.resumed(name)
+        await self._deps.snapshots.resumed(name)
         if not app.running:
-            await self._nodes.settle(name)
-            await self._parts.data.settle(name, self._store.document.app(name))
-            await self._parts.sites.resumed(name)  # a restore may have begun meanwhile
+            await self._nodes.select_version(name)
+            await self._deps.data.settle(name, self._store.document.app(name))
+            await self._deps.snapshots.resumed(name)  # a restore may have begun meanwhile
 
-    def found_exclusive(self, name: str) -> None:
+    def mark_single_instance(self, name: str) -> None:
         """Record that an app's workers can't overlap, unless a user has set that explicitly."""
 
         def change(document: Document) -> Document:
             app = document.apps.get(name)
             undecided = app is not None and app.overlap is None
-            return changed(document, name, overlap=False) if undecided else document
+            return with_app_values(document, name, overlap=False) if undecided else document
 
         _ = self._store.update(change).addErrback(
             lambda failure: self.log.failure(

@@ -13,46 +13,46 @@ from shlex import quote
 from msgspec.structs import replace
 
 from ood.common.atomic import replace_file
-from ood.common.background import completed
-from ood.control.apps.configuration import Configuration
-from ood.control.apps.new_app import NewApp
+from ood.common.background import wait_shielded
+from ood.control.apps.configuration import ConfigCommands
+from ood.control.apps.new_app import NewAppTarget
 from ood.control.clones.envfiles import keep_env_files
-from ood.control.clones.rewriting import Rewriter
-from ood.control.clones.saved import make_clone
-from ood.control.clones.settings import Blueprint, source_digest
-from ood.control.dependencies import Parts, changed
+from ood.control.clones.rewriting import AddressRewriter
+from ood.control.clones.saved import convert_to_clone
+from ood.control.clones.settings import CloneBlueprint, source_digest
+from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.pipeline import Pipeline
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.machines import Machines
-from ood.control.settings.provenance import remembered
-from ood.data.contents.saved import SavedDirectory
+from ood.control.settings.provenance import complete_order
+from ood.data.contents.saved import SavedAppDirectory
 from ood.data.core.external_data import SYSTEM_DIRECTORIES
-from ood.data.inventory import TOP_DIRECTORIES, used_paths, variables
+from ood.data.inventory import TOP_DIRECTORIES, read_app_variables, used_paths
 from ood.deploy.planning.recorded import recorded_plan
 from ood.deploy.releases.files import ReleaseFiles
-from ood.errors import ConflictError, UnsafeError
-from ood.interfaces.data import IDatabases, ISiteData
+from ood.errors import ConflictError, DataLossRiskError
+from ood.interfaces.data import IAppArchives, IDatabases
 from ood.model import logins, plan
-from ood.model.data.backups import DisturbedError
-from ood.model.data.tables import listed
+from ood.model.data.backups import BackupInterruptedError
+from ood.model.data.tables import abbreviate_names
 from ood.model.deployment.clones import CloneOrder
-from ood.model.deployment.release import FACTS, Order, data_directory, release_directory
+from ood.model.deployment.release import FACTS, DeployOrder, data_directory, release_directory
 from ood.model.document import App, Document
-from ood.system.accounts import find, obstacle
+from ood.system.accounts import blocking_path, find_account
 
 
 @dataclass(frozen=True, kw_only=True)
-class Copier:
+class Cloner:
     """:ivar apps: the directory with all apps' files."""
 
     apps: Path
-    parts: Parts
-    sites: ISiteData
+    deps: Dependencies
+    archives: IAppArchives
     databases: IDatabases
     machines: Machines
     deployments: Deployments
-    configuration: Configuration
+    configuration: ConfigCommands
 
     async def blueprints(
         self,
@@ -60,37 +60,37 @@ class Copier:
         ports: Mapping[str, int],
         order: CloneOrder,
         visitors: Mapping[str, str],
-    ) -> list[Blueprint]:
+    ) -> list[CloneBlueprint]:
         """:param names: the clones by their originals.
         :param ports: by clone.
         """
-        apps = {original: self.parts.store.document.app(original) for original in names}
-        addresses = Rewriter(
+        apps = {original: self.deps.store.document.app(original) for original in names}
+        addresses = AddressRewriter(
             hosts={
                 host: App().main_host(names[original])
                 for original, app in apps.items()
                 for host in app.hosts(original)
             },
             ports={str(app.port): str(ports[names[key]]) for key, app in apps.items() if app.port},
-            paths=await self.parts.in_thread(self._paths, apps, names),
+            paths=await self.deps.in_thread(self._paths, apps, names),
             passwords=self.databases.withheld_passwords(next(iter(names))),
         )
         return [
-            Blueprint(
+            CloneBlueprint(
                 original=original,
                 app=app,
                 order=order,
                 names=names,
                 addresses=addresses,
-                from_files=await self.parts.in_thread(self._from_files, original, app),
+                from_files=await self.deps.in_thread(self._from_files, original, app),
                 logins=self.databases.of(original),
-                visitors=visitors,
+                password_hashes=visitors,
             )
             for original, app in apps.items()
         ]
 
     def _from_files(self, name: str, app: App) -> Mapping[str, str]:
-        return variables(self.apps, name, replace(app, env={}, source=None, root=""))
+        return read_app_variables(self.apps, name, replace(app, env={}, source=None, root=""))
 
     def _paths(self, apps: Mapping[str, App], names: Mapping[str, str]) -> dict[str, str]:
         """Return the clones' paths for all those that their originals can write to."""
@@ -106,58 +106,58 @@ class Copier:
                     paths[str(path)] = str(data / path.name)
         return paths
 
-    async def create_empty(self, blueprint: Blueprint, progress: DeploymentProgress) -> None:
-        name, app, data = blueprint.name, blueprint.settings(), self.parts.data
+    async def create_empty(self, blueprint: CloneBlueprint, progress: DeploymentProgress) -> None:
+        name, app, data = blueprint.name, blueprint.settings(), self.deps.data
         if app.user is None and os.geteuid() == 0:
             app = replace(app, user=await data.make_user(name))
         app = self.machines.pinned(app)
         await data.prepare(name, app)
         engines = ",".join(login.engine for login in blueprint.logins) or logins.NONE
-        site = self.parts.store.document.app(next(iter(blueprint.names)))
-        ref = blueprint.order.ref if blueprint.app.source == site.source else None
-        order = Order(ref=ref, answers={logins.DATABASE: engines})
-        target = NewApp(
-            self.parts,
+        parent = self.deps.store.document.app(next(iter(blueprint.names)))
+        ref = blueprint.order.ref if blueprint.app.source == parent.source else None
+        order = DeployOrder(ref=ref, answers={logins.DATABASE: engines})
+        target = NewAppTarget(
+            self.deps,
             self.machines,
             self.configuration,
             progress,
             name=name,
             app=app,
-            order=remembered(app, order),
+            order=complete_order(app, order),
             free_port=False,
         )
-        await Pipeline(self.parts.releases, target, progress).run()
+        await Pipeline(self.deps.releases, target, progress).run()
 
-    async def copy(
-        self, blueprint: Blueprint, directory: Path, progress: DeploymentProgress
+    async def restore_as_clone(
+        self, blueprint: CloneBlueprint, directory: Path, progress: DeploymentProgress
     ) -> bool:
         """Restore the original as the clone; return whether its release has to be built again.
 
         :param directory: for the saved app; doesn't exist yet.
         """
-        original, name, saved = blueprint.original, blueprint.name, SavedDirectory(directory)
+        original, name, saved = blueprint.original, blueprint.name, SavedAppDirectory(directory)
         progress.step(f"copying {original}")
         try:
-            await self.sites.save(original, directory)
-            if saved.site().release != blueprint.app.release:
-                raise DisturbedError
-        except DisturbedError:
+            await self.archives.save(original, directory)
+            if saved.read_info().release != blueprint.app.release:
+                raise BackupInterruptedError
+        except BackupInterruptedError:
             reason = f"copying {original} was interrupted by an update or a restore"
             raise ConflictError(reason, "repeat the command") from None
-        record = self.deployments.record(original, saved.site().release)
-        store = self.parts.store
+        record = self.deployments.release_record(original, saved.read_info().release)
+        store = self.deps.store
         if blueprint.order.refresh:
             keep = partial(keep_env_files, saved, self.apps / name, store.document.app(name))
-            withheld = await completed(self.parts.in_thread(keep))
+            withheld = await wait_shielded(self.deps.in_thread(keep))
             await store.update(partial(_with_new_variables, blueprint, withheld))
-        found = await completed(self.parts.in_thread(make_clone, saved, blueprint, record))
+        found = await wait_shielded(self.deps.in_thread(convert_to_clone, saved, blueprint, record))
         progress.step(f"loading the data into {name}")
         await self._load(blueprint, saved, progress)
         if blueprint.order.refresh:
             await store.update(partial(_with_inherited_source, blueprint))
         if found.redacted:
             progress.note(
-                f"passwords are overwritten in the clone's copy of {listed(found.redacted)}"
+                f"passwords are overwritten in the clone's copy of {abbreviate_names(found.redacted)}"
             )
         is_built = record.build or any(
             entry.kind == plan.BUILD and entry.value != plan.NONE
@@ -166,15 +166,15 @@ class Copier:
         return is_built and (found.has_traces or not blueprint.order.secrets)
 
     async def _load(
-        self, blueprint: Blueprint, saved: SavedDirectory, progress: DeploymentProgress
+        self, blueprint: CloneBlueprint, saved: SavedAppDirectory, progress: DeploymentProgress
     ) -> None:
         name = blueprint.name
         self.check_target(blueprint.original, name, exists=blueprint.order.refresh)
         facts = self._copy_facts(blueprint)
-        occasion = self.sites.occasion("the refresh")
+        occasion = self.archives.occasion("the refresh")
         try:
-            replaced = await self.sites.load(name, saved.path, occasion=occasion)
-        except UnsafeError as error:
+            replaced = await self.archives.load(name, saved.path, occasion=occasion)
+        except DataLossRiskError as error:
             raise ConflictError(error.message, "a refresh never touches another app") from None
         if not blueprint.order.secrets:  # they quote its env files
             facts.unlink(missing_ok=True)
@@ -185,14 +185,14 @@ class Copier:
         if replaced.undo:
             progress.note(f"to restore the clone's previous data: {replaced.undo}")
 
-    def _copy_facts(self, blueprint: Blueprint) -> Path:
+    def _copy_facts(self, blueprint: CloneBlueprint) -> Path:
         """Spare the clone the analysis of the same release."""
         source, target = (
             Path(release_directory(str(self.apps), name, str(blueprint.app.release)) + FACTS)
             for name in (blueprint.original, blueprint.name)
         )
         with suppress(OSError):  # they are only a cache
-            ReleaseFiles(self.apps).make_passages(blueprint.name)
+            ReleaseFiles(self.apps).make_parents(blueprint.name)
             replace_file(target, source.read_bytes(), durable=False)
         return target
 
@@ -201,7 +201,7 @@ class Copier:
 
         :raises OodError: it could.
         """
-        document = self.parts.store.document
+        document = self.deps.store.document
         if not exists and name not in document.apps:
             return
         if document.app(name).clone_of != original:
@@ -219,19 +219,19 @@ class Copier:
 
 def _is_writable_data(app: App, path: Path) -> bool:
     is_data = path.is_dir() or (path.is_file() and not os.access(path, os.X_OK))
-    return is_data and obstacle(find(app.user, app.group), path, os.W_OK) is None
+    return is_data and blocking_path(find_account(app.user, app.group), path, os.W_OK) is None
 
 
-def _with_inherited_source(blueprint: Blueprint, document: Document) -> Document:
+def _with_inherited_source(blueprint: CloneBlueprint, document: Document) -> Document:
     """Give a clone its original's present source and ref, unless it has its own."""
     clone = document.app(blueprint.name)
     if source_digest(clone) != clone.cloned_source:
         return document
-    return changed(document, blueprint.name, **blueprint.inherited_source)
+    return with_app_values(document, blueprint.name, **blueprint.inherited_source)
 
 
 def _with_new_variables(
-    blueprint: Blueprint, withheld: Collection[str], document: Document
+    blueprint: CloneBlueprint, withheld: Collection[str], document: Document
 ) -> Document:
     """Give a clone its values for the variables that are removed from its env files.
 
@@ -240,4 +240,4 @@ def _with_new_variables(
     own = document.app(blueprint.name).env
     names = blueprint.overrides.keys() & blueprint.from_files.keys() - {"PORT", *own, *withheld}
     env = {**own, **{name: blueprint.overrides[name] for name in sorted(names)}}
-    return changed(document, blueprint.name, env=env)
+    return with_app_values(document, blueprint.name, env=env)

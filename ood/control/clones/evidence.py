@@ -8,7 +8,7 @@ from shlex import quote
 
 from ood.errors import Remedy, WorkerError
 from ood.interfaces.data import IActivityEngine, IDatabases
-from ood.model.deployment.clones import PRODUCTION_IS_CLOSED, InconclusiveError
+from ood.model.deployment.clones import PRODUCTION_IS_CLOSED, InconclusiveRehearsalError
 from ood.model.document import Document
 
 _REFUSED = re.compile(
@@ -16,7 +16,7 @@ _REFUSED = re.compile(
 )
 
 
-def explain_refusal(error: WorkerError) -> None:
+def add_connection_advice(error: WorkerError) -> None:
     """Add advice to a clone's error about a connection."""
     is_refused = any(map(_REFUSED.search, (error.message, *error.log)))
     if is_refused and Remedy(PRODUCTION_IS_CLOSED) not in error.remedies:
@@ -24,7 +24,7 @@ def explain_refusal(error: WorkerError) -> None:
         error.set_remedies(advice, *error.remedies)
 
 
-async def activity(databases: IDatabases, names: Mapping[str, str]) -> dict[str, int]:
+async def database_activity(databases: IDatabases, names: Mapping[str, str]) -> dict[str, int]:
     """Return the servers' counters, by a description of each database of the clones.
 
     :param names: the clones by their originals.
@@ -44,14 +44,14 @@ def unused_databases(
     migrated: Mapping[str, int] | None,
     after: Mapping[str, int],
 ) -> list[str]:
-    """Describe the databases that a rehearsal says nothing about, by their :func:`activity`.
+    """Describe the databases that a rehearsal says nothing about, by their :func:`database_activity`.
 
     :param migrated: None if no release command ran.
-    :raises InconclusiveError: it used none of them.
+    :raises InconclusiveRehearsalError: it used none of them.
     """
     unused = [title for title in before if after[title] <= before[title]]
     if before and len(unused) == len(before):
-        raise InconclusiveError(
+        raise InconclusiveRehearsalError(
             f"the rehearsal proved nothing, because the clone never used its copy of "
             f"{' or '.join(unused)}",
             (
@@ -70,8 +70,8 @@ def unused_databases(
 
 def unstarted_tasks(document: Document, names: Mapping[str, str]) -> Iterator[str]:
     """Describe the programs that a rehearsal doesn't run, including those of the new release."""
-    site = next(iter(names))
+    parent = next(iter(names))
     for original, clone in names.items():
-        app, owner = document.app(clone), "" if original == site else f" of {original}"
+        app, owner = document.app(clone), "" if original == parent else f" of {original}"
         yield from (f"background worker {task}{owner}" for task in app.background_workers)
         yield from (f"cron job {task}{owner}" for task in app.cron_jobs)

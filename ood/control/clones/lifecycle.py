@@ -10,18 +10,18 @@ from shlex import quote
 from msgspec.structs import replace
 from twisted.logger import Logger
 
-from ood.common.background import Retries, to_the_end
-from ood.control.apps.deletion import Deletion
-from ood.control.clones.copying import Copier
-from ood.control.clones.evidence import explain_refusal
-from ood.control.clones.relocation import Relocation
-from ood.control.clones.settings import Blueprint, source_digest
+from ood.common.background import RetryService, run_shielded
+from ood.control.apps.deletion import AppDeleter
+from ood.control.clones.copying import Cloner
+from ood.control.clones.evidence import add_connection_advice
+from ood.control.clones.relocation import DatabaseMover
+from ood.control.clones.settings import CloneBlueprint, source_digest
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.deploying.progress import DeploymentProgress
-from ood.control.settings.checks import check_unused
-from ood.errors import ConflictError, OodError, OtherSourcesError, WorkerError
+from ood.control.settings.checks import check_unreferenced
+from ood.errors import ConflictError, OodError, SourcesChangedError, WorkerError
 from ood.model.deployment.clones import CloneOrder, check_isolated
-from ood.model.deployment.release import NO_SNAPSHOT_WANTED, Order
+from ood.model.deployment.release import NO_SNAPSHOT_WANTED, DeployOrder
 from ood.model.document import App
 from ood.model.http.passwords import SALT_BYTES, make_hash
 from ood.model.schema import check_app
@@ -30,19 +30,19 @@ USER = "staging"
 """The user of a clone's generated password."""
 
 
-class Lifecycle:
+class CloneLifecycle:
     log = Logger()
 
     def __init__(
         self,
-        deletion: Deletion,
-        copier: Copier,
+        deletion: AppDeleter,
+        cloner: Cloner,
         unfinished: UnfinishedClones,
-        relocation: Relocation,
-        retries: Retries,
+        relocation: DatabaseMover,
+        retries: RetryService,
     ) -> None:
-        self._deletion, self._copier, self._unfinished = deletion, copier, unfinished
-        self._store, self._deployments = copier.parts.store, copier.deployments
+        self._deletion, self._cloner, self._unfinished = deletion, cloner, unfinished
+        self._store, self._deployments = cloner.deps.store, cloner.deployments
         self._relocation, self._retries = relocation, retries
         self._active: dict[str, int] = {}  # the clones of running commands, with their ports
 
@@ -62,7 +62,7 @@ class Lifecycle:
         """
         names, visitors = self._names(original, order.name), {}
         if password:
-            hashing = self._copier.parts.in_thread
+            hashing = self._cloner.deps.in_thread
             visitors[USER] = await hashing(make_hash, password.encode(), os.urandom(SALT_BYTES))
         reserved: list[str] = []
         try:
@@ -71,7 +71,7 @@ class Lifecycle:
                 for name in names.values():
                     self._active[name] = self._free_port()
                     reserved.append(name)
-                blueprints = await self._copier.blueprints(names, self._active, order, visitors)
+                blueprints = await self._cloner.blueprints(names, self._active, order, visitors)
                 self._check_settings(blueprints)
                 for name in names.values():
                     self._unfinished.add(name)
@@ -82,17 +82,17 @@ class Lifecycle:
             for name in reversed(reserved) if keep else ():  # the site's mark decides
                 self._unfinished.discard(name)
         except WorkerError as error:
-            explain_refusal(error)
+            add_connection_advice(error)
             raise
         finally:
-            await to_the_end(self._release(reserved))
+            await run_shielded(self._release(reserved))
 
     async def refresh(self, original: str, order: CloneOrder, progress: DeploymentProgress) -> None:
         """Copy the release and data again; then deploy the clone's own branch, if it has one."""
         names = self._names(original, order.name)
         async with self._deployments.locked(*names.values()):
             for source, name in names.items():
-                self._copier.check_target(source, name, exists=True)
+                self._cloner.check_target(source, name, exists=True)
                 self._check_here(name)
             apps = self._store.document.apps
             if apps[order.name].cloned_secrets and not order.secrets:
@@ -108,7 +108,7 @@ class Lifecycle:
                 except OodError as error:  # a refresh must still mend a damaged database
                     progress.note(f"warning: {name} stays on its database server: {error.message}")
             ports = {name: apps[name].port for name in names.values()}
-            blueprints = await self._copier.blueprints(names, ports, order, {})
+            blueprints = await self._cloner.blueprints(names, ports, order, {})
             stale = await self._fill(blueprints, progress)
         clone = self._store.document.app(order.name)
         is_own = source_digest(clone) != clone.cloned_source
@@ -116,7 +116,7 @@ class Lifecycle:
             await self._build(order, stale, progress, deploys=bool(order.ref) or is_own)
         except OodError as error:
             if isinstance(error, WorkerError):
-                explain_refusal(error)
+                add_connection_advice(error)
             progress.note(
                 f"warning: {order.name} was refreshed, but is now on the release of {original} "
                 "instead of its own"
@@ -126,12 +126,17 @@ class Lifecycle:
     def _names(self, original: str, name: str) -> dict[str, str]:
         """Return the clones by their originals, the site first. Parts that are jobs get none."""
         document = self._store.document
-        existing = {document.apps[part].clone_of: part for part in document.parts(name)}
+        existing = {
+            document.apps[component].clone_of: component for component in document.components(name)
+        }
         names = {original: name}
-        for part in document.parts(original):
-            if document.apps[part].is_site and document.apps[part].release is not None:
-                suffix = _undotted(part).removeprefix(f"{_undotted(original)}-")
-                names[part] = existing.get(part, f"{_undotted(name)}-{suffix}")
+        for component in document.components(original):
+            if (
+                document.apps[component].serves_http
+                and document.apps[component].release is not None
+            ):
+                suffix = _undotted(component).removeprefix(f"{_undotted(original)}-")
+                names[component] = existing.get(component, f"{_undotted(name)}-{suffix}")
         if document.app(original).release is None:
             raise ConflictError(
                 f"{original} has no release to clone",
@@ -145,8 +150,8 @@ class Lifecycle:
         return names
 
     def _check_here(self, name: str) -> None:
-        databases = self._copier.databases
-        self._copier.machines.check_here(name)
+        databases = self._cloner.databases
+        self._cloner.machines.check_here(name)
         if len(databases.engines(name)) > len(databases.of(name)):
             raise ConflictError(
                 f"{name} can't be cloned here, because it has a database on another server",
@@ -157,53 +162,53 @@ class Lifecycle:
         for original, name in names.items():
             if name in self._unfinished:
                 raise ConflictError(f"{name} is being created or removed", "try again afterwards")
-            self._copier.check_target(original, name, exists=False)
-            await self._copier.machines.prepare_restore(name)
-            if self._copier.sites.has_traces(name) or self._copier.machines.of_deleted(name):
+            self._cloner.check_target(original, name, exists=False)
+            await self._cloner.machines.prepare_restore(name)
+            if self._cloner.archives.has_traces(name) or self._cloner.machines.of_deleted_app(name):
                 raise ConflictError(
                     f"the data of a deleted app named {name} still exists",
                     "choose another name",
                 ).with_details("ood delete keeps an app's data unless you add --purge")
         if not order.unisolated:
-            check_isolated(self._copier.parts.isolation_fault())
+            check_isolated(self._cloner.deps.isolation_fault())
 
     def _free_port(self) -> int:
         document = self._store.document
         for name, port in self._active.items():
             document = document.with_app(name, App(port=port))
-        return self._copier.configuration.free_port(document)
+        return self._cloner.configuration.free_port(document)
 
-    def _check_settings(self, blueprints: Iterable[Blueprint]) -> None:
+    def _check_settings(self, blueprints: Iterable[CloneBlueprint]) -> None:
         document = self._store.document
         for blueprint in blueprints:
             document = document.with_app(blueprint.name, blueprint.settings())
-        self._copier.configuration.checked(document)
+        self._cloner.configuration.checked(document)
 
     async def _fill(
-        self, blueprints: Sequence[Blueprint], progress: DeploymentProgress
+        self, blueprints: Sequence[CloneBlueprint], progress: DeploymentProgress
     ) -> list[str]:
         """Give clones their releases and data; return those that have to be built again."""
         stale = []
         for blueprint in reversed(blueprints):  # a site routes to its parts
             if blueprint.order.data:
                 async with self._unfinished.scratch(blueprint.name) as directory:
-                    if await self._copier.copy(blueprint, directory, progress):
+                    if await self._cloner.restore_as_clone(blueprint, directory, progress):
                         stale.append(blueprint.name)
             else:
-                await self._copier.create_empty(blueprint, progress)
+                await self._cloner.create_empty(blueprint, progress)
             for text in () if blueprint.order.refresh else self._omissions(blueprint):
                 progress.note(f"warning: {text}")
         return stale
 
-    def _omissions(self, blueprint: Blueprint) -> Iterable[str]:
+    def _omissions(self, blueprint: CloneBlueprint) -> Iterable[str]:
         app, original = blueprint.app, blueprint.original
         routed = (route.app for route in app.routes.values())
-        linked = {*self._store.document.parts(original), *routed, *app.depends_on}
+        linked = {*self._store.document.components(original), *routed, *app.depends_on}
         if others := sorted({*linked, *app.allow_connect} - blueprint.names.keys()):
             yield f"unlike {original}, the clone isn't linked to {', '.join(others)}"
         if variables := ", ".join(blueprint.disconnected):
             yield f"the clone has no copy of the database in {variables}, and can't use it"
-        if app.is_program and self._copier.parts.isolation_fault():
+        if app.is_program and self._cloner.deps.isolation_fault():
             yield "the clone isn't isolated: with production's credentials, it can change its data"
         elif app.is_program and not blueprint.settings().confine:
             yield "the clone has no sandbox, so it can reach production's databases by Unix socket"
@@ -214,14 +219,14 @@ class Lifecycle:
         deploy = self._deployments.deploy
         copied = self._store.document.apps
         if deploys:
-            wanted = Order(ref=order.ref, snapshot=NO_SNAPSHOT_WANTED)
-            await deploy(order.name, wanted, progress.continued)
+            wanted = DeployOrder(ref=order.ref, snapshot=NO_SNAPSHOT_WANTED)
+            await deploy(order.name, wanted, progress.forward_step)
         for name in stale:
             try:
                 if self._store.document.app(name).release == copied[name].release:
-                    same = Order(repeat=True, snapshot=NO_SNAPSHOT_WANTED)
-                    await deploy(name, same, progress.continued)
-            except OtherSourcesError as error:
+                    same = DeployOrder(repeat=True, snapshot=NO_SNAPSHOT_WANTED)
+                    await deploy(name, same, progress.forward_step)
+            except SourcesChangedError as error:
                 progress.note(
                     f"warning: the build of {name} contains the original app's addresses, and "
                     f"{error.message}; to rebuild it: ood deploy {quote(name)} SOURCE"
@@ -232,19 +237,19 @@ class Lifecycle:
     async def remove(self, name: str) -> None:
         """Purge a clone that no other app uses. If that is interrupted, it is finished later."""
         await self._deletion.check_purge(name)
-        check_unused(self._store.document, name)
+        check_unreferenced(self._store.document, name)
         try:
             self._unfinished.add(name)
         except OSError:  # a full disk is one more reason to remove it
             await self._deletion.delete(name, purge=True)
-        await self.tidy()
+        await self.clean_up()
 
     async def _release(self, names: Iterable[str]) -> None:
         for name in names:
             del self._active[name]
-        await self.tidy()
+        await self.clean_up()
 
-    async def tidy(self) -> None:
+    async def clean_up(self) -> None:
         """Remove what failed, temporary and interrupted clones have left, now or later."""
         if not await self._remove_leftovers():
             self._retries.add("removing unfinished clones", self._remove_leftovers)
@@ -271,13 +276,13 @@ class Lifecycle:
         return is_done
 
     async def _remove(self, name: str) -> None:
-        await self._copier.sites.settled(name)  # an interrupted restore may still add the app
+        await self._cloner.archives.settled(name)  # an interrupted restore may still add the app
         present = self._store.document.apps.get(name)
         if name in self._unfinished and present is not None and present.clone_of:
-            await self._deletion.delete_alone(name, purge=True)
-        async with self._deployments.tidying(name):
+            await self._deletion.delete_single(name, purge=True)
+        async with self._deployments.housekeeping_lock(name):
             await self._unfinished.remove_saved_data(name)
-            former = self._copier.parts.sites.former(name)
+            former = self._cloner.deps.snapshots.former_settings(name)
             is_other = name in self._store.document.apps or (former and not former.clone_of)
             if name in self._unfinished and not is_other:
                 await self._deletion.purge_here(name, None)

@@ -8,19 +8,19 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from ood.control.clones.copying import Copier
-from ood.control.clones.evidence import activity, unstarted_tasks, unused_databases
-from ood.control.clones.lifecycle import Lifecycle
+from ood.control.clones.copying import Cloner
+from ood.control.clones.evidence import database_activity, unstarted_tasks, unused_databases
+from ood.control.clones.lifecycle import CloneLifecycle
 from ood.control.deploying.progress import DeploymentProgress
 from ood.data.core.losses import ANY_ROW
 from ood.errors import ConflictError, OodError, Remedy, WorkerError
 from ood.interfaces import IController
 from ood.model.apps.types import NODE
-from ood.model.deployment.clones import CloneOrder, Rehearsal, RehearsalError, new_password
-from ood.model.deployment.release import OnStep, Order, Step
+from ood.model.deployment.clones import CloneOrder, RehearsalError, RehearsalResult, new_password
+from ood.model.deployment.release import DeployOrder, OnStep, Step
 from ood.model.settings.snapshots import NEVER
 from ood.procmon.verification.home_page import visit_home_page
-from ood.procmon.verification.visiting import UNAVAILABLE, NewVisitor, Visitor
+from ood.procmon.verification.visiting import UNAVAILABLE, NewVisitor, PageVisitor
 
 WARNING = "warning: "
 NO_DATABASE = "the data, because the clone has no database that ood can compare"
@@ -29,24 +29,24 @@ LOG_LINES = 30
 
 
 @dataclass(frozen=True)
-class Rehearser:
+class RehearsalRunner:
     controller: IController
-    lifecycle: Lifecycle
-    copier: Copier
+    lifecycle: CloneLifecycle
+    cloner: Cloner
     visitor: NewVisitor
 
     async def run(
         self,
         name: str,
-        order: Order,
+        order: DeployOrder,
         report: OnStep,
         *,
         unisolated: bool,
         digests: Mapping[str, str],
-    ) -> Rehearsal:
+    ) -> RehearsalResult:
         """:param digests: by app, those of the sources that the real update has fetched.
         :raises RehearsalError: the update has failed.
-        :raises InconclusiveError: it never used the clone's databases.
+        :raises InconclusiveRehearsalError: it never used the clone's databases.
         """
         warnings: list[str] = []
 
@@ -57,7 +57,7 @@ class Rehearser:
             elif not (step.note or step.plan):
                 report(replace(step, step=f"rehearsal: {step.step}"))
 
-        progress = DeploymentProgress(on_step, self.copier.parts.clock)
+        progress = DeploymentProgress(on_step, self.cloner.deps.clock)
         clone = CloneOrder(
             name=f"rehearsal-{secrets.token_hex(3)}",  # without a dot, it gets no certificate
             unisolated=unisolated,
@@ -71,7 +71,7 @@ class Rehearser:
                 result = await self._update(names, order, progress, digests)
             except WorkerError as error:
                 raise RehearsalError(
-                    f"the rehearsal failed, so {name} was not updated: {_of(names, error.message)}",
+                    f"the rehearsal failed, so {name} was not updated: {_with_original_names(names, error.message)}",
                     Remedy("fix the cause and try again; see", "ood help staging"),
                     error.log or await self._log(clone.name),
                 ).with_details(*omitted) from None
@@ -85,29 +85,29 @@ class Rehearser:
     async def _update(
         self,
         names: Mapping[str, str],
-        order: Order,
+        order: DeployOrder,
         progress: DeploymentProgress,
         digests: Mapping[str, str],
-    ) -> Rehearsal:
-        parts, deployments = self.copier.parts, self.copier.deployments
-        site, before = next(iter(names.values())), parts.store.document.apps
-        watches = [await parts.watch(clone, before[clone], True) for clone in names.values()]
-        idle = await activity(self.copier.databases, names)
+    ) -> RehearsalResult:
+        deps, deployments = self.cloner.deps, self.cloner.deployments
+        main_clone, before = next(iter(names.values())), deps.store.document.apps
+        watches = [await deps.watch_tables(clone, before[clone], True) for clone in names.values()]
+        idle = await database_activity(self.cloner.databases, names)
         forced = replace(order, if_new=order.if_new and order.security)
-        seconds = await deployments.deploy(site, forced, progress.continued)
+        seconds = await deployments.deploy(main_clone, forced, progress.forward_step)
         for original in digests.keys() & names.keys():
             if deployments.listed(names[original])[0].digest != digests[original]:
                 reason = f"the source of {original} has changed during its update"
                 raise ConflictError(reason, "repeat the command")
-        migrated = await activity(self.copier.databases, names) if seconds else None
+        migrated = await database_activity(self.cloner.databases, names) if seconds else None
         progress.step("starting the new release")
         responses = await self._responses(names)
-        served = await activity(self.copier.databases, names)
+        served = await database_activity(self.cloner.databases, names)
         compared = any(watch.before for watch in watches)
         unchecked = (
             *unused_databases(next(iter(names)), idle, migrated, served),
             *([] if compared else [NO_DATABASE]),
-            *unstarted_tasks(parts.store.document, names),
+            *unstarted_tasks(deps.store.document, names),
         )
         changes = [await watch.changes(ANY_ROW) for watch in watches]
         fault = ""
@@ -115,12 +115,12 @@ class Rehearser:
             if responses:
                 progress.step("starting the old release")
                 for clone in names.values():
-                    if parts.store.document.app(clone).release != before[clone].release:
+                    if deps.store.document.app(clone).release != before[clone].release:
                         await deployments.rollback(clone, before[clone].release, overwrite=True)
                 await self._responses(names)
         except OodError as error:
-            fault = _of(names, error.message)
-        return Rehearsal(
+            fault = _with_original_names(names, error.message)
+        return RehearsalResult(
             migration_ms=round(sum(seconds) * 1000) if seconds else None,
             responses=responses,
             gone=tuple(text for found in changes for text in found.gone),
@@ -136,20 +136,20 @@ class Rehearser:
 
         :raises WorkerError: it doesn't start, or one of them fails.
         """
-        parts, site = self.copier.parts, next(iter(names.values()))
-        apps, statuses = parts.store.document.apps, dict[str, int]()
-        if not apps[site].is_site:
+        deps, main_clone = self.cloner.deps, next(iter(names.values()))
+        apps, statuses = deps.store.document.apps, dict[str, int]()
+        if not apps[main_clone].serves_http:
             return {}
-        await self.controller.start(site)
+        await self.controller.start(main_clone)
         for original, clone in names.items():
             if apps[clone].type == NODE:
-                visitor = self.visitor(clone, apps[clone], parts.apps.find(clone).connect)
+                visitor = self.visitor(clone, apps[clone], deps.apps.find(clone).connect)
                 statuses |= await _statuses(original, visitor)
-        await self.controller.stop(site)
+        await self.controller.stop(main_clone)
         return statuses
 
 
-async def _statuses(original: str, visitor: Visitor) -> dict[str, int]:
+async def _statuses(original: str, visitor: PageVisitor) -> dict[str, int]:
     """Request the home page and the health path, which the clone's start has already checked.
 
     :raises WorkerError: the home page fails.
@@ -165,7 +165,7 @@ async def _statuses(original: str, visitor: Visitor) -> dict[str, int]:
     return {original + path: visit.answers[0].status or 0 for path, visit in visits.items()}
 
 
-def _of(names: Mapping[str, str], message: str) -> str:
+def _with_original_names(names: Mapping[str, str], message: str) -> str:
     """Replace the temporary names in a message; those of parts begin with the site's."""
     for original, clone in reversed([*names.items()]):
         message = message.replace(f"{clone} ", f"the clone of {original} ")

@@ -14,47 +14,47 @@ from shlex import quote
 
 from twisted.internet.task import deferLater
 
-from ood.common.background import BackgroundService, to_the_end
-from ood.control.clones.copying import Copier
+from ood.common.background import BackgroundService, run_shielded
+from ood.control.clones.copying import Cloner
 from ood.control.clones.unfinished import UnfinishedClones
-from ood.data.contents.sitedata import SiteData
-from ood.data.core.external_data import uses
+from ood.data.contents.sitedata import AppArchives
+from ood.data.core.external_data import uses_database
 from ood.data.databases import Databases
-from ood.data.inventory import RELEASE, site_trees
+from ood.data.inventory import RELEASE, app_trees
 from ood.errors import ConflictError, OodError
 from ood.model.data.persistent_files import UNWATCHED
-from ood.model.deployment.release import NO_SNAPSHOT_WANTED, Order
+from ood.model.deployment.release import NO_SNAPSHOT_WANTED, DeployOrder
 from ood.model.document import Document
 from ood.model.logins import Login
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.redaction import TEXT_BYTES_MAX
-from ood.system.usertree import Tree
+from ood.system.usertree import UserTree
 
 DELAYS_SECONDS = (0.0, 15.0, 60.0, 300.0, 3600.0)
 """Before each attempt: production's server may start after ood, but an attempt pauses the app."""
 
 
-class Relocation(BackgroundService):
+class DatabaseMover(BackgroundService):
     """:param notice: writes to an app's log."""
 
     def __init__(
         self,
-        copier: Copier,
+        cloner: Cloner,
         databases: Databases,
-        sites: SiteData,
+        archives: AppArchives,
         unfinished: UnfinishedClones,
         notice: Callable[[str, str], None],
     ) -> None:
         super().__init__()
-        self._copier, self._parts, self._deployments = copier, copier.parts, copier.deployments
-        self._databases, self._sites, self._unfinished = databases, sites, unfinished
+        self._cloner, self._deps, self._deployments = cloner, cloner.deps, cloner.deployments
+        self._databases, self._archives, self._unfinished = databases, archives, unfinished
         self._notice = notice
         self._begun: set[str] = set()
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self.on_stop(self._parts.store.subscribe(self._converge))
-        apps = self._parts.store.document.apps
+        self.on_stop(self._deps.store.subscribe(self._converge))
+        apps = self._deps.store.document.apps
         self._begun = {
             name for name in apps if apps[name].clone_of or self._databases.misplaced(name)
         }
@@ -72,7 +72,7 @@ class Relocation(BackgroundService):
 
     async def _move_all(self, names: list[str]) -> None:
         for seconds in DELAYS_SECONDS:
-            await deferLater(self._parts.clock, seconds)
+            await deferLater(self._deps.clock, seconds)
             names = [name for name in names if not await self._attempt(name)]
             if not names:
                 return
@@ -83,7 +83,7 @@ class Relocation(BackgroundService):
             return True
         is_done = True
         try:
-            async with self._deployments.tidying(name):
+            async with self._deployments.housekeeping_lock(name):
                 await self.move(name)
         except (OodError, OSError) as error:
             self._notice(name, f"can't move its database to another server: {error}")
@@ -98,27 +98,29 @@ class Relocation(BackgroundService):
             await self._move(name, login)
 
     async def _move(self, name: str, old: Login) -> None:
-        self._copier.machines.check_here(name)
+        self._cloner.machines.check_here(name)
         async with self._databases.successor(name, old) as new:
             if new is None:
                 return
             await self._check_users(name, old)
-            async with self._sites.untouched(name):  # a restore may have set data aside there
+            async with self._archives.exclusive_access(
+                name
+            ):  # a restore may have set data aside there
                 pass
-            await self._sites.pause(name)
+            await self._archives.pause(name)
             try:
                 async with self._unfinished.scratch(name) as directory:
-                    await self._sites.copy_database(old, new, directory)
+                    await self._archives.copy_database(old, new, directory)
                 await self._databases.switch(name, new)
             finally:
-                await to_the_end(self._sites.release(name, None))
+                await run_shielded(self._archives.release(name, None))
         text = f"its database {old.database} has moved from port {old.port} to {new.port}"
         self._notice(name, text)
 
     async def _check_users(self, name: str, login: Login) -> None:
         """:raises ConflictError: an app would keep the old address."""
-        users = [*await self._sites.sharing(name, login)]
-        if uses((await self._sites.variables()).get(name, {}), login):
+        users = [*await self._archives.sharing(name, login)]
+        if uses_database((await self._archives.variables()).get(name, {}), login):
             users.append(name)
         if users:
             raise ConflictError(
@@ -129,11 +131,11 @@ class Relocation(BackgroundService):
 
     async def _rebuild(self, name: str, moved: list[Login]) -> None:
         """Build a release again if it has an old login compiled in."""
-        app = self._parts.store.document.app(name)
-        release = site_trees(self._copier.apps, name, app).get(RELEASE)
+        app = self._deps.store.document.app(name)
+        release = app_trees(self._cloner.apps, name, app).get(RELEASE)
         passwords = [login.password.encode() for login in moved]
-        if release and await self._parts.in_thread(_contains, release, passwords):
-            order = Order(repeat=True, snapshot=NO_SNAPSHOT_WANTED)
+        if release and await self._deps.in_thread(_contains, release, passwords):
+            order = DeployOrder(repeat=True, snapshot=NO_SNAPSHOT_WANTED)
             again = f"if it fails, run: ood update {quote(name)} --fresh"
             self._notice(
                 name, f"rebuilding the release, which has the database's old port; {again}"
@@ -145,7 +147,7 @@ class Relocation(BackgroundService):
 
 
 def _contains(top: str, words: list[bytes]) -> bool:
-    with suppress(FileNotFoundError), Tree(Path(top), find(None, None)) as tree:
+    with suppress(FileNotFoundError), UserTree(Path(top), find_account(None, None)) as tree:
         texts = (tree.head(path, TEXT_BYTES_MAX) for path, _ in tree.scan(UNWATCHED))
         return any(word in text for text in texts for word in words)
     return False

@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from ood.data.core.external_data import content_options, references
+from ood.data.core.external_data import database_references, portable_url_options
 from ood.model.logins import Login
-from ood.system.redaction import redacted
+from ood.system.redaction import redact_passwords
 
 NOWHERE = "not-cloned.invalid"
 """Stands in for the host of a database that ood can't copy; it never resolves (RFC 6761)."""
@@ -23,7 +23,7 @@ _URL_PASSWORD = re.compile(r"://[^:/@]*:([^{].*)@")
 
 
 @dataclass(frozen=True)
-class Rewriter:
+class AddressRewriter:
     """:ivar hosts: the clone's by the original's, as are ``ports`` and ``paths``.
     :ivar passwords: those that a clone without secrets must not get.
     """
@@ -33,21 +33,21 @@ class Rewriter:
     paths: Mapping[str, str] = field(default_factory=dict)
     passwords: Collection[str] = ()
 
-    def text(self, text: str) -> str:
+    def rewrite_text(self, text: str) -> str:
         text = _replace(text, r"(?<![\w@./-])\.?|//", self.hosts)
         text = _replace(text, r"^|(?:localhost|127\.0\.0\.1|\[::1\]):|(?i:port)[ =]", self.ports)
-        return redacted(self.path(text).encode(), self.passwords).decode()
+        return redact_passwords(self.rewrite_path(text).encode(), self.passwords).decode()
 
-    def path(self, text: str) -> str:
+    def rewrite_path(self, text: str) -> str:
         return _replace(text, r"(?<![\w.}-])", self.paths)
 
-    def value(self, plain: Any) -> Any:
+    def rewrite_json(self, plain: Any) -> Any:
         """Rewrite all strings in a JSON value."""
         if isinstance(plain, Mapping):
-            return {key: self.value(value) for key, value in plain.items()}
+            return {key: self.rewrite_json(value) for key, value in plain.items()}
         if isinstance(plain, list | tuple):
-            return [self.value(value) for value in plain]
-        return self.text(plain) if isinstance(plain, str) else plain
+            return [self.rewrite_json(value) for value in plain]
+        return self.rewrite_text(plain) if isinstance(plain, str) else plain
 
     def traces(self) -> list[str]:
         """Return what shows that a build has put the original's addresses into a file."""
@@ -62,7 +62,7 @@ def _replace(text: str, before: str, words: Mapping[str, str]) -> str:
     return re.sub(rf"({before})({choices})(?![\w.-])", lambda at: at[1] + words[at[2]], text)
 
 
-def database_variables(env: Mapping[str, str], logins: Sequence[Login]) -> dict[str, str]:
+def rewrite_database_variables(env: Mapping[str, str], logins: Sequence[Login]) -> dict[str, str]:
     """Return new values for the variables that spell out a database's address or login.
 
     :param logins: the databases of which the clone gets its own. Others lead :data:`NOWHERE`.
@@ -73,12 +73,12 @@ def database_variables(env: Mapping[str, str], logins: Sequence[Login]) -> dict[
             group = dict(_login_variables(env, variable))
             if group.get(variable) == "password":
                 changes |= {name: f"{{{login.engine}.{part}}}" for name, part in group.items()}
-    for reference in references(env):
+    for reference in database_references(env):
         variable = reference.variable
         engine = next((login.engine for login in logins if reference.may_be(login)), "")
         scheme, is_url, _ = env[variable].partition("://")
         if is_url and engine:
-            changes[variable] = f"{{{engine}.url}}{content_options(env[variable])}"
+            changes[variable] = f"{{{engine}.url}}{portable_url_options(env[variable])}"
         elif is_url:
             changes[variable] = f"{scheme}://{NOWHERE}/{reference.database}"
         for name, part in () if is_url else _login_variables(env, variable):

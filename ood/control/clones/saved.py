@@ -13,19 +13,25 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from ood.control.clones.rewriting import Rewriter
-from ood.control.clones.settings import Blueprint
-from ood.control.settings.provenance import on_release
+from ood.control.clones.rewriting import AddressRewriter
+from ood.control.clones.settings import CloneBlueprint
+from ood.control.settings.provenance import configure_for_release
 from ood.data import namedfiles, secrets
 from ood.data.appdata import offloading
-from ood.data.contents.saved import CERTIFICATES, RECORDS, SavedDirectory
+from ood.data.contents.saved import CERTIFICATES, RECORDS, SavedAppDirectory
 from ood.data.inventory import DATA, RELEASE
 from ood.model.deployment.release import Release
-from ood.system.redaction import edit_text, entries, is_env_file, redacted, without_variables
+from ood.system.redaction import (
+    edit_text,
+    is_env_file,
+    redact_passwords,
+    source_paths,
+    without_variables,
+)
 
 
 @dataclass
-class Findings:
+class ConversionResult:
     """:ivar redacted: the files that had a password, apart from env files.
     :ivar has_traces: whether the release's files have the original's addresses or passwords.
     """
@@ -34,43 +40,47 @@ class Findings:
     has_traces: bool = False
 
 
-def make_clone(saved: SavedDirectory, blueprint: Blueprint, record: Release) -> Findings:
+def convert_to_clone(
+    saved: SavedAppDirectory, blueprint: CloneBlueprint, record: Release
+) -> ConversionResult:
     """:param record: that of the saved release."""
     for name in (CERTIFICATES, secrets.DIRECTORY, namedfiles.DIRECTORY):
         with suppress(FileNotFoundError):
             shutil.rmtree(saved.path / name)
     record = blueprint.release(replace(record, current=False))
     (saved.path / RECORDS / "release.json").write_bytes(msgspec.json.encode(record))
-    site = saved.site()
+    manifest = saved.read_info()
     # Without its login, an external database is restored into a new local one.
-    databases = tuple(replace(database, external=None, server="") for database in site.databases)
+    databases = tuple(
+        replace(database, external=None, server="") for database in manifest.databases
+    )
     saved.write(
-        replace(site, name=blueprint.name, databases=databases, borrowed={}, lenders=()),
-        on_release(blueprint.name, blueprint.settings(), record)[0],
+        replace(manifest, name=blueprint.name, databases=databases, borrowed={}, lenders=()),
+        configure_for_release(blueprint.name, blueprint.settings(), record)[0],
     )
     variables = [*blueprint.overrides] if blueprint.order.secrets else None
     traces = [*map(os.fsencode, blueprint.traces)]
     work = partial(_edit_trees, saved, blueprint.rewriter, traces, variables)
-    return offloading.run(work, [saved.path])
+    return offloading.run_in_child_if_large(work, [saved.path])
 
 
 def _edit_trees(
-    saved: SavedDirectory,
-    rewriter: Rewriter,
+    saved: SavedAppDirectory,
+    rewriter: AddressRewriter,
     traces: Collection[bytes],
     variables: Collection[str] | None,
-) -> Findings:
+) -> ConversionResult:
     """:param variables: those to remove from env files; None for all."""
-    found = Findings()
+    found = ConversionResult()
 
     def edit(tree: str, content: bytes) -> bytes:
-        edited = redacted(content, rewriter.passwords)
+        edited = redact_passwords(content, rewriter.passwords)
         if tree == RELEASE and not found.has_traces:
             found.has_traces = any(trace in content for trace in traces)
         return edited
 
     for tree in (RELEASE, DATA):
-        for path in entries(saved.tree(tree)):
+        for path in source_paths(saved.tree(tree)):
             if path.is_symlink():
                 _retarget(path, rewriter)
             elif is_env_file(path.name):
@@ -80,9 +90,9 @@ def _edit_trees(
     return found
 
 
-def _retarget(link: Path, rewriter: Rewriter) -> None:
+def _retarget(link: Path, rewriter: AddressRewriter) -> None:
     old, status = os.readlink(link), link.lstat()
-    if (new := rewriter.path(old)) != old:
+    if (new := rewriter.rewrite_path(old)) != old:
         link.unlink()
         link.symlink_to(new)
         os.utime(link, ns=(status.st_atime_ns, status.st_mtime_ns), follow_symlinks=False)

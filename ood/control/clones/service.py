@@ -10,18 +10,24 @@ from typing import TypeVar
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
-from ood.common.atomic import remedy
+from ood.common.atomic import write_error_remedy
 from ood.common.background import TaskService
-from ood.control.clones.copying import Copier
-from ood.control.clones.lifecycle import USER, Lifecycle
-from ood.control.clones.rehearsal import Rehearser
+from ood.control.clones.copying import Cloner
+from ood.control.clones.lifecycle import USER, CloneLifecycle
+from ood.control.clones.rehearsal import RehearsalRunner
 from ood.control.deploying.progress import DeploymentProgress
 from ood.errors import ConflictError, Remedy, UnavailableError, WorkerError
 from ood.interfaces import IController
 from ood.interfaces.clones import IClones
 from ood.metering import reporting_tasks
-from ood.model.deployment.clones import Cloned, CloneOrder, Rehearsal, UnisolatedError, new_password
-from ood.model.deployment.release import OnStep, Order
+from ood.model.deployment.clones import (
+    CloneOrder,
+    CloneResult,
+    RehearsalResult,
+    UnisolatedError,
+    new_password,
+)
+from ood.model.deployment.release import DeployOrder, OnStep
 from ood.model.schema import check_settable
 from ood.model.settings.snapshots import UNISOLATED
 from ood.procmon.verification.visiting import NewVisitor
@@ -30,41 +36,49 @@ T = TypeVar("T")
 
 
 @implementer(IClones)
-class Clones(TaskService):
+class CloneService(TaskService):
     def __init__(
-        self, controller: IController, copier: Copier, lifecycle: Lifecycle, visitor: NewVisitor
+        self,
+        controller: IController,
+        cloner: Cloner,
+        lifecycle: CloneLifecycle,
+        visitor: NewVisitor,
     ) -> None:
         super().__init__()
         self._controller, self._lifecycle = controller, lifecycle
-        self._store, self._clock = copier.parts.store, copier.parts.clock
-        self._deployments = copier.deployments
-        self._rehearser = Rehearser(controller, lifecycle, copier, visitor)
+        self._store, self._clock = cloner.deps.store, cloner.deps.clock
+        self._deployments = cloner.deployments
+        self._rehearser = RehearsalRunner(controller, lifecycle, cloner, visitor)
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self._tasks.run("removing unfinished clones", self._lifecycle.tidy())
+        self._tasks.run("removing unfinished clones", self._lifecycle.clean_up())
 
-    def clone(self, original: str, order: CloneOrder, report: OnStep) -> Deferred[Cloned]:
+    def clone(self, original: str, order: CloneOrder, report: OnStep) -> Deferred[CloneResult]:
         return self._run(original, report, partial(self._clone, original, order))
 
     def remove(self, name: str) -> Deferred[None]:
         return self.tracked(partial(self._lifecycle.remove, name))
 
     def rehearse(
-        self, name: str, order: Order, report: OnStep, *, unisolated: bool
-    ) -> Deferred[Rehearsal]:
+        self, name: str, order: DeployOrder, report: OnStep, *, unisolated: bool
+    ) -> Deferred[RehearsalResult]:
         work = partial(self._rehearser.run, name, order, unisolated=unisolated, digests={})
         return self._run(name, report, work)
 
-    async def before_migration(
-        self, name: str, order: Order, progress: DeploymentProgress, digests: Mapping[str, str]
+    async def rehearse_before_migration(
+        self,
+        name: str,
+        order: DeployOrder,
+        progress: DeploymentProgress,
+        digests: Mapping[str, str],
     ) -> None:
         """Rehearse an update that is under way, and holds the app's lock."""
         document = self._store.document
-        modes = {document.app(app).rehearse for app in (name, *document.parts(name))}
+        modes = {document.app(app).rehearse for app in (name, *document.components(name))}
         try:
             result = await self._rehearser.run(
-                name, order, progress.continued, unisolated=UNISOLATED in modes, digests=digests
+                name, order, progress.forward_step, unisolated=UNISOLATED in modes, digests=digests
             )
         except UnisolatedError as error:
             command = f"ood config -a {quote(name)} -s rehearse unisolated"
@@ -88,26 +102,26 @@ class Clones(TaskService):
                 with reporting_tasks(self._clock, report) as on_step:
                     return await work(on_step)
             except OSError as error:
-                hint = remedy(error, "check the disk that holds the state directory")
+                hint = write_error_remedy(error, "check the disk that holds the state directory")
                 raise UnavailableError(f"can't clone {name}: {error}", hint, 0) from None
 
         return self.tracked(run)
 
-    async def _clone(self, original: str, order: CloneOrder, report: OnStep) -> Cloned:
+    async def _clone(self, original: str, order: CloneOrder, report: OnStep) -> CloneResult:
         check_settable(order.config)
         progress, password = DeploymentProgress(report, self._clock), ""
-        is_site = self._store.document.app(original).is_site
+        serves_http = self._store.document.app(original).serves_http
         if order.refresh:
             await self._lifecycle.refresh(original, order, progress)
         else:
-            password = new_password() if is_site and "basicAuth" not in order.config else ""
+            password = new_password() if serves_http and "basicAuth" not in order.config else ""
             async with self._lifecycle.created(
                 original, order, progress, password=password, keep=True
             ):
-                if is_site and order.start:
+                if serves_http and order.start:
                     await self._start(order.name, progress)
         (status,) = self._controller.status(order.name)
-        return Cloned(app=status, user=password and USER, password=password)
+        return CloneResult(app=status, user=password and USER, password=password)
 
     async def _start(self, name: str, progress: DeploymentProgress) -> None:
         progress.step("starting the clone")

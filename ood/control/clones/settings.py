@@ -11,8 +11,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from ood.control.clones.rewriting import NOWHERE, Rewriter, database_variables, passwords_in
-from ood.control.settings.generated_secrets import generated_variables, new_value
+from ood.control.clones.rewriting import (
+    NOWHERE,
+    AddressRewriter,
+    passwords_in,
+    rewrite_database_variables,
+)
+from ood.control.settings.generated_secrets import generated_variables, new_secret_value
 from ood.control.settings.provenance import without_release
 from ood.deploy.planning.ownapi import ApiAddress
 from ood.detect.building.facts import API
@@ -26,11 +31,11 @@ from ood.model.http.rules import headers_with
 from ood.model.logins import Login
 from ood.model.schema import changed_app, check_app
 from ood.model.security import outgoing
-from ood.model.settings.cloning import COPIED, REWRITTEN, TASKS, may_supply
+from ood.model.settings.cloning import COPIED, REWRITTEN, TASKS, clone_takes_from_release
 from ood.model.values import placeholders
 
 NOINDEX = {"X-Robots-Tag": "noindex"}
-FOR_PARTS = ("env", "allowOutgoing", "confine", "snapshots", "backups")
+FOR_COMPONENTS = ("env", "allowOutgoing", "confine", "snapshots", "backups")
 """The changes in an order that also apply to the clone's parts."""
 
 
@@ -40,24 +45,24 @@ def source_digest(app: App) -> str:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Blueprint:
+class CloneBlueprint:
     """The clone of one app.
 
     :ivar app: the original's settings.
     :ivar names: the clones by their originals, for the site and its parts.
     :ivar from_files: the variables in the original's env files.
     :ivar logins: the original's databases.
-    :ivar visitors: password hashes by user.
+    :ivar password_hashes: password hashes by user.
     """
 
     original: str
     app: App
     order: CloneOrder
     names: Mapping[str, str]
-    addresses: Rewriter
+    addresses: AddressRewriter
     from_files: Mapping[str, str]
     logins: Sequence[Login]
-    visitors: Mapping[str, str]
+    password_hashes: Mapping[str, str]
 
     @property
     def name(self) -> str:
@@ -69,7 +74,7 @@ class Blueprint:
 
     @cached_property
     def _databases(self) -> dict[str, str]:
-        return database_variables(self._env, self.logins)
+        return rewrite_database_variables(self._env, self.logins)
 
     @property
     def disconnected(self) -> list[str]:
@@ -82,7 +87,7 @@ class Blueprint:
         return [*self.addresses.traces(), *filter(None, (login.password for login in self.logins))]
 
     @cached_property
-    def rewriter(self) -> Rewriter:
+    def rewriter(self) -> AddressRewriter:
         if self.order.secrets:
             return changed(self.addresses, passwords=())
         passwords = {*self.addresses.passwords, *passwords_in(self._env, self._databases)}
@@ -100,9 +105,11 @@ class Blueprint:
     def overrides(self) -> dict[str, str]:
         """The variables that differ from the original's, wherever that has them from."""
         wanted = [name for name in self._env if self.order.secrets or name not in self._private]
-        env = {name: self.rewriter.text(self._env[name]) for name in wanted} | self._databases
+        env = {
+            name: self.rewriter.rewrite_text(self._env[name]) for name in wanted
+        } | self._databases
         if not (self.order.secrets and self.order.data):  # data may be encrypted with them
-            env |= {name: new_value(name) for name in generated_variables(self.app)}
+            env |= {name: new_secret_value(name) for name in generated_variables(self.app)}
         return {name: value for name, value in env.items() if value != self._env[name]}
 
     @cached_property
@@ -115,7 +122,9 @@ class Blueprint:
         """Return the record for the copy of the original's release."""
 
         def rewritten(values: Mapping[str, Any]) -> dict[str, Any]:
-            texts = {key: self.rewriter.value(values[key]) for key in REWRITTEN & values.keys()}
+            texts = {
+                key: self.rewriter.rewrite_json(values[key]) for key in REWRITTEN & values.keys()
+            }
             env = {"env": self._variables(values["env"])} if "env" in values else {}
             return {**values, **texts, **env}
 
@@ -142,7 +151,7 @@ class Blueprint:
         plain = to_plain(own)
         values = {key: plain[key] for key in COPIED & plain.keys()}
         rewritten = REWRITTEN if self.order.secrets else REWRITTEN - TASKS
-        values |= {key: self.rewriter.value(plain[key]) for key in rewritten & plain.keys()}
+        values |= {key: self.rewriter.rewrite_json(plain[key]) for key in rewritten & plain.keys()}
         clone = replace(
             App(),
             clone_of=self.original,
@@ -150,13 +159,15 @@ class Blueprint:
             port=int(self.addresses.ports.get(str(own.port), 0)),
             cloned_secrets=own.cloned_secrets and self.order.secrets,
             answers=self._answers(),
-            origins={key: origin for key, origin in own.origins.items() if may_supply(key)},
+            origins={
+                key: origin for key, origin in own.origins.items() if clone_takes_from_release(key)
+            },
             backups=False,
             run_tasks=False,
             **self.inherited_source,
             **self._links(own),
             **(self._program(own) if own.type in BUILT else {}),
-            **(self._requests(own) if self.app.is_site else {}),
+            **(self._requests(own) if self.app.serves_http else {}),
         )
         if isinstance(self.order, PreviewOrder):
             record = self.order.record if self.name == self.order.name else {}
@@ -165,7 +176,7 @@ class Blueprint:
         changes = {
             key: value
             for key, value in self.order.config.items()
-            if self.name == self.order.name or key.partition(".")[0] in FOR_PARTS
+            if self.name == self.order.name or key.partition(".")[0] in FOR_COMPONENTS
         }
         return changed_app(self.name, check_app(self.name, values | to_plain(clone)), changes)
 
@@ -174,7 +185,10 @@ class Blueprint:
         if API not in answers:
             return answers
         api = ApiAddress.read(answers[API])
-        return {**answers, API: str(changed(api, port=int(self.addresses.text(str(api.port)))))}
+        return {
+            **answers,
+            API: str(changed(api, port=int(self.addresses.rewrite_text(str(api.port))))),
+        }
 
     def _links(self, own: App) -> dict[str, Any]:
         """Keep only the links among the apps that are cloned together."""
@@ -214,12 +228,14 @@ class Blueprint:
             for path, rule in own.rules.items()
         }
         return {
-            "basic_auth": {**self.app.basic_auth, **self.visitors} if self._is_locked else {},
+            "basic_auth": {**self.app.basic_auth, **self.password_hashes}
+            if self._is_locked
+            else {},
             "rules": {path: rule for path, rule in rules.items() if to_plain(rule)},
-            "headers": headers_with(self.rewriter.value(own.headers), NOINDEX),
+            "headers": headers_with(self.rewriter.rewrite_json(own.headers), NOINDEX),
             "request_headers": own.request_headers if self.order.secrets else {},
             "redirects": {
-                path: replace(redirect, to=self.rewriter.text(redirect.to))
+                path: replace(redirect, to=self.rewriter.rewrite_text(redirect.to))
                 for path, redirect in own.redirects.items()
                 if path not in own.redirected_hosts
             },

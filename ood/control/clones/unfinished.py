@@ -14,7 +14,7 @@ from pathlib import Path
 from threading import Event
 
 from ood.common.atomic import replace_file, sync_directory
-from ood.common.background import InThread, completed
+from ood.common.background import InThread, wait_shielded
 from ood.data.contents import treejobs
 
 DIRECTORY = "clones"
@@ -57,4 +57,4 @@ class UnfinishedClones:
 
     async def remove_saved_data(self, name: str) -> None:
         with suppress(FileNotFoundError):
-            await completed(self._in_thread(treejobs.remove, self._saved / name, Event()))
+            await wait_shielded(self._in_thread(treejobs.remove, self._saved / name, Event()))

@@ -6,87 +6,92 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from shlex import quote
 
-from ood.control.dependencies import Parts
+from ood.control.dependencies import Dependencies
 from ood.deploy.releases.rowcounts import count_rows
-from ood.deploy.stages.databases import dead_logins
-from ood.detect.databases.advice import known_variables, unmet
-from ood.detect.databases.diagnosis import advice, suspicion
-from ood.detect.databases.facts import Need
+from ood.deploy.stages.databases import engines_with_dead_logins
+from ood.detect.databases.advice import known_variables, unmet_needs
+from ood.detect.databases.diagnosis import likely_need_advice, need_advice
+from ood.detect.databases.facts import DatabaseNeed
 from ood.errors import OodError
 from ood.model.data.engines import SQL
 from ood.model.data.tables import has_own_tables
-from ood.model.deployment.release import Release, Tables
+from ood.model.deployment.release import Release, SchemaSetup
 from ood.model.plan import DATABASE, DECLARED
 
 
-def _current(parts: Parts, name: str) -> Release | None:
-    app = parts.store.document.apps.get(name)
+def _current(deps: Dependencies, name: str) -> Release | None:
+    app = deps.store.document.apps.get(name)
     if app is None or app.release is None or not app.is_program:
         return None
-    records = parts.releases.listed(name, app.release)
+    records = deps.releases.listed(name, app.release)
     return next((record for record in records if record.current), None)
 
 
-async def missing_databases(parts: Parts, name: str) -> list[Need]:
+async def missing_databases(deps: Dependencies, name: str) -> list[DatabaseNeed]:
     """Return the databases that an app's release has lacked or has lost, and still needs."""
-    record, databases = _current(parts, name), parts.databases
+    record, databases = _current(deps, name), deps.databases
     if record is None:
         return []
-    app, present = parts.store.document.app(name), databases.engines(name)
-    absent = {*record.missing_databases, *(record.tables or Tables()).engines} - {*present}
+    app, present = deps.store.document.app(name), databases.engines(name)
+    absent = {*record.missing_databases, *(record.tables or SchemaSetup()).engines} - {*present}
     absent = {engine for engine in absent if f"{DATABASE}:{engine}" not in app.skip_detected}
     if not absent:
         return []
-    facts = await parts.facts(name, app)
-    dead = await dead_logins(facts, databases, app.user, absent)
-    needs = unmet(facts, known_variables(app.env, present), dead)
+    facts = await deps.facts(name, app)
+    dead = await engines_with_dead_logins(facts, databases, app.user, absent)
+    needs = unmet_needs(facts, known_variables(app.env, present), dead)
     return [need for need in needs if need.engine in absent and not need.is_optional]
 
 
-async def unreadiness(parts: Parts, name: str) -> list[str]:
+async def unready_reasons(deps: Dependencies, name: str) -> list[str]:
     """Name each absent database that an app declares or was deployed with, and a failed set-up."""
-    record = _current(parts, name)
+    record = _current(deps, name)
     had = record.tables.engines if record and record.tables else ()
-    needs = await missing_databases(parts, name)
+    needs = await missing_databases(deps, name)
     certain = (need.engine for need in needs if need.basis == DECLARED or need.engine in had)
-    return [*(advice(name, engine) for engine in certain), *await failed_tables(parts, name)]
-
-
-async def suspected_databases(parts: Parts, name: str) -> list[str]:
     return [
-        str(suspicion(name, need.engine, need.evidence))
-        for need in await missing_databases(parts, name)
+        *(need_advice(name, engine) for engine in certain),
+        *await table_setup_failures(deps, name),
     ]
 
 
-async def failed_tables(parts: Parts, name: str) -> list[str]:
+async def missing_database_warnings(deps: Dependencies, name: str) -> list[str]:
+    return [
+        str(likely_need_advice(name, need.engine, need.evidence))
+        for need in await missing_databases(deps, name)
+    ]
+
+
+async def table_setup_failures(deps: Dependencies, name: str) -> list[str]:
     """Return why the build of an app's release has created no tables, while there are none."""
-    record = _current(parts, name)
+    record = _current(deps, name)
     failure = record.tables.failure if record and record.tables else ""
-    if not failure or await _has_tables(parts, name):
+    if not failure or await _has_tables(deps, name):
         return []
     return [f"its database has no tables: {failure}. To try again: ood update {quote(name)}"]
 
 
-async def _has_tables(parts: Parts, name: str) -> bool:
+async def _has_tables(deps: Dependencies, name: str) -> bool:
     """Whether an app's SQL database has tables; true if there is none, or ood can't look."""
-    return all(map(has_own_tables, await row_counts(parts, name, SQL)))
+    return all(map(has_own_tables, await row_counts(deps, name, SQL)))
 
 
-async def row_counts(parts: Parts, name: str, engines: Collection[str]) -> list[Mapping[str, int]]:
+async def row_counts(
+    deps: Dependencies, name: str, engines: Collection[str]
+) -> list[Mapping[str, int]]:
     """Return the rows by table, for each of an app's databases in ``engines`` that answers."""
-    databases, found = parts.databases, []
+    databases, found = deps.databases, []
     for login in (login for login in databases.of(name) if login.engine in engines):
         with suppress(OodError):
             found.append(await count_rows(databases, login))
     return found
 
 
-async def unusable_databases(parts: Parts, name: str) -> list[str]:
+async def unusable_database_warnings(deps: Dependencies, name: str) -> list[str]:
     """Return a warning for each database of an app that refuses its login, or doesn't answer."""
     found = []
-    for login in parts.databases.of(name):
-        engine = parts.databases.engine_of(login)
+    for login in deps.databases.of(name):
+        engine = deps.databases.engine_of(login)
         try:
             await engine.check(login)
         except OodError as error:
@@ -94,9 +99,9 @@ async def unusable_databases(parts: Parts, name: str) -> list[str]:
     return found
 
 
-async def empty_databases(parts: Parts, name: str) -> list[str]:
+async def empty_database_warnings(deps: Dependencies, name: str) -> list[str]:
     """Warn of a database without tables: a package of the app may need some that ood can't see."""
-    if await _has_tables(parts, name):
+    if await _has_tables(deps, name):
         return []
     return [
         "its database has no tables yet. If the app doesn't create them itself, look for a setup "

@@ -7,15 +7,15 @@ from contextlib import suppress
 from shlex import quote
 
 from ood.control.databases.checks import missing_databases, row_counts
-from ood.control.dependencies import Parts
+from ood.control.dependencies import Dependencies
 from ood.errors import OodError
 from ood.interfaces.data import IDescribingEngine
 from ood.model.data.engines import MONGODB, PORTS, SQL
 from ood.model.data.tables import has_own_tables
 from ood.model.document import App
 from ood.model.logins import Login
-from ood.procmon.core.causes import Cause, explain_page, last_error
-from ood.procmon.core.missing import is_still_missing
+from ood.procmon.core.causes import CrashCause, explain_error_page, last_error
+from ood.procmon.core.missing import schema_still_lacks
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_SQLITE, NO_TABLE
 
 LOGGED = "it is running, but its log shows that"
@@ -28,86 +28,90 @@ REFUSALS = frozenset(
 """Kinds of errors with which a server turns an app away."""
 
 
-async def logged_faults(parts: Parts, name: str, *, with_any: bool = False) -> list[str]:
+async def logged_error_warnings(
+    deps: Dependencies, name: str, *, with_any: bool = False
+) -> list[str]:
     """Return the error of a database that an app's present workers have logged.
 
     :param with_any: whether to return their last error otherwise, whatever it is.
     """
-    placed, first_start = _running(parts, name), parts.first_start
+    placed, first_start = _running(deps, name), deps.first_start
     if placed is None:
         return []
-    log = await first_start.workers_log(name, parts.apps.find(name))
+    log = await first_start.workers_log(name, deps.apps.find(name))
     cause = first_start.logged_cause(name, placed, log)
     if cause is None:
         error = last_error(log) if with_any else ""
         return [f"its last error (see: ood log {quote(name)}): {error}"] if error else []
-    is_mended = await _is_missing(parts, name, cause, log) is False
+    is_mended = await _is_missing(deps, name, cause, log) is False
     return [] if is_mended else [f"{LOGGED} {cause.text}; {cause.advice}"]
 
 
-async def missed_in_log(parts: Parts, name: str, since: str) -> list[str]:
+async def unresolved_log_errors(deps: Dependencies, name: str, since: str) -> list[str]:
     """Return the error of a database in an app's log, if its cause remains.
 
     :param since: the first time to read of; if empty, the start of the app's youngest worker.
     """
-    placed, first_start = _running(parts, name), parts.first_start
+    placed, first_start = _running(deps, name), deps.first_start
     if placed is None:
         return []
-    app = parts.apps.find(name)
+    app = deps.apps.find(name)
     log = await first_start.workers_log(name, app, since)
-    cause = explain_page(name, log)
+    cause = explain_error_page(name, log)
     if cause is not None and cause.kind not in (NO_TABLE, NO_COLUMN):  # a restart may have helped
         cause = first_start.logged_cause(name, placed, await first_start.workers_log(name, app))
-    if cause is None or not await _is_missing(parts, name, cause, log):
+    if cause is None or not await _is_missing(deps, name, cause, log):
         return []
     return [f"{cause.text}; {cause.advice}"]
 
 
-async def _is_missing(parts: Parts, name: str, cause: Cause, log: Sequence[str]) -> bool | None:
+async def _is_missing(
+    deps: Dependencies, name: str, cause: CrashCause, log: Sequence[str]
+) -> bool | None:
     """Whether an app lacks what an error names; None if that can't be known."""
     if cause.kind not in (NO_TABLE, NO_COLUMN):
-        return cause.kind == NO_SQLITE or await _is_locked_out(parts, name, cause) or None
-    placed, login = _running(parts, name), _sql_login(parts, name)
-    if placed is None or login is None or (columns := await _columns(parts, login)) is None:
+        return cause.kind == NO_SQLITE or await _is_locked_out(deps, name, cause) or None
+    placed, login = _running(deps, name), _sql_login(deps, name)
+    if placed is None or login is None or (columns := await _columns(deps, login)) is None:
         return None
-    is_lacking = is_still_missing(columns, cause, log)
+    is_lacking = schema_still_lacks(columns, cause, log)
     if is_lacking and cause.kind == NO_COLUMN:
         column = cause.text.rpartition(": ")[2].rpartition(".")[2]
-        return await _is_own_column(parts, name, column) or None
+        return await _is_own_column(deps, name, column) or None
     return is_lacking
 
 
-async def _is_own_column(parts: Parts, name: str, column: str) -> bool:
+async def _is_own_column(deps: Dependencies, name: str, column: str) -> bool:
     """Whether an app's code names a column; a visitor can ask to sort by any other."""
-    facts = await parts.facts(name, parts.store.document.app(name))
+    facts = await deps.facts(name, deps.store.document.app(name))
     word = column.replace("_", "").lower()
     return word in IMPLIED or word.removesuffix("id") in facts.databases.words
 
 
-async def _is_locked_out(parts: Parts, name: str, cause: Cause) -> bool:
+async def _is_locked_out(deps: Dependencies, name: str, cause: CrashCause) -> bool:
     """Whether a failed connection is the one to the app's own database; saved rows disprove it."""
-    ports = tuple(f":{PORTS[need.engine]}" for need in await missing_databases(parts, name))
+    ports = tuple(f":{PORTS[need.engine]}" for need in await missing_databases(deps, name))
     if cause.kind not in REFUSALS:
         return cause.kind == "refused" and cause.text.endswith(ports)
-    counts = await row_counts(parts, name, (*SQL, MONGODB))
+    counts = await row_counts(deps, name, (*SQL, MONGODB))
     filled = (table for tables in counts for table, rows in tables.items() if rows)
     return bool(ports or counts) and not has_own_tables(filled)
 
 
-def _running(parts: Parts, name: str) -> App | None:
-    app = parts.store.document.apps.get(name)
-    return parts.releases.placed(name, app) if app and app.running and app.is_program else None
+def _running(deps: Dependencies, name: str) -> App | None:
+    app = deps.store.document.apps.get(name)
+    return deps.releases.placed(name, app) if app and app.running and app.is_program else None
 
 
-def _sql_login(parts: Parts, name: str) -> Login | None:
+def _sql_login(deps: Dependencies, name: str) -> Login | None:
     """Return that of a site's SQL database, if it has exactly one."""
-    logins = parts.databases.of(name)
+    logins = deps.databases.of(name)
     found = [login for login in logins if login.engine in SQL]
     return found[0] if len(found) == 1 else None
 
 
-async def _columns(parts: Parts, login: Login) -> Collection[tuple[str, str]] | None:
-    engine = parts.databases.engine_of(login)
+async def _columns(deps: Dependencies, login: Login) -> Collection[tuple[str, str]] | None:
+    engine = deps.databases.engine_of(login)
     if IDescribingEngine.providedBy(engine):
         with suppress(OodError):
             return await IDescribingEngine(engine).column_types(login)

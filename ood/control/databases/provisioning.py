@@ -16,26 +16,38 @@ from zope.interface import implementer
 from ood.common.clock import wall_time
 from ood.control.machines import Machines
 from ood.data.appdata.users import home_of
-from ood.data.clients import Clients, IInspectingEngine, client_user, unprivileged
-from ood.data.core.tallies import comparison
+from ood.data.clients import ClientRunner, IDumpCommandEngine, client_user, unprivileged_user
+from ood.data.core.tallies import describe_count_changes
 from ood.data.databases import Databases, RemoteDatabase
-from ood.data.engines.alterations import undisturbed
+from ood.data.engines.alterations import dump_until_schema_stable
 from ood.data.logins import parse_url
 from ood.data.unpacking import DumpUnpacker
 from ood.deploy.planning.databases import is_skipped
-from ood.detect.databases.advice import as_note, env_file_wins, login_suggestions, redirection
-from ood.detect.databases.diagnosis import add_command, bypasses, other_mongodb
+from ood.detect.databases.advice import (
+    as_note,
+    env_file_wins,
+    login_suggestions,
+    redirection_warning,
+)
+from ood.detect.databases.diagnosis import add_command, bypasses_database, diagnose_mongodb_name
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import SETS_UP
-from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError, UnsafeError
+from ood.errors import (
+    ConflictError,
+    DataLossRiskError,
+    Fault,
+    InvalidError,
+    NotFoundError,
+    OodError,
+)
 from ood.interfaces import IStore
-from ood.interfaces.data import IDatabaseAdmin, ILimitingEngine, IMeasuringEngine, ISiteCopies
-from ood.model.apps.tasks import replace_part_command
+from ood.interfaces.data import IAppSnapshots, IDatabaseAdmin, ILimitingEngine, IMeasuringEngine
+from ood.model.apps.tasks import component_to_task_command
 from ood.model.apps.types import PROXY
-from ood.model.copies import Replaced, split_remarks
+from ood.model.copies import ReplacementResult, split_remarks
 from ood.model.data.engines import MONGODB, SQL
 from ood.model.document import FOUND, App, to_plain
-from ood.model.logins import ClientProgram, Connections, Database, DumpFile, Login
+from ood.model.logins import ClientProgram, ConnectionUsage, Database, DumpFile, Login
 from ood.model.values.placeholders import DATABASE
 
 DELETED = "No snapshot was taken, because the app is deleted."
@@ -60,13 +72,13 @@ class DatabaseAdmin:
         facts: Callable[[str, App], Awaitable[Facts]],
         configure: Configure,
         locked: Callable[[str], AbstractAsyncContextManager[None]],
-        copies: ISiteCopies,
-        clients: Clients,
+        snapshots: IAppSnapshots,
+        clients: ClientRunner,
         unpacker: DumpUnpacker,
     ) -> None:
         self._clients = clients
         self._locked = locked
-        self._copies = copies
+        self._snapshots = snapshots
         self._unpacker = unpacker
         self._store = store
         self._machines = machines
@@ -86,7 +98,7 @@ class DatabaseAdmin:
             ),
         ]
 
-    async def connections(self) -> list[Connections]:
+    async def connections(self) -> list[ConnectionUsage]:
         found = []
         for app in self._store.document.apps:
             for login in self._databases.of(app):
@@ -95,7 +107,7 @@ class DatabaseAdmin:
                     with suppress(OodError):
                         used, limit = await ILimitingEngine(engine).connections(login)
                         found.append(
-                            Connections(app=app, title=engine.title, used=used, limit=limit)
+                            ConnectionUsage(app=app, title=engine.title, used=used, limit=limit)
                         )
         return [connections for connections in found if connections.limit > 0]
 
@@ -121,31 +133,37 @@ class DatabaseAdmin:
 
         Variables that a user has set are kept.
         """
-        site = self._store.document.app(app)
-        if not site.is_program:
+        settings = self._store.document.app(app)
+        if not settings.is_program:
             raise ConflictError(f"{app} has no program that could use a database")
         self._machines.check_here(app)
         if url is not None:
-            login = self._databases.for_site(app, self._login(url))
+            login = self._databases.with_app_user(app, self._login(url))
             await self._databases.engine_of(login).check(login)
             await self._databases.keep(app, login)
         elif engine is not None:
-            login = await self._databases.provide(app, engine, clone_of=site.clone_of)
+            login = await self._databases.provide(app, engine, clone_of=settings.clone_of)
         else:
-            raise InvalidError([Fault("engine", "is missing", ", ".join(self._databases.kinds()))])
-        facts = await self._facts(app, site)
+            raise InvalidError(
+                [Fault("engine", "is missing", ", ".join(self._databases.engine_names()))]
+            )
+        facts = await self._facts(app, settings)
         warnings = tuple(self._warnings(app, facts, login))
         wanted = facts.databases.access(login.engine).env
-        names = (name for name in wanted if not is_skipped(site.skip_detected, login.engine, name))
-        if new := {f"env.{name}": wanted[name] for name in names if name not in site.env}:
+        names = (
+            name for name in wanted if not is_skipped(settings.skip_detected, login.engine, name)
+        )
+        if new := {f"env.{name}": wanted[name] for name in names if name not in settings.env}:
             await self._configure(app, new)
         notes = (*self._databases.remarks(app, login), *warnings)
         added = msgspec.structs.replace(self._describe(app, login), notes=notes)
-        return _with_tables_step(added, site, facts) if login.engine in {*SQL, MONGODB} else added
+        return (
+            _with_tables_step(added, settings, facts) if login.engine in {*SQL, MONGODB} else added
+        )
 
     def _login(self, url: str) -> Login:
         scheme = url.partition(":")[0].lower()
-        engines = [self._databases.engine(name) for name in self._databases.kinds()]
+        engines = [self._databases.engine(name) for name in self._databases.engine_names()]
         found = next((one for one in engines if scheme in one.schemes), None)
         try:
             if found is None:
@@ -160,20 +178,20 @@ class DatabaseAdmin:
     def _warnings(self, name: str, facts: Facts, login: Login) -> Iterator[str]:
         """Say why an app may miss a new database, and which other one it is led away from."""
         app, databases, engine = self._store.document.app(name), facts.databases, login.engine
-        if not login.external and (command := replace_part_command(name, to_plain(app))):
+        if not login.external and (command := component_to_task_command(name, to_plain(app))):
             yield (
                 f"warning: this is not the database of {app.part_of}. To use that database: "
                 f"{command}"
             )
-        if other := other_mongodb(databases, login):
+        if other := diagnose_mongodb_name(databases, login):
             yield f"warning: {'; '.join(other)}"
-        elif not login.external or bypasses(databases, login):
+        elif not login.external or bypasses_database(databases, login):
             doubts = [*login_suggestions(databases, name, engine, str(login.port), app.env)]
             yield from map(as_note, doubts)
-            for part in self._store.document.parts(name) if doubts else ():
+            for component in self._store.document.components(name) if doubts else ():
                 yield (
-                    f"if the database was meant for the component {part}, run: "
-                    f"{add_command(part, engine)}"
+                    f"if the database was meant for the component {component}, run: "
+                    f"{add_command(component, engine)}"
                 )
         if login.external:
             return
@@ -187,40 +205,46 @@ class DatabaseAdmin:
             )
         elif not env_file_wins(facts):
             remote = (one for one in new if one.remote_host)
-            yield from (as_note(redirection(name, one.name, one.remote_host)) for one in remote)
+            yield from (
+                as_note(redirection_warning(name, one.name, one.remote_host)) for one in remote
+            )
 
-    async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> Replaced:
+    async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> ReplacementResult:
         """Remove a site's database, after keeping a copy; an external one is only forgotten."""
         login = self._find(app, engine)
         async with self._locked(app) if app in self._store.document.apps else nullcontext():
-            result = await self._secure(app, login, overwrite=overwrite)
+            result = await self._snapshot_before_removal(app, login, overwrite=overwrite)
             await self._databases.remove(app, engine)
-        site = self._store.document.apps.get(app)
-        if site is not None:  # a release's variables, once unset, wouldn't serve a later database
-            keys = (f"env.{name}" for name in _login_variables(site, engine))
-            if gone := [key for key in keys if site.origins.get(key) != FOUND]:
+        settings = self._store.document.apps.get(app)
+        if (
+            settings is not None
+        ):  # a release's variables, once unset, wouldn't serve a later database
+            keys = (f"env.{name}" for name in _login_variables(settings, engine))
+            if gone := [key for key in keys if settings.origins.get(key) != FOUND]:
                 await self._configure(app, dict.fromkeys(gone))
         return result
 
-    async def _secure(self, app: str, login: Login, *, overwrite: bool) -> Replaced:
+    async def _snapshot_before_removal(
+        self, app: str, login: Login, *, overwrite: bool
+    ) -> ReplacementResult:
         """Provide the way back from a database's removal.
 
-        :raises UnsafeError: there is none for an existing site, or other sites use the database.
+        :raises DataLossRiskError: there is none for an existing site, or other sites use the database.
         """
         if login.external:
-            return Replaced(notes=(f"Its data stays on {login.host}.",))
-        others = await self._copies.sharing(app, login)
+            return ReplacementResult(notes=(f"Its data stays on {login.host}.",))
+        others = await self._snapshots.sharing(app, login)
         if others and not overwrite:
-            raise UnsafeError(f"the database of {app} is also used by {', '.join(others)}")
+            raise DataLossRiskError(f"the database of {app} is also used by {', '.join(others)}")
         if app not in self._store.document.apps:
-            return Replaced(notes=(DELETED,))
+            return ReplacementResult(notes=(DELETED,))
         try:
-            return await self._copies.keep_database(app, login.engine)
+            return await self._snapshots.snapshot_database(app, login.engine)
         except OodError as error:
             if not overwrite:
                 reason = f"ood can't take a snapshot of the database of {app}: {error.message}"
-                raise UnsafeError(reason) from None
-            return Replaced(notes=(f"No snapshot was taken: {error.message}",))
+                raise DataLossRiskError(reason) from None
+            return ReplacementResult(notes=(f"No snapshot was taken: {error.message}",))
 
     async def program(self, app: str, engine: str, *, dumps: bool) -> ClientProgram:
         """Return the command of a database's client, or of the program that ``dumps`` it."""
@@ -229,8 +253,8 @@ class DatabaseAdmin:
         server = self._databases.engine(engine) if other else self._databases.engine_of(login)
         if other is not None and other.here != other.login:
             self._check_user_is_here(app, other.machine)
-        login = self._databases.for_site(app, login)
-        if dumps and other is None and IInspectingEngine.providedBy(server):
+        login = self._databases.with_app_user(app, login)
+        if dumps and other is None and IDumpCommandEngine.providedBy(server):
             return await server.dump_command(login)
         program = server.dumping(login) if dumps else server.shell(login)
         if program.user:
@@ -240,15 +264,15 @@ class DatabaseAdmin:
 
     def _check_user_is_here(self, app: str, machine: str) -> None:
         """Only a site's user reaches its database from another machine."""
-        site = self._store.document.apps.get(app)
-        if site is not None and site.user is not None and home_of(site.user) is None:
+        settings = self._store.document.apps.get(app)
+        if settings is not None and settings.user is not None and home_of(settings.user) is None:
             reason = f"the database of {app} is on {machine}, and {app} doesn't run here"
             raise ConflictError(reason, f"repeat the command on {machine}")
 
     async def dump(self, app: str, engine: str, path: Path) -> DumpFile:
         """Write what ``ood database dump`` would into a new file."""
         program = await self.program(app, engine, dumps=True)
-        user = getpwnam(program.user) if program.user else unprivileged()
+        user = getpwnam(program.user) if program.user else unprivileged_user()
 
         async def layout() -> list[str]:
             if program.layout is None:
@@ -258,7 +282,7 @@ class DatabaseAdmin:
 
         suffix = Path(self._databases.engine(engine).file).suffix
         name = f"{app}-{wall_time():%Y%m%d-%H%M%S}{suffix}"
-        _, doubts = await undisturbed(
+        _, doubts = await dump_until_schema_stable(
             lambda: self._clients.dump_to(program, path, user=user), path, layout
         )
         return DumpFile(name=name, gaps=(*program.gaps, *doubts))
@@ -270,13 +294,15 @@ class DatabaseAdmin:
             raise ConflictError(f"ood can't measure the size of {server.title} databases")
         return await IMeasuringEngine(server).size(login)
 
-    async def load(self, app: str, engine: str, path: str, *, overwrite: bool = False) -> Replaced:
+    async def load(
+        self, app: str, engine: str, path: str, *, overwrite: bool = False
+    ) -> ReplacementResult:
         """Replace the content of a database with a dump."""
         login = self._find(app, engine)
         server = self._databases.engine_of(login)
         is_deleted = app not in self._store.document.apps
         if is_deleted and not overwrite:
-            raise UnsafeError(
+            raise DataLossRiskError(
                 f"ood can't take a snapshot of the database, because {app} is deleted"
             )
         async with (
@@ -286,11 +312,11 @@ class DatabaseAdmin:
             before = await self._counts(login)
             if is_deleted:
                 notes, gaps = split_remarks(app, await server.load(login, directory) or ())
-                done = Replaced(notes=(*notes, DELETED), gaps=tuple(gaps))
+                done = ReplacementResult(notes=(*notes, DELETED), gaps=tuple(gaps))
             else:
-                done = await self._copies.load_dump(app, engine, directory, overwrite=overwrite)
+                done = await self._snapshots.load_dump(app, engine, directory, overwrite=overwrite)
             after = await self._counts(login)
-        tally = () if after is None else comparison(engine, before, after)
+        tally = () if after is None else describe_count_changes(engine, before, after)
         return msgspec.structs.replace(done, notes=(*tally, *done.notes))
 
     async def _counts(self, login: Login) -> Mapping[str, int] | None:

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
-from ood.common.reporting import added_to
-from ood.control.dependencies import Parts
+from ood.common.reporting import append_error_to
+from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
 from ood.control.settings.provenance import (
-    on_release,
-    with_guards_of,
+    configure_for_release,
+    with_access_rules_of,
     without_release,
 )
 from ood.errors import (
@@ -26,95 +26,102 @@ from ood.model.deployment.release import (
 from ood.model.document import App, Document
 
 
-class ReleaseGuards:
+class ReleaseAccessRules:
     """:param record: returns the record of an app's release."""
 
     def __init__(
-        self, parts: Parts, machines: Machines, record: Callable[[str, str], Release]
+        self, deps: Dependencies, machines: Machines, record: Callable[[str, str], Release]
     ) -> None:
-        self._store, self._releases = parts.store, parts.releases
+        self._store, self._releases = deps.store, deps.releases
         self._machines = machines
         self._record = record
         self._coming: dict[str, Release] = {}
 
-    def as_released(self, document: Document, name: str, app: App) -> App:
+    def with_release_settings(self, document: Document, name: str, app: App) -> App:
         """Return ``app`` with its release's settings, except those that a user has set."""
         if app.release is None:
-            return self._with_other_guards(document, name, without_release(app))
-        app, _ = on_release(name, app, self._record(name, app.release))
-        return self._with_other_guards(document, name, app)
+            return self._with_other_rules(document, name, without_release(app))
+        app, _ = configure_for_release(name, app, self._record(name, app.release))
+        return self._with_other_rules(document, name, app)
 
     def with_switched(self, document: Document, name: str, app: App) -> Document:
         """Record that ``app`` runs another release, which may change the guards of its site."""
-        document = document.with_app(name, self._with_other_guards(document, name, app))
-        return self._refreshed(document, *_site_of(document, name))
+        document = document.with_app(name, self._with_other_rules(document, name, app))
+        return self._refreshed(document, *_parent_of(document, name))
 
     @asynccontextmanager
-    async def ahead(self, name: str, coming: Release | None) -> AsyncIterator[None]:
+    async def applied_early(self, name: str, coming: Release | None) -> AsyncIterator[None]:
         """Apply a release's access rules before it serves; undo that if the block fails."""
         app = self._store.document.app(name)
         if coming is None or not (app.running and app.has_workers):
             yield
             return
 
-        def with_guards(document: Document) -> Document:
-            for guarded in (name, *_site_of(document, name)):
-                app = self._with_other_guards(document, guarded, document.app(guarded))
-                if app is not document.app(guarded):
-                    document = document.with_app(guarded, app)
+        def with_rules(document: Document) -> Document:
+            for covered in (name, *_parent_of(document, name)):
+                app = self._with_other_rules(document, covered, document.app(covered))
+                if app is not document.app(covered):
+                    document = document.with_app(covered, app)
             return document
 
         def undone(document: Document) -> Document:
-            return self._refreshed(document, name, *_site_of(document, name))
+            return self._refreshed(document, name, *_parent_of(document, name))
 
         self._coming[name] = coming
-        adds_guards = False
+        adds_rules = False
         try:
-            adds_guards = with_guards(self._store.document) is not self._store.document
-            if adds_guards:
-                await self._store.update(with_guards)
-                await self._machines.agree(name)
+            adds_rules = with_rules(self._store.document) is not self._store.document
+            if adds_rules:
+                await self._store.update(with_rules)
+                await self._machines.wait_for_peers(name)
             yield
         except BaseException as error:
             del self._coming[name]
-            if adds_guards:
-                with added_to(error, f"can't restore the previous access rules of {name}"):
+            if adds_rules:
+                with append_error_to(error, f"can't restore the previous access rules of {name}"):
                     await self._store.update(undone)
             raise
         del self._coming[name]
 
-    def _with_other_guards(self, document: Document, name: str, app: App) -> App:
+    def _with_other_rules(self, document: Document, name: str, app: App) -> App:
         """Add the guards of the other releases that may answer for a site.
 
         These are its coming one, and those of its parts, which switch before or after it.
         """
         others = [self._coming.get(name)]
-        for part in of_same_source(document, name):
-            listed = self._releases.listed(part, document.app(part).release)
-            others += [self._coming.get(part), *(record for record in listed if record.current)]
+        for component in same_source_components(document, name):
+            listed = self._releases.listed(component, document.app(component).release)
+            others += [
+                self._coming.get(component),
+                *(record for record in listed if record.current),
+            ]
         for release in filter(None, others):
             with suppress(InvalidError):
-                app = with_guards_of(name, app, release)
+                app = with_access_rules_of(name, app, release)
         return app
 
     def _refreshed(self, document: Document, *names: str) -> Document:
         """Give apps the guards of the releases that may answer for them now, and no others."""
         for name in names:
             with suppress(InvalidError, NotFoundError):
-                app = self.as_released(document, name, document.app(name))
+                app = self.with_release_settings(document, name, document.app(name))
                 if app != document.app(name):
                     document = document.with_app(name, app)
         return document
 
 
-def of_same_source(document: Document, name: str) -> list[str]:
+def same_source_components(document: Document, name: str) -> list[str]:
     """Return the parts of a site that are deployed with it."""
     source = document.app(name).source
-    parts = document.parts(name) if source is not None else ()
-    return [part for part in parts if document.apps[part].source == source]
+    components = document.components(name) if source is not None else ()
+    return [component for component in components if document.apps[component].source == source]
 
 
-def _site_of(document: Document, name: str) -> list[str]:
+def _parent_of(document: Document, name: str) -> list[str]:
     """Return the site with which the app ``name`` is deployed, if there is one."""
-    site = document.app(name).part_of or ""
-    return [site] if site in document.apps and name in of_same_source(document, site) else []
+    parent = document.app(name).part_of or ""
+    return (
+        [parent]
+        if parent in document.apps and name in same_source_components(document, parent)
+        else []
+    )

@@ -12,53 +12,53 @@ from typing import Any
 import msgspec
 from twisted.internet.task import deferLater
 
-from ood.common.background import to_the_end
-from ood.common.reporting import reported
+from ood.common.background import run_shielded
+from ood.common.reporting import warn_on_error
 from ood.common.waiting import Waiters
-from ood.control.dependencies import Parts, changed
-from ood.control.deploying.access_rules import ReleaseGuards, of_same_source
-from ood.control.deploying.existing_app import ExistingApp
-from ood.control.deploying.overlap import with_overlap
+from ood.control.dependencies import Dependencies, with_app_values
+from ood.control.deploying.access_rules import ReleaseAccessRules, same_source_components
+from ood.control.deploying.existing_app import ExistingAppTarget
+from ood.control.deploying.overlap import with_overlap_entry
 from ood.control.deploying.pipeline import Pipeline, dry_run
-from ood.control.deploying.progress import DeploymentProgress, of_part
-from ood.control.deploying.rollback_target import earlier_release, matching_release, release_hint
+from ood.control.deploying.progress import DeploymentProgress, component_reporter
+from ood.control.deploying.rollback_target import (
+    choose_rollback_release,
+    matching_component_release,
+    release_hint,
+)
 from ood.control.deploying.snapshots import (
     apps_in_snapshot,
     list_snapshots,
 )
-from ood.control.deploying.startup_guard import Starts
-from ood.control.deploying.switching import Switching
-from ood.control.deploying.update_guard import Rehearse, UpdateGuard
+from ood.control.deploying.startup_guard import StartupSnapshotPolicy
+from ood.control.deploying.switching import ReleaseSwitcher
+from ood.control.deploying.update_guard import Rehearse, UpdateSnapshotPolicy
 from ood.control.machines import Machines
-from ood.control.records.interruptions import Note
+from ood.control.records.interruptions import RecordProgress
 from ood.control.settings.checks import check_has_files
-from ood.control.settings.provenance import (
-    on_release,
-    remembered,
-    without_release,
-)
+from ood.control.settings.provenance import complete_order, configure_for_release, without_release
 from ood.errors import (
     ConflictError,
+    DataLossRiskError,
     DataReplacedError,
     InvalidError,
     NotFoundError,
     OodError,
-    UnsafeError,
 )
-from ood.model.access.changes import openings
+from ood.model.access.changes import opened_access_warnings
 from ood.model.conflicts import former_name_fault
-from ood.model.copies import Gap, Replaced
+from ood.model.copies import DataGap, ReplacementResult
 from ood.model.deployment.release import (
     OWN_DIRECTORY,
-    FixOrder,
+    DeployOrder,
     NothingNewError,
     OnStep,
-    Order,
     PushOrder,
     Release,
+    SecurityFixOrder,
 )
 from ood.model.document import App, Document
-from ood.model.plan import Plan, completed
+from ood.model.plan import Plan, fill_pending_entries
 from ood.model.schema import changed_app, check_settable
 
 
@@ -67,33 +67,33 @@ class Deployments:
 
     rehearse: Rehearse | None = None
 
-    def __init__(self, parts: Parts, machines: Machines) -> None:
-        self._store, self._releases = parts.store, parts.releases
-        self._data, self._commands = parts.data, parts.commands
-        self._parts, self._interruptions = parts, parts.interruptions
-        self._clock, self._events = parts.clock, parts.events
+    def __init__(self, deps: Dependencies, machines: Machines) -> None:
+        self._store, self._releases = deps.store, deps.releases
+        self._data, self._commands = deps.data, deps.commands
+        self._deps, self._interruptions = deps, deps.interruptions
+        self._clock, self._events = deps.clock, deps.events
         self._machines = machines
-        self._starts = Starts(parts)
-        self.restarting = self._starts.restarting
+        self._startup = StartupSnapshotPolicy(deps)
+        self.restarting = self._startup.restarting
         self._busy: set[str] = set()
         self._tidying: set[str] = set()
         self._unlocked = Waiters()
-        self.guards = ReleaseGuards(parts, machines, self.record)
-        self._switching = Switching(parts, machines, self.guards)
+        self.access_rules = ReleaseAccessRules(deps, machines, self.release_record)
+        self._switcher = ReleaseSwitcher(deps, machines, self.access_rules)
 
     @property
     def busy(self) -> bool:
         """Whether a deployment is in progress."""
         return bool(self._busy)
 
-    def commanded(self, name: str) -> Sequence[str]:
+    def command_releases(self, name: str) -> Sequence[str]:
         """Return the releases in which an administrator's commands run."""
         return self._commands.releases(name)
 
-    def in_use(self, name: str) -> set[str]:
+    def releases_in_use(self, name: str) -> set[str]:
         """Return the releases that must stay, although they may not be current."""
-        unsaved = self._parts.sites.releases_in_use(name)
-        return {*self._data.ungathered(name), *self.commanded(name), *unsaved}
+        unsaved = self._deps.snapshots.releases_in_use(name)
+        return {*self._data.ungathered(name), *self.command_releases(name), *unsaved}
 
     async def wait_until_unlocked(self, name: str) -> None:
         while self.is_locked(name):
@@ -105,7 +105,7 @@ class Deployments:
 
     # -- a site with the parts that come from its source
 
-    async def deploy(self, name: str, order: Order, report: OnStep) -> Sequence[float]:
+    async def deploy(self, name: str, order: DeployOrder, report: OnStep) -> Sequence[float]:
         """Deploy a site's parts and then the site; roll the parts back on failure.
 
         :return: the seconds that each stage has taken which may have migrated.
@@ -113,69 +113,84 @@ class Deployments:
         before: dict[str, str | None] = {}
         if self._interruptions.has_migrated(name):
             order = msgspec.structs.replace(order, if_new=order.if_new and order.security)
-        part_order = Order(source=order.source, ref=order.ref, if_new=order.if_new)
-        if isinstance(order, FixOrder):
-            part_order = FixOrder(security=order.security, fixes=order.fixes, if_new=True)
+        component_order = DeployOrder(source=order.source, ref=order.ref, if_new=order.if_new)
+        if isinstance(order, SecurityFixOrder):
+            component_order = SecurityFixOrder(
+                security=order.security, fixes=order.fixes, if_new=True
+            )
         elif isinstance(order, PushOrder):
-            part_order = order
-        part_order = msgspec.structs.replace(part_order, fresh=order.fresh, verify=order.verify)
-        if not (isinstance(order, FixOrder) or order.source or order.ref):
-            part_order = msgspec.structs.replace(part_order, ref=self._app(name).ref)
-        parts = [] if order.repeat else of_same_source(self._store.document, name)
-        async with self.locked(name, *parts), self._recording(name, order) as record:
+            component_order = order
+        component_order = msgspec.structs.replace(
+            component_order, fresh=order.fresh, verify=order.verify
+        )
+        if not (isinstance(order, SecurityFixOrder) or order.source or order.ref):
+            component_order = msgspec.structs.replace(component_order, ref=self._app(name).ref)
+        components = [] if order.repeat else same_source_components(self._store.document, name)
+        async with self.locked(name, *components), self._recording(name, order) as record:
             note = DeploymentProgress(report, self._clock).note
-            apps = {app: self._app(app) for app in (name, *parts)}
-            guard = UpdateGuard(self._parts, apps, order, note, record, rehearse=self.rehearse)
-            guarded = self._store.document
+            apps = {app: self._app(app) for app in (name, *components)}
+            policy = UpdateSnapshotPolicy(
+                self._deps, apps, order, note, record, rehearse=self.rehearse
+            )
+            old_document = self._store.document
             try:
-                for part in parts:
-                    before[part] = self._app(part).release
-                    await self._deploy(part, part_order, of_part(part, report), guard)
-                await self._deploy(name, order, report, guard)
+                for component in components:
+                    before[component] = self._app(component).release
+                    await self._deploy(
+                        component, component_order, component_reporter(component, report), policy
+                    )
+                await self._deploy(name, order, report, policy)
             except BaseException:
-                await to_the_end(self._after_failure(before, guard, note))
+                await run_shielded(self._after_failure(before, policy, note))
                 raise
             finally:
-                await to_the_end(guard.aclose(), final=True)
-            for part in (part for part in parts if self._app(part).ref and not self._app(name).ref):
-                unset = join(("ood", "config", "-a", part, "--unset", "ref"))
+                await run_shielded(policy.aclose(), final=True)
+            for component in (
+                component
+                for component in components
+                if self._app(component).ref and not self._app(name).ref
+            ):
+                unset = join(("ood", "config", "-a", component, "--unset", "ref"))
                 note(
-                    f"warning: the component {part} still follows {self._app(part).ref}; to "
+                    f"warning: the component {component} still follows {self._app(component).ref}; to "
                     f"follow the default branch like {name}: {unset}"
                 )
-            for text in self._opened(guarded, name, *parts):
+            for text in self._opened(old_document, name, *components):
                 note(text)
-            await to_the_end(guard.succeeded(), final=True)
-        return guard.migration_seconds
+            await run_shielded(policy.report_success(), final=True)
+        return policy.migration_seconds
 
-    async def preview(
-        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+    async def dry_run_plans(
+        self, name: str, order: DeployOrder, values: Mapping[str, Any], progress: DeploymentProgress
     ) -> dict[str, Plan]:
         """Return the plans that :meth:`deploy` would follow with some changed settings, by app."""
         check_settable(values)
-        plans = {name: await self._preview(name, order, values, progress)}
+        plans = {name: await self._dry_run_plan(name, order, values, progress)}
         ref = order.ref if order.source or order.ref else self._app(name).ref
-        for part in of_same_source(self._store.document, name):
-            plans[part] = await self._preview(
-                part, Order(source=order.source, ref=ref), {}, progress.of_part(part)
+        for component in same_source_components(self._store.document, name):
+            plans[component] = await self._dry_run_plan(
+                component,
+                DeployOrder(source=order.source, ref=ref),
+                {},
+                progress.for_component(component),
             )
         return plans
 
-    async def _preview(
-        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+    async def _dry_run_plan(
+        self, name: str, order: DeployOrder, values: Mapping[str, Any], progress: DeploymentProgress
     ) -> Plan:
         check_has_files(name, self._app(name))
-        async with self.tidying(name):
+        async with self.housekeeping_lock(name):
             app = changed_app(name, without_release(self._app(name)), values)
-            order = msgspec.structs.replace(remembered(app, order), if_new=False)
+            order = msgspec.structs.replace(complete_order(app, order), if_new=False)
             plan = await self._releases.with_draft(name, app, order, progress.step, dry_run)
         overlap = app.overlap if "overlap" in values else self._app(name).overlap
         running = msgspec.structs.replace(self._app(name), overlap=overlap)
-        plan = with_overlap(plan, self._parts.overlap_objection(name, running))
-        return completed(plan, self._releases.plan(name, app))
+        plan = with_overlap_entry(plan, self._deps.overlap_objection(name, running))
+        return fill_pending_entries(plan, self._releases.plan(name, app))
 
     @asynccontextmanager
-    async def _recording(self, name: str, order: Order) -> AsyncIterator[Note]:
+    async def _recording(self, name: str, order: DeployOrder) -> AsyncIterator[RecordProgress]:
         with self._interruptions.recording(name, order) as record:
             yield record
 
@@ -184,68 +199,81 @@ class Deployments:
         after = before  # without what other commands have changed meanwhile
         for name in names:
             after = after.with_app(name, self._app(name))
-        return openings(before, after)
+        return opened_access_warnings(before, after)
 
     async def _after_failure(
-        self, parts: Mapping[str, str | None], guard: UpdateGuard, note: Callable[[str], None]
+        self,
+        components: Mapping[str, str | None],
+        policy: UpdateSnapshotPolicy,
+        note: Callable[[str], None],
     ) -> None:
-        await self._roll_back_parts(parts, note)
-        await guard.failed()
+        await self._roll_back_components(components, note)
+        await policy.report_failure()
 
-    async def _roll_back_parts(
+    async def _roll_back_components(
         self, releases: Mapping[str, str | None], note: Callable[[str], None]
     ) -> None:
-        for part, release in releases.items():
-            new = self._app(part).release
+        for component, release in releases.items():
+            new = self._app(component).release
             if new != release:
-                with reported(f"can't undo the update of {part}", note):
-                    await self._rollback(part, release, overwrite=True)
-                    if new is not None and new not in self.in_use(part):
-                        await self._releases.remove(part, new)
+                with warn_on_error(f"can't undo the update of {component}", note):
+                    await self._rollback(component, release, overwrite=True)
+                    if new is not None and new not in self.releases_in_use(component):
+                        await self._releases.remove(component, new)
 
     async def rollback(self, name: str, release: str | None, *, overwrite: bool) -> list[str]:
         """Roll a site back to an earlier release, and its parts to match; return remarks.
 
         :param overwrite: whether to go on if that may cost data of which no copy can be kept.
         """
-        parts = of_same_source(self._store.document, name)
-        async with self.locked(name, *parts):
-            guarded = self._store.document
+        components = same_source_components(self._store.document, name)
+        async with self.locked(name, *components):
+            old_document = self._store.document
             notes = await self._rollback(name, release, overwrite=overwrite)
-            for part in parts:
-                wanted = matching_release(self.listed(name), self.listed(part))
-                if wanted is None and self._app(name).release and self._app(part).release:
-                    notes.append(f"{part} was not rolled back: it has no release from that time")
-                elif wanted not in {None, self._app(part).release}:
+            for component in components:
+                wanted = matching_component_release(self.listed(name), self.listed(component))
+                if wanted is None and self._app(name).release and self._app(component).release:
+                    notes.append(
+                        f"{component} was not rolled back: it has no release from that time"
+                    )
+                elif wanted not in {None, self._app(component).release}:
                     try:
-                        notes += await self._rollback(part, wanted, overwrite=overwrite)
-                    except UnsafeError as error:  # a repeated command would move the site again
-                        again = join(("ood", "rollback", part, wanted or "", "--overwrite"))
+                        notes += await self._rollback(component, wanted, overwrite=overwrite)
+                    except (
+                        DataLossRiskError
+                    ) as error:  # a repeated command would move the site again
+                        again = join(("ood", "rollback", component, wanted or "", "--overwrite"))
                         raise ConflictError(
-                            f"{name} was rolled back, but {part} wasn't: {error.message}",
+                            f"{name} was rolled back, but {component} wasn't: {error.message}",
                             f"to do it anyway: {again}",
                         ) from None
-            return [*notes, *self._opened(guarded, name, *parts)]
+            return [*notes, *self._opened(old_document, name, *components)]
 
-    async def take_back(self, name: str, copy: str, *, overwrite: bool) -> Replaced:
+    async def restore_snapshot(
+        self, name: str, snapshot: str, *, overwrite: bool
+    ) -> ReplacementResult:
         """Return a site and its parts to a copy, with its releases and data."""
-        apps = [app for app, _ in apps_in_snapshot(self._parts, name, copy)]
+        apps = [app for app, _ in apps_in_snapshot(self._deps, name, snapshot)]
         async with self.locked(name, *apps):
             with self._publishing(name, "rollback", "rollback"):
-                return await to_the_end(self._take_back(name, apps, copy, overwrite), final=True)
+                return await run_shielded(
+                    self._restore_snapshot(name, apps, snapshot, overwrite), final=True
+                )
 
-    async def _take_back(self, name: str, apps: list[str], copy: str, overwrite: bool) -> Replaced:
-        gaps: list[Gap] = []
+    async def _restore_snapshot(
+        self, name: str, apps: list[str], snapshot: str, overwrite: bool
+    ) -> ReplacementResult:
+        gaps: list[DataGap] = []
         for app in apps:
             self._machines.check_here(app)
             await self._machines.apply_user(app)
             gaps += await self._machines.files_elsewhere(app)
         if gaps and not overwrite:
-            raise UnsafeError(f"this snapshot of {gaps[0].app} lacks {gaps[0].text}")
-        whole = {kept.name for kept in list_snapshots(self._parts, name) if not kept.partial}
-        contents = apps_in_snapshot(self._parts, name, copy)
-        replaced = await self._parts.sites.take_back(name, contents, overwrite=overwrite)
-        if name in apps and copy in whole:
+            raise DataLossRiskError(f"this snapshot of {gaps[0].app} lacks {gaps[0].text}")
+        whole = {kept.name for kept in list_snapshots(self._deps, name) if not kept.partial}
+        contents = apps_in_snapshot(self._deps, name, snapshot)
+        replaced = await self._deps.snapshots.roll_back(name, contents, overwrite=overwrite)
+        if name in apps and snapshot in whole:
             self._interruptions.forget(name)
         try:
             for app in apps:
@@ -256,7 +284,9 @@ class Deployments:
 
     # -- one app
 
-    async def _deploy(self, name: str, order: Order, report: OnStep, guard: UpdateGuard) -> None:
+    async def _deploy(
+        self, name: str, order: DeployOrder, report: OnStep, policy: UpdateSnapshotPolicy
+    ) -> None:
         """Create and activate a release.
 
         It can be cancelled until the new workers are started.
@@ -264,27 +294,27 @@ class Deployments:
         progress = DeploymentProgress(report, self._clock)
         app = self._app(name)
         check_has_files(name, app)
-        order = remembered(app, order)
+        order = complete_order(app, order)
         if app.is_program or order.source is None:  # it has data, or its own files are the source
             self._machines.check_here(name)
         if order.script is not None:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
 
         with self._publishing(name, "deploy", "deployment"):
-            await self._parts.sites.resumed(name)
+            await self._deps.snapshots.resumed(name)
             await self._ensure_user(name)
             await self._machines.apply_user(name)
-            target = ExistingApp(
+            target = ExistingAppTarget(
                 name=name,
                 app=without_release(self._app(name)),
                 order=order,
                 progress=progress,
-                guard=guard,
-                parts=self._parts,
+                policy=policy,
+                deps=self._deps,
                 machines=self._machines,
-                switching=self._switching,
-                starts=self._starts,
-                in_use=partial(self.in_use, name),
+                switcher=self._switcher,
+                startup=self._startup,
+                in_use=partial(self.releases_in_use, name),
             )
             try:
                 await Pipeline(self._releases, target, progress).run()
@@ -293,7 +323,7 @@ class Deployments:
                     where = f" in {order.ref}" if order.ref else ""
                     progress.note(f"there is nothing new{where}: {name} already runs this version")
             except BaseException as error:
-                await to_the_end(self._switching.resume(name))
+                await run_shielded(self._switcher.resume(name))
                 if isinstance(error, OodError) and self._app(name).release == app.release:
                     progress.note(f"the deployment failed, so {name} stays on its current release")
                 raise
@@ -304,27 +334,27 @@ class Deployments:
         if os.geteuid() != 0 or app.is_program or app.user is not None:
             return
         user = await self._data.make_user(name)
-        await self._store.update(lambda document: changed(document, name, user=user))
+        await self._store.update(lambda document: with_app_values(document, name, user=user))
 
     async def _rollback(self, name: str, release: str | None, *, overwrite: bool) -> list[str]:
         """Activate an earlier release; return remarks."""
         check_has_files(name, self._app(name))
-        await self._parts.sites.resumed(name)
+        await self._deps.snapshots.resumed(name)
         names = [record.name for record in self.listed(name)]
-        wanted = earlier_release(name, self._app(name), names, release)
+        wanted = choose_rollback_release(name, self._app(name), names, release)
         with self._publishing(name, "rollback", "rollback"):
             await self._machines.apply_user(name)
-            record = None if wanted is None else self.record(name, wanted)
+            record = None if wanted is None else self.release_record(name, wanted)
 
             async def activate() -> list[str]:
-                return await to_the_end(self._switching.activate_earlier(name, record), final=True)
+                return await run_shielded(self._switcher.activate_earlier(name, record), final=True)
 
-            earlier, _ = on_release(name, self._app(name), record)
-            ahead = await self._starts.kept_migrations(name, self._app(name), earlier)
-            if self._machines.runs_here(earlier) and await self._starts.may_lose_data(
+            earlier, _ = configure_for_release(name, self._app(name), record)
+            ahead = await self._startup.later_migration_warnings(name, self._app(name), earlier)
+            if self._machines.runs_here(earlier) and await self._startup.may_lose_data(
                 name, earlier
             ):
-                return await self._starts.roll_back(name, activate, overwrite=overwrite) + ahead
+                return await self._startup.roll_back(name, activate, overwrite=overwrite) + ahead
             return await activate() + ahead
 
     def listed(self, name: str) -> list[Release]:
@@ -347,7 +377,7 @@ class Deployments:
             yield
 
     @asynccontextmanager
-    async def tidying(self, name: str) -> AsyncIterator[None]:
+    async def housekeeping_lock(self, name: str) -> AsyncIterator[None]:
         """Like :meth:`locked`, but commands wait for the block instead of failing."""
         async with self._locked(name, is_tidying=True):
             yield
@@ -363,7 +393,7 @@ class Deployments:
         if is_tidying:
             self._tidying.add(name)
         try:
-            async with self._machines.alone(name):
+            async with self._machines.cluster_lock(name):
                 yield
         finally:
             self._busy.discard(name)
@@ -403,7 +433,7 @@ class Deployments:
         verb = "runs" if app is not None and app.running else "(stopped) is on"
         publish("succeeded", f"{name} {verb} {release()} after a {noun}")
 
-    def record(self, name: str, release: str) -> Release:
+    def release_record(self, name: str, release: str) -> Release:
         """Return the record of a release.
 
         :raises NotFoundError: there is none.

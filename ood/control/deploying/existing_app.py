@@ -12,34 +12,31 @@ from contextlib import (
 from dataclasses import dataclass
 from functools import partial
 
-from ood.common.reporting import reported
-from ood.control.dependencies import Parts
+from ood.common.reporting import warn_on_error
+from ood.control.dependencies import Dependencies
 from ood.control.deploying.progress import DeploymentProgress
-from ood.control.deploying.risks import MIGRATION, START, Risk
-from ood.control.deploying.startup_guard import Starts
-from ood.control.deploying.switching import Switching
-from ood.control.deploying.update_guard import UpdateGuard
+from ood.control.deploying.risks import MIGRATION, START, DataRisk
+from ood.control.deploying.startup_guard import StartupSnapshotPolicy
+from ood.control.deploying.switching import ReleaseSwitcher
+from ood.control.deploying.update_guard import UpdateSnapshotPolicy
 from ood.control.machines import Machines
-from ood.control.outcome import baseline, has_failed
-from ood.control.settings.provenance import (
-    notes,
-    on_release,
-)
-from ood.control.verification.start_failures import naming_start_command, suggest_databases
-from ood.data.contents.guard.watch import Watch
+from ood.control.outcome import home_page_fails, required_verification
+from ood.control.settings.provenance import configure_for_release, describe_release_settings
+from ood.control.verification.start_failures import start_command_hint, suggest_databases
+from ood.data.contents.guard.watch import LossWatch
 from ood.data.core.losses import A_TENTH, ANY_ROW, HALF
 from ood.errors import (
     WorkerError,
 )
 from ood.events import Event
 from ood.model.deployment.release import (
-    KEEPING,
     REMOVING,
     REPLACING,
     STARTING,
     SWITCHING,
+    TAKING_SNAPSHOT,
     VERIFYING,
-    Order,
+    DeployOrder,
     Release,
 )
 from ood.model.deployment.verification import Verification
@@ -47,61 +44,63 @@ from ood.model.document import App
 
 
 @dataclass(kw_only=True)
-class ExistingApp:
-    """See :class:`~ood.control.deploying.pipeline.Target`.
+class ExistingAppTarget:
+    """See :class:`~ood.control.deploying.pipeline.DeploymentTarget`.
 
     :ivar in_use: returns the releases that must stay, although they aren't current.
     """
 
     name: str
     app: App
-    order: Order
+    order: DeployOrder
     progress: DeploymentProgress
-    guard: UpdateGuard
-    parts: Parts
+    policy: UpdateSnapshotPolicy
+    deps: Dependencies
     machines: Machines
-    switching: Switching
-    starts: Starts
+    switcher: ReleaseSwitcher
+    startup: StartupSnapshotPolicy
     in_use: Callable[[], Collection[str]]
 
     def _now(self) -> App:
-        return self.parts.store.document.app(self.name)
+        return self.deps.store.document.app(self.name)
 
     def building(self) -> AbstractAsyncContextManager[None]:
-        return self.parts.building(self.name, self.progress.note)
+        return self.deps.building(self.name, self.progress.note)
 
     def fetched(self, digest: str) -> None:
-        self.guard.digests[self.name] = digest
+        self.policy.digests[self.name] = digest
 
     async def validate(self, release: Release) -> None:
-        with naming_start_command(self.name, release.plan):
-            await self.switching.check(self.name, release, self.order, is_new=True)
+        with start_command_hint(self.name, release.plan):
+            await self.switcher.check(self.name, release, self.order, is_new=True)
 
-    async def copy_ahead(self, risk: Risk) -> None:
-        await self.guard.copy_ahead(risk)
+    async def copy_ahead(self, risk: DataRisk) -> None:
+        await self.policy.copy_ahead(risk)
 
     @asynccontextmanager
-    async def migrating(self, stage: str, risk: Risk) -> AsyncIterator[Watch]:
-        await self.guard.rehearse(risk, self.progress)
-        await self.guard.snapshot(risk, partial(self.progress.step, f"{KEEPING} before {stage}"))
+    async def migrating(self, stage: str, risk: DataRisk) -> AsyncIterator[LossWatch]:
+        await self.policy.rehearse(risk, self.progress)
+        await self.policy.take_snapshot(
+            risk, partial(self.progress.step, f"{TAKING_SNAPSHOT} before {stage}")
+        )
         await self._check_machines()
         async with self._watched(stage, risk) as watch:
-            self.guard.begin_migration()
-            began = self.parts.clock.seconds()
+            self.policy.begin_migration()
+            began = self.deps.clock.seconds()
             yield watch
-            self.guard.migration_seconds.append(self.parts.clock.seconds() - began)
-        self.guard.is_applied |= stage == MIGRATION and risk is Risk.MIGRATION
+            self.policy.migration_seconds.append(self.deps.clock.seconds() - began)
+        self.policy.is_applied |= stage == MIGRATION and risk is DataRisk.MIGRATION
 
     @asynccontextmanager
-    async def _watched(self, stage: str, risk: Risk) -> AsyncIterator[Watch]:
-        share = {Risk.NONE: HALF, Risk.START: A_TENTH, Risk.MIGRATION: ANY_ROW}[risk]
-        watch = await self.parts.watch(self.name, self._now(), risk is Risk.MIGRATION)
-        self.guard.watches.setdefault(self.name, watch)
+    async def _watched(self, stage: str, risk: DataRisk) -> AsyncIterator[LossWatch]:
+        share = {DataRisk.NONE: HALF, DataRisk.START: A_TENTH, DataRisk.MIGRATION: ANY_ROW}[risk]
+        watch = await self.deps.watch_tables(self.name, self._now(), risk is DataRisk.MIGRATION)
+        self.policy.watches.setdefault(self.name, watch)
         try:
             async with watch.during(stage, self.progress.note, share):
                 yield watch
         finally:
-            self.guard.has_losses |= bool(watch.losses)
+            self.policy.has_losses |= bool(watch.losses)
 
     async def _check_machines(self) -> None:
         if self.app.is_program:
@@ -115,52 +114,57 @@ class ExistingApp:
     def data_attached(self, release: Release) -> AbstractAsyncContextManager[None]:
         if not self.app.is_program:
             return nullcontext()
-        new, _ = on_release(self.name, self._now(), release, self.order)
-        return self.switching.with_data(
+        new, _ = configure_for_release(self.name, self._now(), release, self.order)
+        return self.switcher.with_data(
             self.name, self.progress.note, release.name, new.directory, new.shared
         )
 
     @asynccontextmanager
     async def cleaning_up(self, release: Release) -> AsyncIterator[None]:
-        releases = self.parts.releases
+        releases = self.deps.releases
         try:
             yield
         except BaseException:
-            with reported("can't remove the failed release", self.progress.note):
+            with warn_on_error("can't remove the failed release", self.progress.note):
                 await releases.remove(self.name, release.name)
             raise
         self.progress.step(REMOVING)
-        with reported("can't remove old releases", self.progress.note):
+        with warn_on_error("can't remove old releases", self.progress.note):
             await releases.prune(self.name, release.name, self.in_use())
-        await self.switching.gather(self.name, None, self.progress.note)  # what they had left
+        await self.switcher.collect_late_writes(
+            self.name, None, self.progress.note
+        )  # what they had left
 
     @asynccontextmanager
     async def starting(self, release: Release) -> AsyncIterator[None]:
-        name, old, guard = self.name, self._now(), self.guard
-        new, _ = on_release(name, old, release, self.order)
-        guard.has_losses |= release.tables is not None and release.tables.has_losses
-        risk = await self.starts.risk(name, old, new)
-        await guard.rehearse(risk, self.progress)
-        await guard.snapshot(risk, partial(self.progress.step, KEEPING))
-        async with self.starts.explaining(name, old, new), self._watched(START, risk) as watch:
-            guard.begin_start()
+        name, old, policy = self.name, self._now(), self.policy
+        new, _ = configure_for_release(name, old, release, self.order)
+        policy.has_losses |= release.tables is not None and release.tables.has_losses
+        risk = await self.startup.risk(name, old, new)
+        await policy.rehearse(risk, self.progress)
+        await policy.take_snapshot(risk, partial(self.progress.step, TAKING_SNAPSHOT))
+        async with (
+            self.startup.explaining_failure(name, old, new),
+            self._watched(START, risk) as watch,
+        ):
+            policy.begin_start()
             yield
-        if risk is not Risk.MIGRATION:  # which runs only once
-            await self.starts.remember(name, watch, self.progress.note)
+        if risk is not DataRisk.MIGRATION:  # which runs only once
+            await self.startup.record_losses(name, watch, self.progress.note)
 
     async def baseline(self) -> Verification:
-        return await baseline(self.parts, self.name)
+        return await required_verification(self.deps, self.name)
 
     async def verify_and_switch(self, release: Release, verification: Verification) -> None:
-        name, switching, note = self.name, self.switching, self.progress.note
-        _, overruled = on_release(name, self._now(), release, self.order)
-        for text in notes(name, release, overruled):
+        name, switcher, note = self.name, self.switcher, self.progress.note
+        _, overruled = configure_for_release(name, self._now(), release, self.order)
+        for text in describe_release_settings(name, release, overruled):
             note(text)
-        async with switching.handing_over(name, note):
-            await switching.share_changing(name, release.name, note)
-            await switching.share_data(name, release, self.order, note)
+        async with switcher.handing_over(name, note):
+            await switcher.share_changing(name, release.name, note)
+            await switcher.share_data(name, release, self.order, note)
             app = self._now()
-            if objection := self.parts.overlap_objection(name, app):
+            if objection := self.deps.overlap_objection(name, app):
                 note(f"{name} runs one worker at a time: {objection}")
             starting = STARTING if app.overlaps and not objection else REPLACING
             step = starting if app.running and app.has_workers else SWITCHING
@@ -170,11 +174,11 @@ class ExistingApp:
 
     async def _start(self, release: Release, verification: Verification) -> None:
         try:
-            with naming_start_command(self.name, release.plan):
-                await self.switching.switch_with_data(self.name, release, self.order, verification)
+            with start_command_hint(self.name, release.plan):
+                await self.switcher.switch_with_data(self.name, release, self.order, verification)
         except WorkerError as error:
             suggest_databases(error, self.name, release.missing_databases)
-            if verification is Verification.REQUIRE and await has_failed(self.parts, self.name):
+            if verification is Verification.REQUIRE and await home_page_fails(self.deps, self.name):
                 self.progress.note("warning: the home page of the current release fails now, too")
             raise
 
@@ -194,7 +198,7 @@ class ExistingApp:
             elif activity:
                 self.progress.step(step, activity)
 
-        unsubscribe = self.parts.events.subscribe(on_event)
+        unsubscribe = self.deps.events.subscribe(on_event)
         try:
             yield
         finally:

@@ -9,7 +9,7 @@ from ood.interfaces import IAppData, IStore
 from ood.model.document import App
 
 
-class Handover:
+class WorkerFileHandover:
     def __init__(self, store: IStore, data: IAppData) -> None:
         self._store, self._data = store, data
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from ood.model.plan import OBSERVED, SETTING, Entry, Plan, merged
+from ood.model.plan import OBSERVED, SETTING, Plan, PlanEntry, merge_plans
 
 
-def with_overlap(plan: Plan, objection: str) -> Plan:
+def with_overlap_entry(plan: Plan, objection: str) -> Plan:
     """:param objection: why the old worker has to stop first; empty if it doesn't."""
     if not objection:
         return plan
-    entry = Entry(
+    entry = PlanEntry(
         kind=SETTING,
         name="overlap",
         value="false",
@@ -17,4 +17,4 @@ def with_overlap(plan: Plan, objection: str) -> Plan:
         evidence=objection,
         setting="overlap",
     )
-    return merged(plan, Plan(entries=(entry,)))
+    return merge_plans(plan, Plan(entries=(entry,)))

@@ -11,18 +11,18 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from typing import Protocol
 
-from ood.common.background import to_the_end
-from ood.control.deploying.progress import DeploymentProgress, PlanReport
-from ood.control.deploying.risks import BUILD, MIGRATION, Risk
-from ood.data.contents.guard.watch import Watch
-from ood.interfaces import IDraft, IReleases
-from ood.model.deployment.release import Order, Release
+from ood.common.background import run_shielded
+from ood.control.deploying.progress import DeploymentProgress, PlanReporter
+from ood.control.deploying.risks import BUILD, MIGRATION, DataRisk
+from ood.data.contents.guard.watch import LossWatch
+from ood.interfaces import IReleaseDraft, IReleases
+from ood.model.deployment.release import DeployOrder, Release
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.model.plan import Plan
 
 
-class Target(Protocol):
+class DeploymentTarget(Protocol):
     """The app that gets a release.
 
     :ivar app: with only the administrator's settings.
@@ -30,7 +30,7 @@ class Target(Protocol):
 
     name: str
     app: App
-    order: Order
+    order: DeployOrder
 
     def building(self) -> AbstractAsyncContextManager[None]:
         """Surround all commands of the project."""
@@ -41,10 +41,10 @@ class Target(Protocol):
     async def validate(self, release: Release) -> None:
         """Refuse a release that the app couldn't switch to."""
 
-    async def copy_ahead(self, risk: Risk, /) -> None:
+    async def copy_ahead(self, risk: DataRisk, /) -> None:
         """Begin to copy the app's files in the background, if a snapshot will need them."""
 
-    def migrating(self, stage: str, risk: Risk, /) -> AbstractAsyncContextManager[Watch]:
+    def migrating(self, stage: str, risk: DataRisk, /) -> AbstractAsyncContextManager[LossWatch]:
         """Take the deployment's snapshot if it is due, and report what the block loses."""
 
     def data_attached(self, release: Release) -> AbstractAsyncContextManager[None]:
@@ -66,9 +66,11 @@ class Target(Protocol):
 class Pipeline:
     """One deployment of one app."""
 
-    def __init__(self, releases: IReleases, target: Target, progress: DeploymentProgress) -> None:
+    def __init__(
+        self, releases: IReleases, target: DeploymentTarget, progress: DeploymentProgress
+    ) -> None:
         self._releases, self._target, self._progress = releases, target, progress
-        self._report = PlanReport(progress, releases.plan(target.name, target.app))
+        self._report = PlanReporter(progress, releases.plan(target.name, target.app))
         self._verification = Verification.SKIP
 
     async def run(self) -> None:
@@ -78,15 +80,15 @@ class Pipeline:
             release = await self._releases.with_draft(
                 target.name, target.app, target.order, self._progress.step, self._prepare
             )
-        await to_the_end(self._go_live(release), final=True)
+        await run_shielded(self._go_live(release), final=True)
 
-    async def _prepare(self, draft: IDraft) -> Release:
+    async def _prepare(self, draft: IReleaseDraft) -> Release:
         """The stages that can be cancelled. Visitors still get the old release."""
         target = self._target
 
         await draft.fetch()
         target.fetched(draft.digest)
-        self._report.intended(await draft.plan())
+        self._report.report_planned(await draft.plan())
         if target.order.verify:  # now, because a migration may break the current release
             self._verification = await target.baseline()
         await target.copy_ahead(_risk(draft.is_pending))
@@ -107,7 +109,9 @@ class Pipeline:
         return await draft.finish()
 
     @asynccontextmanager
-    async def _migrating(self, draft: IDraft, stage: str, risk: Risk) -> AsyncIterator[None]:
+    async def _migrating(
+        self, draft: IReleaseDraft, stage: str, risk: DataRisk
+    ) -> AsyncIterator[None]:
         async with self._target.migrating(stage, risk) as watch:
             yield
         if watch.losses:
@@ -117,15 +121,15 @@ class Pipeline:
         """The stages that go on even if the client disconnects."""
         target = self._target
         async with target.cleaning_up(release), target.starting(release):
-            self._report.carried_out(release.plan)
+            self._report.report_final(release.plan)
             await target.verify_and_switch(release, self._verification)
 
 
-def _risk(is_pending: bool) -> Risk:
-    return Risk.MIGRATION if is_pending else Risk.NONE
+def _risk(is_pending: bool) -> DataRisk:
+    return DataRisk.MIGRATION if is_pending else DataRisk.NONE
 
 
-async def dry_run(draft: IDraft) -> Plan:
+async def dry_run(draft: IReleaseDraft) -> Plan:
     """The first two stages, which change nothing."""
     await draft.fetch()
     return await draft.plan()

@@ -5,18 +5,16 @@ from __future__ import annotations
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.errors import (
-    without_logins,
-)
-from ood.model.deployment.plan_masking import masked
+from ood.errors import mask_credentials
+from ood.model.deployment.plan_masking import mask_plan
 from ood.model.deployment.release import (
     OnStep,
     Step,
 )
-from ood.model.plan import Plan, PlanChanges, changes, merged
+from ood.model.plan import Plan, PlanChanges, diff_plans, merge_plans
 
 
-def of_part(name: str, report: OnStep) -> OnStep:
+def component_reporter(name: str, report: OnStep) -> OnStep:
     """Return a function that reports steps as those of a site's part."""
 
     def prefixed(step: Step) -> None:
@@ -38,11 +36,11 @@ class DeploymentProgress:
         self._began = clock.seconds()
         self._step = ""
 
-    def of_part(self, name: str) -> DeploymentProgress:
+    def for_component(self, name: str) -> DeploymentProgress:
         """Return a progress reporter for another app, whose steps appear here under its name."""
-        return DeploymentProgress(of_part(name, self._report), self._clock)
+        return DeploymentProgress(component_reporter(name, self._report), self._clock)
 
-    def continued(self, step: Step) -> None:
+    def forward_step(self, step: Step) -> None:
         """Report a step of an operation that is a part of this one."""
         self._step = step.step
         self._send(step.plan, line=step.line, note=step.note)
@@ -58,7 +56,7 @@ class DeploymentProgress:
 
     def plan(self, new: PlanChanges) -> None:
         if new != PlanChanges():
-            self._send(masked(new))
+            self._send(mask_plan(new))
 
     def _send(
         self,
@@ -68,11 +66,11 @@ class DeploymentProgress:
         note: str = "",
     ) -> None:
         elapsed_ms = round((self._clock.seconds() - self._began) * 1000)
-        step, line, note = map(without_logins, (self._step, line, note))
+        step, line, note = map(mask_credentials, (self._step, line, note))
         self._report(Step(step=step, elapsed_ms=elapsed_ms, line=line, note=note, plan=plan))
 
 
-class PlanReport:
+class PlanReporter:
     """Reports each change of an app's plan once.
 
     :param known: the plan of its current release.
@@ -81,11 +79,11 @@ class PlanReport:
     def __init__(self, progress: DeploymentProgress, known: Plan) -> None:
         self._progress, self._known = progress, known
 
-    def intended(self, plan: Plan) -> None:
+    def report_planned(self, plan: Plan) -> None:
         """Report new entries. The build may add others, so none counts as removed yet."""
-        new = PlanChanges(entries=changes(self._known, plan).entries)
-        self._known = merged(self._known, new)
+        new = PlanChanges(entries=diff_plans(self._known, plan).entries)
+        self._known = merge_plans(self._known, new)
         self._progress.plan(new)
 
-    def carried_out(self, plan: Plan) -> None:
-        self._progress.plan(changes(self._known, plan))
+    def report_final(self, plan: Plan) -> None:
+        self._progress.plan(diff_plans(self._known, plan))

@@ -6,7 +6,7 @@ BUILD, MIGRATION, START = "the build", "the release command", "its start"
 """The stages that run the app's code, for messages."""
 
 
-class Risk(Enum):
+class DataRisk(Enum):
     """What a stage is expected to do to the app's data."""
 
     NONE = auto()

@@ -17,7 +17,9 @@ from ood.model.deployment.release import (
 from ood.model.document import App
 
 
-def earlier_release(name: str, app: App, names: list[str], wanted: str | None) -> str | None:
+def choose_rollback_release(
+    name: str, app: App, names: list[str], wanted: str | None
+) -> str | None:
     """Return the release for a rollback.
 
     :param names: the app's releases, newest first.
@@ -63,20 +65,24 @@ def release_hint(name: str, names: list[str]) -> str:
     return f"releases: {', '.join(names)}; to choose one: ood rollback {quote(name)} RELEASE"
 
 
-def matching_release(site: Sequence[Release], part: Sequence[Release]) -> str | None:
+def matching_component_release(
+    parent: Sequence[Release], component: Sequence[Release]
+) -> str | None:
     """Return the last release that a part had beside its site's current one.
 
     Each update deploys the parts first. Between updates, a part may have been built again by
     itself, as for a security fix. Both lists begin with the newest release.
     """
-    current = next((release for release in site if release.current), None)
-    first = next((release for release in part if current and release.time <= current.time), None)
+    current = next((release for release in parent if release.current), None)
+    first = next(
+        (release for release in component if current and release.time <= current.time), None
+    )
     if current is None or first is None:
         return None
-    following = next((release for release in reversed(site) if release.time > current.time), None)
+    following = next((release for release in reversed(parent) if release.time > current.time), None)
     since = [
         release
-        for release in part
+        for release in component
         if release.time > current.time and (following is None or release.time <= following.time)
     ]
     if following is not None and following.digest == current.digest:

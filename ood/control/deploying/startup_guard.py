@@ -10,9 +10,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from shlex import join, quote
 
-from ood.common.reporting import reported
-from ood.control.dependencies import Parts, changed
-from ood.control.deploying.risks import START, Risk
+from ood.common.reporting import warn_on_error
+from ood.control.dependencies import Dependencies, with_app_values
+from ood.control.deploying.risks import START, DataRisk
 from ood.control.deploying.snapshots import (
     NO_SNAPSHOT,
     conclude_snapshot,
@@ -20,34 +20,38 @@ from ood.control.deploying.snapshots import (
     take_snapshot,
 )
 from ood.control.records.interruptions import BEFORE_START
-from ood.data.contents.guard.restored import erasing_start, may_erase, recovery
-from ood.data.contents.guard.watch import Watch
+from ood.data.contents.guard.restored import (
+    describe_erasing_start,
+    may_erase_at_start,
+    recovery_hint,
+)
+from ood.data.contents.guard.watch import LossWatch
 from ood.data.core.losses import A_TENTH, HALF
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import StartupFacts
-from ood.errors import OodError, UnsafeError, WorkerError
-from ood.model.copies import Occasion, rollback_command
-from ood.model.data.tables import listed
+from ood.errors import DataLossRiskError, OodError, WorkerError
+from ood.model.copies import SnapshotOccasion, rollback_command
+from ood.model.data.tables import abbreviate_names
 from ood.model.deployment.release import OWN_DIRECTORY
 from ood.model.document import App
 from ood.model.settings.snapshots import NEVER
 
 
-class Starts:
-    def __init__(self, parts: Parts) -> None:
-        self._parts, self._store = parts, parts.store
-        self._watch, self._facts = parts.watch, parts.facts
+class StartupSnapshotPolicy:
+    def __init__(self, deps: Dependencies) -> None:
+        self._deps, self._store = deps, deps.store
+        self._watch, self._facts = deps.watch_tables, deps.facts
 
     async def may_lose_data(self, name: str, app: App) -> bool:
         """Whether an app's start may do so with these settings, which name its release."""
         startup = await self._startup(name, app)
-        return startup.may_reshape or may_erase(app, startup)
+        return startup.may_reshape or may_erase_at_start(app, startup)
 
-    async def risk(self, name: str, old: App, new: App) -> Risk:
+    async def risk(self, name: str, old: App, new: App) -> DataRisk:
         """Return that of a new release's first start, which may apply its new migrations."""
         if await self._later_migrations(name, new, old):
-            return Risk.MIGRATION
-        return Risk.START if await self.may_lose_data(name, new) else Risk.NONE
+            return DataRisk.MIGRATION
+        return DataRisk.START if await self.may_lose_data(name, new) else DataRisk.NONE
 
     async def _startup(self, name: str, app: App) -> StartupFacts:
         if not app.is_program:
@@ -60,7 +64,7 @@ class Starts:
         now, then = await self._facts(name, later), await self._facts(name, earlier)
         return sorted({*now.schema.migrations} - {*then.schema.migrations})
 
-    async def kept_migrations(self, name: str, current: App, earlier: App) -> list[str]:
+    async def later_migration_warnings(self, name: str, current: App, earlier: App) -> list[str]:
         """Warn of the migrations that an earlier release doesn't know, and that stay applied."""
         later = await self._later_migrations(name, current, earlier)
         if not later:
@@ -68,13 +72,16 @@ class Starts:
         back = ("rollback", name, current.release or OWN_DIRECTORY)
         undo = join(("ood", *(("update", current.part_of) if current.part_of else back)))
         ways = [f"undo the rollback: {undo}"]
-        copies = list_snapshots(self._parts, name)
-        if any(copy.release == (earlier.release or "") and not copy.partial for copy in copies):
+        snapshots = list_snapshots(self._deps, name)
+        if any(
+            snapshot.release == (earlier.release or "") and not snapshot.partial
+            for snapshot in snapshots
+        ):
             command = join(("ood", "rollback", name, earlier.release or OWN_DIRECTORY, "--data"))
             ways.append(f"restore the data from that time, too: {command}")
         return [
             f"warning: later migrations remain applied to the database of {name}: "
-            f"{listed(later)}. If this release fails with them, {'; or '.join(ways)}"
+            f"{abbreviate_names(later)}. If this release fails with them, {'; or '.join(ways)}"
         ]
 
     async def roll_back(
@@ -84,18 +91,18 @@ class Starts:
         remarks: list[str] = []
         risk = f"the earlier release of {name} may drop data as it starts"
         try:
-            copy = await self._snapshot("the rollback", name, remarks.append)
+            snapshot = await self._snapshot("the rollback", name, remarks.append)
         except OodError as error:
             if not overwrite:
-                raise UnsafeError(f"{risk}, and its snapshot failed: {error.message}") from None
-            copy = None
+                raise DataLossRiskError(
+                    f"{risk}, and its snapshot failed: {error.message}"
+                ) from None
+            snapshot = None
         way_back = "there is no snapshot"
-        if copy is not None:
-            await conclude_snapshot(self._parts, name, copy, remarks.append)
-            way_back = (
-                f"to restore the data from before the rollback: {rollback_command(name, copy.name)}"
-            )
-        watch = await self._watch(name, self._store.document.app(name), copy is not None)
+        if snapshot is not None:
+            await conclude_snapshot(self._deps, name, snapshot, remarks.append)
+            way_back = f"to restore the data from before the rollback: {rollback_command(name, snapshot.name)}"
+        watch = await self._watch(name, self._store.document.app(name), snapshot is not None)
         try:
             async with watch.during(START, remarks.append, A_TENTH):
                 remarks += await activate()
@@ -104,7 +111,7 @@ class Starts:
         return [*remarks, f"{risk}; {way_back}"]
 
     @asynccontextmanager
-    async def explaining(self, name: str, old: App, new: App) -> AsyncIterator[None]:
+    async def explaining_failure(self, name: str, old: App, new: App) -> AsyncIterator[None]:
         """If a new release fails to start, warn that the old one may not start again either."""
         later = await self._later_migrations(name, new, old)
         try:
@@ -114,7 +121,7 @@ class Starts:
                 raise
             raise _with_remarks(
                 error,
-                f"warning: if the new migrations have run ({listed(later)}), the previous release "
+                f"warning: if the new migrations have run ({abbreviate_names(later)}), the previous release "
                 "will fail at its next start, for example after a reboot. Complete the update "
                 "soon, or restore the previous data",
             ) from None
@@ -130,9 +137,11 @@ class Starts:
         if not app.is_program or app.snapshot_at_start is False:
             yield
             return
-        expected = may_erase(app, startup) if app.release else bool(app.snapshot_at_start)
+        expected = may_erase_at_start(app, startup) if app.release else bool(app.snapshot_at_start)
         # A seed may put back as many rows as it has removed.
-        erasing = [f"warning: {erasing_start(startup)}"] if expected and startup.erases else []
+        erasing = (
+            [f"warning: {describe_erasing_start(startup)}"] if expected and startup.erases else []
+        )
         watch = await self._watch(name, app, False)
         if watch.before and not (watch.has_rows or watch.faults):  # there is nothing to lose yet
             for text in erasing:
@@ -141,41 +150,47 @@ class Starts:
             return
         # The search for SQLite files is bounded, and may have missed this app's.
         is_unseen = app.running and not watch.before and facts.databases.uses_sqlite
-        copy, gaps = None, list[str]()
+        snapshot, gaps = None, list[str]()
         if expected and app.snapshots != NEVER:
             # A failed snapshot must not keep the app down.
-            with reported("can't take a snapshot before starting the app", warn):
-                copy = await self._snapshot(BEFORE_START, name, gaps.append)
-            watch = await self._watch(name, app, copy is not None)  # the snapshot took time
+            with warn_on_error("can't take a snapshot before starting the app", warn):
+                snapshot = await self._snapshot(BEFORE_START, name, gaps.append)
+            watch = await self._watch(name, app, snapshot is not None)  # the snapshot took time
         try:
             async with watch.during(START, warn, A_TENTH if expected else HALF):
                 yield
         finally:
-            if copy is not None:
+            if snapshot is not None:
                 is_needed = bool(erasing) or is_unseen or not watch.is_intact
-                await conclude_snapshot(self._parts, name, copy, warn, is_needed=is_needed)
+                await conclude_snapshot(self._deps, name, snapshot, warn, is_needed=is_needed)
             if erasing or watch.losses:
-                advice = recovery(name, rollback_command(name, copy.name)) if copy else NO_SNAPSHOT
+                advice = (
+                    recovery_hint(name, rollback_command(name, snapshot.name))
+                    if snapshot
+                    else NO_SNAPSHOT
+                )
                 for text in (*erasing, *gaps, advice):
                     warn(text)
-            await self.remember(name, watch, warn)
+            await self.record_losses(name, watch, warn)
 
-    async def remember(self, name: str, watch: Watch, warn: Callable[[str], None]) -> None:
+    async def record_losses(self, name: str, watch: LossWatch, warn: Callable[[str], None]) -> None:
         """Give an app that has lost rows as it started a snapshot before its later starts."""
         app = self._store.document.apps.get(name)
         if not watch.found.rows or app is None or app.snapshot_at_start is not None:
             return
-        with reported("can't set snapshotAtStart", warn):
-            await self._store.update(lambda now: changed(now, name, snapshot_at_start=True))
+        with warn_on_error("can't set snapshotAtStart", warn):
+            await self._store.update(lambda now: with_app_values(now, name, snapshot_at_start=True))
             if app.snapshots != NEVER:
                 warn(
                     "from now on, ood takes a snapshot before it starts this app. If the deletion "
                     f"was intended: ood config -a {quote(name)} -s snapshotAtStart false"
                 )
 
-    async def _snapshot(self, reason: str, name: str, note: Callable[[str], None]) -> Occasion:
-        occasion = self._parts.sites.occasion(reason, apps=(name,))
-        await take_snapshot(self._parts, name, occasion, note)
+    async def _snapshot(
+        self, reason: str, name: str, note: Callable[[str], None]
+    ) -> SnapshotOccasion:
+        occasion = self._deps.snapshots.occasion(reason, apps=(name,))
+        await take_snapshot(self._deps, name, occasion, note)
         return occasion
 
 

@@ -15,26 +15,20 @@ from contextlib import (
 import msgspec
 
 from ood.common import userfiles
-from ood.common.background import to_the_end
-from ood.common.reporting import added_to
-from ood.control.dependencies import Parts, changed
-from ood.control.deploying.access_rules import ReleaseGuards
+from ood.common.background import run_shielded
+from ood.common.reporting import append_error_to
+from ood.control.dependencies import Dependencies, with_app_values
+from ood.control.deploying.access_rules import ReleaseAccessRules
 from ood.control.machines import Machines
-from ood.control.settings.checks import check_files, check_index
-from ood.control.settings.provenance import (
-    on_release,
-    with_written,
-)
+from ood.control.settings.checks import check_files, check_index_page
+from ood.control.settings.provenance import configure_for_release, with_persistent_paths
 from ood.errors import (
     InvalidError,
     OodError,
 )
 from ood.model.conflicts import check_change
-from ood.model.data.persistent_files import Written
-from ood.model.deployment.release import (
-    Order,
-    Release,
-)
+from ood.model.data.persistent_files import WrittenPaths
+from ood.model.deployment.release import DeployOrder, Release
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
 from ood.model.plan import NONE
@@ -42,10 +36,12 @@ from ood.model.schema import changed_app
 from ood.model.values.node_versions import NodeChoice
 
 
-class Switching:
-    def __init__(self, parts: Parts, machines: Machines, guards: ReleaseGuards) -> None:
-        self._store, self._releases, self._data = parts.store, parts.releases, parts.data
-        self._machines, self._sites, self._guards = machines, parts.sites, guards
+class ReleaseSwitcher:
+    def __init__(
+        self, deps: Dependencies, machines: Machines, access_rules: ReleaseAccessRules
+    ) -> None:
+        self._store, self._releases, self._data = deps.store, deps.releases, deps.data
+        self._machines, self._snapshots, self._access_rules = machines, deps.snapshots, access_rules
         # Apps that were stopped to leave their own directory, with their settings until then.
         self._stopped: dict[str, App] = {}
 
@@ -56,22 +52,26 @@ class Switching:
         note: Callable[[str], None],
         release: str,
         directory: str,
-        shared: Sequence[str],
+        persistent: Sequence[str],
     ) -> AsyncIterator[None]:
         """Give the release command the app's files, so that it doesn't migrate an empty copy."""
         async with self.handing_over(name, note):
             before = self._app(name)
-            await self._add_shared(name, (await self._data.written(name, before)).shared, note)
+            await self._add_persistent(
+                name, (await self._data.written(name, before)).persistent, note
+            )
             await self.share_changing(name, release, note)
             app = self._app(name)
             if app.release is None:
-                app = changed_app(name, app, {"shared": [*dict.fromkeys((*app.shared, *shared))]})
-                await to_the_end(self._stop_writers(name, app.shared))
+                app = changed_app(
+                    name, app, {"shared": [*dict.fromkeys((*app.shared, *persistent))]}
+                )
+                await run_shielded(self._stop_writers(name, app.shared))
             async with self._data.attached(name, app, before, release, directory):
                 yield
 
-    async def _stop_writers(self, name: str, shared: Sequence[str]) -> None:
-        """Stop an app until :meth:`resume` if it writes to ``shared`` in its own directory.
+    async def _stop_writers(self, name: str, persistent: Sequence[str]) -> None:
+        """Stop an app until :meth:`resume` if it writes to ``persistent`` in its own directory.
 
         A release gets a copy of those paths, and writes to two copies can't be merged.
         """
@@ -80,14 +80,14 @@ class Switching:
         if not writes or not self._machines.runs_here(app):
             return
         if name not in self._stopped and any(
-            userfiles.exists(f"{app.cwd}/{path}") for path in shared
+            userfiles.exists(f"{app.cwd}/{path}") for path in persistent
         ):
-            await self._sites.pause(name)
+            await self._snapshots.pause(name)
             self._stopped[name] = app
 
     async def resume(self, name: str) -> None:
         if self._stopped.pop(name, None) is not None:
-            await self._sites.release(name, None)
+            await self._snapshots.release(name, None)
 
     async def activate_earlier(self, name: str, record: Release | None) -> list[str]:
         remarks: list[str] = []
@@ -96,12 +96,12 @@ class Switching:
                 await self.share_data(name, record, None, remarks.append)
                 await self.switch_with_data(name, record, None, Verification.SKIP)
             else:
-                shared = ", ".join(self._app(name).shared)
+                persistent = ", ".join(self._app(name).shared)
                 await self._switch(name, None, None, Verification.SKIP)
-                if shared:
+                if persistent:
                     remarks.append(
                         f"{name} now uses the files in its own directory; the persistent files of "
-                        f"its releases ({shared}) remain in its data directory"
+                        f"its releases ({persistent}) remain in its data directory"
                     )
         return remarks
 
@@ -109,27 +109,33 @@ class Switching:
     async def handing_over(self, name: str, note: Callable[[str], None]) -> AsyncIterator[None]:
         """Keep what workers write during a switch of releases, whether it succeeds or not."""
         before = self._app(name)
-        await self.gather(name, None, note)  # an earlier switch may have been interrupted
+        await self.collect_late_writes(
+            name, None, note
+        )  # an earlier switch may have been interrupted
         try:
             yield
         finally:
-            await self.gather(name, before, note)
+            await self.collect_late_writes(name, before, note)
 
-    async def gather(self, name: str, before: App | None, note: Callable[[str], None]) -> None:
+    async def collect_late_writes(
+        self, name: str, before: App | None, note: Callable[[str], None]
+    ) -> None:
         for text in await self._data.gather(name, self._app(name), before):
             note(text)
 
     async def share_data(
-        self, name: str, release: Release, order: Order | None, note: Callable[[str], None]
+        self, name: str, release: Release, order: DeployOrder | None, note: Callable[[str], None]
     ) -> None:
         """Prepare ``release`` on the app's machines, and share the data written so far with it."""
         before = self._app(name)
         here = self._machines.runs_here(before)
         app = _switched(self._store.document, name, release, order)
         elsewhere = await self._machines.prepare(name, app, note)
-        wrote = await self._data.written(name, before) if before.is_program and here else Written()
-        await self._add_shared(name, (*wrote.shared, *elsewhere), note)
-        app, _ = on_release(name, self._app(name), release, order)
+        wrote = (
+            await self._data.written(name, before) if before.is_program and here else WrittenPaths()
+        )
+        await self._add_persistent(name, (*wrote.persistent, *elsewhere), note)
+        app, _ = configure_for_release(name, self._app(name), release, order)
         if app.is_program and here:
             await self._data.share(name, app, before)
 
@@ -137,24 +143,26 @@ class Switching:
         """Share what an app rewrites in its own directory, so that it stops for the last copy."""
         app = self._app(name)
         if app.release is None and app.cwd and app.is_program and self._machines.runs_here(app):
-            await self._add_shared(name, await self._data.changing(name, app, release), note)
+            await self._add_persistent(name, await self._data.changing(name, app, release), note)
 
-    async def _add_shared(
+    async def _add_persistent(
         self, name: str, found: Sequence[str], note: Callable[[str], None]
     ) -> None:
         """Store written paths before they are moved, so that a failure can't lose them."""
         new = tuple(path for path in dict.fromkeys(found) if path not in self._app(name).shared)
         if new:
             await self._store.update(
-                lambda document: document.with_app(name, with_written(document.app(name), new))
+                lambda document: document.with_app(
+                    name, with_persistent_paths(document.app(name), new)
+                )
             )
             note(f"{name} has written to {', '.join(new)}; its next releases get these files too")
 
     async def switch_with_data(
-        self, name: str, release: Release, order: Order | None, verification: Verification
+        self, name: str, release: Release, order: DeployOrder | None, verification: Verification
     ) -> None:
         """Activate ``release``; end the old workers first if it gets a copy of their data."""
-        app, _ = on_release(name, self._app(name), release, order)
+        app, _ = configure_for_release(name, self._app(name), release, order)
         await self._stop_writers(name, app.shared)
         before = self._stopped.get(name)
         if before is None:
@@ -168,13 +176,15 @@ class Switching:
             if now.release is not None:
                 script = paused.script if order and order.script is not None else now.script
                 now = msgspec.structs.replace(now, script=script, node_choice=paused.node_choice)
-            return document.with_app(name, on_release(name, now, None)[0])
+            return document.with_app(name, configure_for_release(name, now, None)[0])
 
         try:
             await self._data.share(name, app, before)
             await self._switch(name, release, order, verification)
             if before.has_workers:
-                await self._store.update(lambda document: changed(document, name, running=True))
+                await self._store.update(
+                    lambda document: with_app_values(document, name, running=True)
+                )
                 await self._machines.settled(name)
                 # Only a restart watches and verifies its workers.
                 await self._machines.restart(name, None, verification)
@@ -186,20 +196,24 @@ class Switching:
             await self.resume(name)
 
     async def check(
-        self, name: str, release: Release | None, order: Order | None, *, is_new: bool
+        self, name: str, release: Release | None, order: DeployOrder | None, *, is_new: bool
     ) -> NodeChoice | None:
         """Check that an app can run a release; return the Node for that."""
         candidate = _switched(self._store.document, name, release, order)
         placed = self._releases.placed(name, candidate)
         check_files(placed)
         if is_new:
-            check_index(self._releases.placed(name, self._app(name)), placed)
+            check_index_page(self._releases.placed(name, self._app(name)), placed)
         # It runs on the Node that it was built with, or a compatible one.
         built = msgspec.structs.replace(candidate, node_choice=release.node if release else None)
         return await self._machines.provide_node(name, built)
 
     async def _switch(
-        self, name: str, release: Release | None, order: Order | None, verification: Verification
+        self,
+        name: str,
+        release: Release | None,
+        order: DeployOrder | None,
+        verification: Verification,
     ) -> None:
         """Activate ``release``, and record it in the document on success."""
         app, new = self._app(name), order is not None
@@ -213,9 +227,9 @@ class Switching:
 
         def recorded(document: Document) -> Document:
             switched = msgspec.structs.replace(change(document), node_choice=node)
-            return self._guards.with_switched(document, name, switched)
+            return self._access_rules.with_switched(document, name, switched)
 
-        async with self._guards.ahead(name, release):
+        async with self._access_rules.applied_early(name, release):
             if app.running:
                 candidate = msgspec.structs.replace(change(self._store.document), node_choice=node)
                 if candidate.is_program or candidate.start_command != NONE:  # files need no start
@@ -224,30 +238,34 @@ class Switching:
                 await self._store.update(recorded)
             except OodError as error:
                 if app.running and name in self._store.document.apps:
-                    with added_to(error, f"can't switch {name} back to its previous release"):
+                    with append_error_to(
+                        error, f"can't switch {name} back to its previous release"
+                    ):
                         await self._machines.restart(name, app)
                 raise
-        await self._machines.agree(name)
+        await self._machines.wait_for_peers(name)
 
-    def _order_made_by(self, name: str, app: App, release: Release | None) -> Order | None:
+    def _order_made_by(self, name: str, app: App, release: Release | None) -> DeployOrder | None:
         """Return the order of an earlier release, if it lacks settings that the app has now."""
         if release is None or app.source is not None:
             return None
         try:
-            check_files(self._releases.placed(name, on_release(name, app, release)[0]))
+            check_files(self._releases.placed(name, configure_for_release(name, app, release)[0]))
         except InvalidError:
-            return Order(script=release.script)
+            return DeployOrder(script=release.script)
         return None
 
     def _app(self, name: str) -> App:
         return self._store.document.app(name)
 
 
-def _switched(document: Document, name: str, release: Release | None, order: Order | None) -> App:
+def _switched(
+    document: Document, name: str, release: Release | None, order: DeployOrder | None
+) -> App:
     """Return an app with the settings of ``release``.
 
     :raises InvalidError: they conflict with the administrator's, or with another app.
     """
-    app, _ = on_release(name, document.app(name), release, order)
+    app, _ = configure_for_release(name, document.app(name), release, order)
     check_change(document, document.with_app(name, app), root=os.geteuid() == 0)
     return app

@@ -13,12 +13,12 @@ from pathlib import Path
 from twisted.logger import Logger
 
 from ood.common.background import InThread
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 from ood.common.paths import NODES_DIRECTORY
-from ood.common.reporting import logged
-from ood.control.dependencies import Parts
+from ood.common.reporting import log_on_error
+from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
-from ood.control.housekeeping.nodejs_versions import NodejsVersions
+from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.deploy.releases import failed_build_cache, reuse
 from ood.deploy.releases.files import remove_tree
 from ood.logfile import rotated_files
@@ -30,22 +30,22 @@ CACHES = (reuse.DIRECTORY, "cache-*/npm", "cache-*/yarn")
 """Directories of an app that only speed up builds. A site may need other downloads to run."""
 
 
-class Freeing:
+class DiskCleanup:
     """:ivar directories: where it can free space."""
 
     log = Logger()
 
     def __init__(
         self,
-        home: Home,
-        parts: Parts,
+        home: StateDirectory,
+        deps: Dependencies,
         deployments: Deployments,
-        nodes: NodejsVersions,
+        nodes: NodejsCommands,
         *,
         runner: Runner,
         in_thread: InThread,
     ) -> None:
-        self._home, self._parts, self._deployments, self._nodes = home, parts, deployments, nodes
+        self._home, self._deps, self._deployments, self._nodes = home, deps, deployments, nodes
         self._runner, self._in_thread = runner, in_thread
         # Least valuable first.
         self._steps: Sequence[tuple[Path, Callable[[], AsyncIterator[str]]]] = (
@@ -71,56 +71,56 @@ class Freeing:
         if freed:
             text = f"the disk {disk} is getting full, so ood has removed: {', '.join(freed)}"
             self.log.warn("{text}", text=text)
-            self._parts.events.publish("freed", text, disk=disk, removed=freed)
+            self._deps.events.publish("freed", text, disk=disk, removed=freed)
         return freed
 
     async def _caches(self) -> AsyncIterator[str]:
         apps = self._home.apps
-        builds = failed_build_cache.UnfinishedBuilds(apps, self._runner, self._in_thread)
+        builds = failed_build_cache.FailedBuildCache(apps, self._runner, self._in_thread)
         for path in sorted((apps / failed_build_cache.DIRECTORY).glob("[!.]*")):
             await builds.discard(path.name)
             yield f"the packages of a failed build of {path.name}"
-        for name in list(self._parts.store.document.apps):
+        for name in list(self._deps.store.document.apps):
             paths: list[Path] = await self._in_thread(_caches_in, apps / name)
-            if paths and not self._deployments.commanded(name):
-                with logged(f"can't remove the build caches of {name}"):
-                    async with self._deployments.tidying(name):
+            if paths and not self._deployments.command_releases(name):
+                with log_on_error(f"can't remove the build caches of {name}"):
+                    async with self._deployments.housekeeping_lock(name):
                         for path in paths:
                             await remove_tree(self._runner, path)
                     yield f"the build caches of {name}"
 
     async def _old_releases(self) -> AsyncIterator[str]:
-        for name in list(self._parts.store.document.apps):
+        for name in list(self._deps.store.document.apps):
             removed = 0
-            with logged(f"can't remove the old releases of {name}"):
+            with log_on_error(f"can't remove the old releases of {name}"):
                 if await self._in_thread(_has_many, self._home.apps / name / "releases"):
-                    async with self._deployments.tidying(name):
+                    async with self._deployments.housekeeping_lock(name):
                         for release in self._superfluous(name):
-                            await self._parts.releases.remove(name, release)
+                            await self._deps.releases.remove(name, release)
                             removed += 1
             if removed:
                 yield f"{removed} old release{'s' * (removed > 1)} of {name}"
 
     def _superfluous(self, name: str) -> list[str]:
         """Return the releases that are older than the one to which a rollback returns."""
-        older, document = self._older(name), self._parts.store.document
-        site = document.app(name).part_of or ""
-        if site in document.apps and (returns_to := self._older(site)[:1]):
+        older, document = self._older(name), self._deps.store.document
+        parent = document.app(name).part_of or ""
+        if parent in document.apps and (returns_to := self._older(parent)[:1]):
             # A part returns with its site, however often it was deployed by itself since.
             older = [record for record in older if record.time <= returns_to[0].time]
-        in_use = self._deployments.in_use(name)
+        in_use = self._deployments.releases_in_use(name)
         return [record.name for record in older[1:] if record.name not in in_use]
 
     def _older(self, name: str) -> list[Release]:
         """Return the releases before the current one, newest first."""
-        current = self._parts.store.document.app(name).release or ""
+        current = self._deps.store.document.app(name).release or ""
         return [record for record in self._deployments.listed(name) if record.name < current]
 
     async def _unused_nodes(self) -> AsyncIterator[str]:
-        before = set(self._parts.nodes.present())
-        with logged("can't remove unused versions of Node.js"):
+        before = set(self._deps.nodes.present())
+        with log_on_error("can't remove unused versions of Node.js"):
             await self._nodes.prune()
-        for version in sorted(before - set(self._parts.nodes.present())):
+        for version in sorted(before - set(self._deps.nodes.present())):
             yield f"the unused Node.js {version}"
 
     async def _rotated_logs(self) -> AsyncIterator[str]:

@@ -6,17 +6,17 @@ from functools import partial
 
 from ood.common.background import deferred
 from ood.control.cluster import RemoteRequest
-from ood.control.dependencies import Parts
+from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.machines import Machines
 from ood.model.values.node_versions import SYSTEM, NodeUpdate, NodeUse
 
 
-class NodejsVersions:
+class NodejsCommands:
     """Implements ``ood node``."""
 
-    def __init__(self, parts: Parts, machines: Machines, deployments: Deployments) -> None:
-        self._store, self._releases, self._versions = parts.store, parts.releases, parts.nodes
+    def __init__(self, deps: Dependencies, machines: Machines, deployments: Deployments) -> None:
+        self._store, self._releases, self._versions = deps.store, deps.releases, deps.nodes
         self._machines = machines
         self._deployments = deployments
 
@@ -51,7 +51,7 @@ class NodejsVersions:
         return {"updates": [NodeUpdate(app=name, before=before, after=after)]}
 
     @deferred
-    async def settle(self, name: str) -> None:
+    async def select_version(self, name: str) -> None:
         """Choose and store the Node of an app whose workers are about to start."""
         node = await self._machines.provide_node(name, self._store.document.app(name))
         await self._machines.switch_node(name, node, restart=False)

@@ -9,11 +9,11 @@ from shlex import quote
 from msgspec import structs
 
 from ood.common.background import deferred
-from ood.control.dependencies import Parts
-from ood.control.deploying.access_rules import of_same_source
+from ood.control.dependencies import Dependencies
+from ood.control.deploying.access_rules import same_source_components
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.progress import DeploymentProgress
-from ood.control.housekeeping.nodejs_versions import NodejsVersions
+from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.machines import Machines
 from ood.errors import (
     ConflictError,
@@ -23,8 +23,14 @@ from ood.errors import (
     Remedy,
     UnavailableError,
 )
-from ood.model.deployment.release import FixOrder, OnStep, Order
-from ood.model.security.vulnerabilities import AuditReport, Fix, Hole, after_malware, fixed_version
+from ood.model.deployment.release import DeployOrder, OnStep, SecurityFixOrder
+from ood.model.security.vulnerabilities import (
+    AuditReport,
+    PackageFix,
+    Vulnerability,
+    fixed_version,
+    malware_advice,
+)
 
 ATTEMPTS_MAX = 3
 """Automatic attempts at one update, a check apart: the network may fail, but not that often."""
@@ -40,72 +46,78 @@ class SecurityUpdates:
 
     def __init__(
         self,
-        parts: Parts,
+        deps: Dependencies,
         machines: Machines,
         deployments: Deployments,
-        nodes: NodejsVersions,
-        deploy: Callable[[str, Order, OnStep], Awaitable[object]],
+        nodes: NodejsCommands,
+        deploy: Callable[[str, DeployOrder, OnStep], Awaitable[object]],
     ) -> None:
-        self._parts, self._machines, self._deployments = parts, machines, deployments
+        self._deps, self._machines, self._deployments = deps, machines, deployments
         self._nodes, self._deploy = nodes, deploy
-        self._audits = parts.audits
+        self._audits = deps.audits
 
     @deferred
     async def audit(self, name: str, *, now: bool) -> AuditReport:
         """Return an app's known vulnerabilities."""
-        self._parts.store.document.app(name)
+        self._deps.store.document.app(name)
         self._machines.check_here(name)
         return await self._audits.check(name) if now else self._audits.report(name)
 
-    async def update(self, name: str, order: Order, report: OnStep) -> None:
+    async def update(self, name: str, order: DeployOrder, report: OnStep) -> None:
         """Patch an app and its components. If one fails, the others are still patched.
 
         :raises OodError: a hole that had to be closed is still open, or may be.
         """
-        progress = DeploymentProgress(report, self._parts.clock)
-        document = self._parts.store.document
-        parts = () if isinstance(order, FixOrder) else of_same_source(document, name)
+        progress = DeploymentProgress(report, self._deps.clock)
+        document = self._deps.store.document
+        components = (
+            () if isinstance(order, SecurityFixOrder) else same_source_components(document, name)
+        )
         failures: list[OodError] = []
-        for app in (*parts, name):
-            own = progress if app == name else progress.of_part(app)
+        for app in (*components, name):
+            own = progress if app == name else progress.for_component(app)
             try:
-                await self._update(app, order, own, alone=not parts)
+                await self._update(app, order, own, alone=not components)
             except OodError as error:
                 failures.append(error)
-                if parts:
+                if components:
                     own.note(error.message)
         if failures:
             raise failures[0]
 
     async def _update(
-        self, name: str, order: Order, progress: DeploymentProgress, *, alone: bool
+        self, name: str, order: DeployOrder, progress: DeploymentProgress, *, alone: bool
     ) -> None:
         """Deploy the same sources with fixed packages, and check the result.
 
         :param alone: whether the command has no other app, so that it fails if it patches nothing.
         """
         before = await self._checked(name, progress, "nothing was changed")
-        fixes = order.fixes if isinstance(order, FixOrder) else before.fixes
-        wanted = [hole for hole in before.holes if _is_closed_by(hole, fixes)]
-        after, has_malware = before, any(hole.malware for hole in wanted)
+        fixes = order.fixes if isinstance(order, SecurityFixOrder) else before.fixes
+        wanted = [
+            vulnerability for vulnerability in before.holes if _is_patched_by(vulnerability, fixes)
+        ]
+        after, has_malware = before, any(vulnerability.malware for vulnerability in wanted)
         if wanted:
             fresh = order.fresh or has_malware  # it may have changed packages and caches
             changes = {"if_new": False, "fixes": fixes, "fresh": fresh}
-            order = FixOrder(**{**structs.asdict(order), **changes})
-            await self._deployments.deploy(name, order, progress.continued)
+            order = SecurityFixOrder(**{**structs.asdict(order), **changes})
+            await self._deployments.deploy(name, order, progress.forward_step)
             for update in self._updates(name, fixes):  # a roll-back must not be undone
                 self._count(name, update, ATTEMPTS_MAX)
             after = await self._checked(name, progress, "the patch is unverified")
-        keys = {hole.key for hole in wanted}
-        for hole in wanted:
-            if all(other.key != hole.key for other in after.holes if other.is_open):
-                progress.note(f"patched: {hole.advisory} in {hole.package} ({hole.title})")
+        keys = {vulnerability.key for vulnerability in wanted}
+        for vulnerability in wanted:
+            if all(other.key != vulnerability.key for other in after.holes if other.is_open):
+                progress.note(
+                    f"patched: {vulnerability.advisory} in {vulnerability.package} ({vulnerability.title})"
+                )
         if has_malware:
-            progress.note(f"warning: malware was installed, so {after_malware(name)}")
-        remaining = [hole for hole in after.holes if hole.is_open]
-        for hole in remaining:
-            if hole.is_urgent or hole.key in keys or (alone and not wanted):
-                raise _still_open(name, hole)
+            progress.note(f"warning: malware was installed, so {malware_advice(name)}")
+        remaining = [vulnerability for vulnerability in after.holes if vulnerability.is_open]
+        for vulnerability in remaining:
+            if vulnerability.is_urgent or vulnerability.key in keys or (alone and not wanted):
+                raise _still_open(name, vulnerability)
         if remaining:
             progress.note(
                 f"vulnerabilities of lower severity remain; to list them: ood audit {quote(name)}"
@@ -123,35 +135,41 @@ class SecurityUpdates:
 
     # -- without a command
 
-    async def follow_check(self, name: str) -> None:
+    async def patch_after_scan(self, name: str) -> None:
         """Patch an app's critical vulnerabilities and its Node.js, if its settings allow it."""
         with suppress(NotFoundError, ConflictError):  # it was deleted, or checks were turned off
-            for step in (self._close_critical, self._patch_node):
+            for step in (self._patch_critical, self._patch_node):
                 # A new release is checked before its deployment has ended.
                 await self._deployments.wait_until_unlocked(name)
-                app = self._parts.store.document.app(name)
+                app = self._deps.store.document.app(name)
                 if app.security_updates and app.running:
                     await step(name)
 
-    async def _close_critical(self, name: str) -> None:
+    async def _patch_critical(self, name: str) -> None:
         found = self._audits.report(name)
-        holes = [hole for hole in found.holes if hole.is_urgent and hole.fixed_in]
+        vulnerabilities = [
+            vulnerability
+            for vulnerability in found.holes
+            if vulnerability.is_urgent and vulnerability.fixed_in
+        ]
         # An app in its own directory would stop following the files that its admin edits.
-        if holes and not found.fault and self._parts.store.document.app(name).release:
-            what = ", ".join(sorted({hole.package for hole in holes}))
-            order = FixOrder(security=True, fixes=found.fixes)
+        if vulnerabilities and not found.fault and self._deps.store.document.app(name).release:
+            what = ", ".join(sorted({vulnerability.package for vulnerability in vulnerabilities}))
+            order = SecurityFixOrder(security=True, fixes=found.fixes)
             await self._attempt(
                 name,
                 list(self._updates(name, found.fixes)),
                 f"the security update of {what}",
                 lambda: self._deploy(name, order, lambda _: None),
-                f". Now {after_malware(name)}" if any(hole.malware for hole in holes) else "",
+                f". Now {malware_advice(name)}"
+                if any(vulnerability.malware for vulnerability in vulnerabilities)
+                else "",
             )
 
     async def _patch_node(self, name: str) -> None:
-        app = self._parts.releases.placed(name, self._parts.store.document.app(name))
+        app = self._deps.releases.placed(name, self._deps.store.document.app(name))
         with suppress(UnavailableError):  # the next check asks again
-            if app.is_program and (version := await self._parts.nodes.patch_for(app)):
+            if app.is_program and (version := await self._deps.nodes.patch_for(app)):
                 key = f"the update to Node {version}"  # stored with the number of attempts
                 what = f"the update to Node.js {version}"
                 await self._attempt(name, [key], what, lambda: self._nodes.update(name))
@@ -174,13 +192,13 @@ class SecurityUpdates:
             await work()
         except OodError as error:
             text = f"{name}: {what} failed: {error}"
-            self._parts.events.publish("security", text, name, outcome="failed")
+            self._deps.events.publish("security", text, name, outcome="failed")
         else:
-            self._parts.events.publish(
+            self._deps.events.publish(
                 "security", f"{name}: {what} is done{advice}", name, outcome="done"
             )
 
-    def _updates(self, name: str, fixes: Sequence[Fix]) -> Iterator[str]:
+    def _updates(self, name: str, fixes: Sequence[PackageFix]) -> Iterator[str]:
         """Yield the names under which attempts are counted; new sources get new attempts."""
         current = (release.digest for release in self._deployments.listed(name) if release.current)
         digest = next(current, "")
@@ -192,23 +210,27 @@ class SecurityUpdates:
         self._audits.set_attempts(name, dict([*others, (update, number)][-UPDATES_KEPT:]))
 
 
-def _is_closed_by(hole: Hole, fixes: Sequence[Fix]) -> bool:
-    own = [fix for fix in fixes if hole.advisory in fix.advisories]
-    return hole.is_open and fixed_version(own, hole.package, hole.version) != hole.version
+def _is_patched_by(vulnerability: Vulnerability, fixes: Sequence[PackageFix]) -> bool:
+    own = [fix for fix in fixes if vulnerability.advisory in fix.advisories]
+    return (
+        vulnerability.is_open
+        and fixed_version(own, vulnerability.package, vulnerability.version)
+        != vulnerability.version
+    )
 
 
-def _still_open(name: str, hole: Hole) -> ReleaseError:
+def _still_open(name: str, vulnerability: Vulnerability) -> ReleaseError:
     quoted = quote(name)
-    why = hole.remedy or f"A developer has to upgrade it to {hole.fixed_in}"
+    why = vulnerability.remedy or f"A developer has to upgrade it to {vulnerability.fixed_in}"
     return ReleaseError(
-        f"{hole.package} {hole.version} still has a {hole.severity}-severity vulnerability: "
-        f"{hole.title}. {why}",
+        f"{vulnerability.package} {vulnerability.version} still has a {vulnerability.severity}-severity vulnerability: "
+        f"{vulnerability.title}. {why}",
         (
             Remedy("until then you can take the app offline", f"ood maintenance {quoted} on"),
             Remedy("or protect it", f"ood password {quoted} NAME"),
             Remedy(
                 "if the vulnerability doesn't affect it",
-                f"ood audit {quoted} --acknowledge {quote(hole.advisory)}",
+                f"ood audit {quoted} --acknowledge {quote(vulnerability.advisory)}",
             ),
         ),
     )

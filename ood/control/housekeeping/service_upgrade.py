@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from twisted.internet.defer import Deferred, fail
 
-from ood.control.dependencies import Parts
+from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.errors import ConflictError
 
 
-def upgrade_if_idle(parts: Parts, deployments: Deployments) -> Deferred[None]:
+def upgrade_if_idle(deps: Dependencies, deployments: Deployments) -> Deferred[None]:
     if deployments.busy:
         return fail(ConflictError("an app is being deployed", "try again when that is done"))
-    for name in parts.commands.apps():
+    for name in deps.commands.apps():
         hint = "try again when it has exited"
         return fail(ConflictError(f"a command or a shell is running as {name}", hint))
-    return parts.renew()
+    return deps.upgrade()

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from zope.interface import implementer
 
 from ood.common.background import deferred
-from ood.common.reporting import added_to
-from ood.control.dependencies import Parts
+from ood.common.reporting import append_error_to
+from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.snapshots import (
     apps_in_snapshot,
@@ -19,75 +19,93 @@ from ood.control.deploying.snapshots import (
 )
 from ood.control.machines import Machines
 from ood.errors import ConflictError, NotFoundError, OodError
-from ood.interfaces.storage import ISnapshotAdmin
+from ood.interfaces.storage import ISnapshotCommands
 from ood.model.apps.types import PROXY
-from ood.model.copies import MANUAL, Gap, KeptCopy, Occasion
+from ood.model.copies import MANUAL, DataGap, Snapshot, SnapshotOccasion
 
 REASON = "the changes since this manual snapshot"
 """Follows "before" in older clients; a snapshot without a reason counts as a very old one."""
 
 
-@implementer(ISnapshotAdmin)
-class SnapshotAdmin:
+@implementer(ISnapshotCommands)
+class SnapshotCommands:
     """Implements ``ood snapshots`` for an app and its components, under their deployment locks."""
 
-    def __init__(self, parts: Parts, machines: Machines, deployments: Deployments) -> None:
-        self._parts, self._store, self._sites = parts, parts.store, parts.sites
+    def __init__(self, deps: Dependencies, machines: Machines, deployments: Deployments) -> None:
+        self._deps, self._store, self._per_app = deps, deps.store, deps.snapshots
         self._machines, self._deployments = machines, deployments
 
     @deferred
-    async def take(self, name: str) -> KeptCopy:
+    async def take(self, name: str) -> Snapshot:
         document = self._store.document
         if document.app(name).type == PROXY:
             raise ConflictError(f"{name} is of type {PROXY}: it has no data on this server")
         self._machines.check_here(name)
-        parts = [part for part in document.parts(name) if document.apps[part].type != PROXY]
-        apps = [name, *(part for part in parts if self._machines.runs_here(document.apps[part]))]
+        components = [
+            component
+            for component in document.components(name)
+            if document.apps[component].type != PROXY
+        ]
+        apps = [
+            name,
+            *(
+                component
+                for component in components
+                if self._machines.runs_here(document.apps[component])
+            ),
+        ]
         gaps = [
-            Gap(
-                app=part, text="it runs on another server", hint=f"ood snapshots take {quote(part)}"
+            DataGap(
+                app=component,
+                text="it runs on another server",
+                hint=f"ood snapshots take {quote(component)}",
             )
-            for part in parts
-            if part not in apps
+            for component in components
+            if component not in apps
         ]
         async with self._locked(apps):
-            occasion = self._sites.occasion(REASON, apps=apps, kind=MANUAL)
+            occasion = self._per_app.occasion(REASON, apps=apps, kind=MANUAL)
             gaps += await self._take_all(apps, occasion)
             (taken,) = (
-                copy for copy in list_snapshots(self._parts, name) if copy.name == occasion.name
+                snapshot
+                for snapshot in list_snapshots(self._deps, name)
+                if snapshot.name == occasion.name
             )
         return replace(taken, gaps=tuple(gaps))
 
-    async def _take_all(self, apps: Sequence[str], occasion: Occasion) -> list[Gap]:
+    async def _take_all(self, apps: Sequence[str], occasion: SnapshotOccasion) -> list[DataGap]:
         """Save all apps or none; return what the snapshot lacks."""
-        gaps: list[Gap] = []
+        gaps: list[DataGap] = []
         try:
             for app in apps:
                 gaps += await self._machines.files_elsewhere(app)
-                gaps += (await self._sites.keep(app, occasion, whole=False)).gaps
+                gaps += (await self._per_app.take(app, occasion, whole=False)).gaps
         except OodError as error:
             for app in apps:
                 failure = f"can't remove the incomplete snapshot of {app}"
-                with added_to(error, failure), suppress(NotFoundError):  # it may have none yet
-                    await self._sites.forget(app, occasion.name)
+                with (
+                    append_error_to(error, failure),
+                    suppress(NotFoundError),
+                ):  # it may have none yet
+                    await self._per_app.forget(app, occasion.name)
             raise
         return gaps
 
     @deferred
-    async def listed(self, name: str) -> list[KeptCopy]:
-        return list_snapshots(self._parts, name)
+    async def listed(self, name: str) -> list[Snapshot]:
+        return list_snapshots(self._deps, name)
 
     @deferred
     async def remove(self, name: str, snapshot: str) -> None:
-        async with self._locked(app for app, _ in apps_in_snapshot(self._parts, name, snapshot)):
+        async with self._locked(app for app, _ in apps_in_snapshot(self._deps, name, snapshot)):
             # The app's own goes last, so that an interrupted removal can be repeated by its name.
-            for app, copy in reversed(apps_in_snapshot(self._parts, name, snapshot)):
-                await self._sites.forget(app, copy)
+            for app, own_name in reversed(apps_in_snapshot(self._deps, name, snapshot)):
+                await self._per_app.forget(app, own_name)
 
     @asynccontextmanager
     async def _locked(self, apps: Iterable[str]) -> AsyncIterator[None]:
         """Refuse to begin during a deployment or restore; one that begins later waits."""
         async with AsyncExitStack() as stack:
             for app in apps:
-                await stack.enter_async_context(self._deployments.tidying(app))
+                await stack.enter_async_context(self._deployments.housekeeping_lock(app))
             yield

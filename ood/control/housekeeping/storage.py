@@ -13,12 +13,12 @@ from twisted.internet.task import deferLater
 from zope.interface import implementer
 
 from ood.common.background import BackgroundService, deferred, with_timeout
-from ood.common.clock import Condition, stamp, wall_time
-from ood.common.home import Home
-from ood.common.paths import BUILDS_DIRECTORY, COPIES_DIRECTORY
-from ood.control.dependencies import Parts
-from ood.data.appdata.records import shared_places
-from ood.data.inventory import CWD, DATA, RELEASE, site_trees
+from ood.common.clock import Condition, to_rfc3339, wall_time
+from ood.common.home import StateDirectory
+from ood.common.paths import BUILDS_DIRECTORY, SNAPSHOTS_DIRECTORY
+from ood.control.dependencies import Dependencies
+from ood.data.appdata.records import persistent_paths_in_release
+from ood.data.inventory import CWD, DATA, RELEASE, app_trees
 from ood.deploy.releases import reuse
 from ood.errors import OodError, UnavailableError
 from ood.interfaces.data import IMeasuringEngine
@@ -61,15 +61,15 @@ class StorageReports(BackgroundService):
 
     def __init__(
         self,
-        home: Home,
-        parts: Parts,
+        home: StateDirectory,
+        deps: Dependencies,
         runner: Runner,
         *,
         is_locked: Callable[[str], bool],
         backups: Callable[[], BackupStatus],
     ) -> None:
         super().__init__()
-        self._home, self._parts, self._runner, self._clock = home, parts, runner, parts.clock
+        self._home, self._deps, self._runner, self._clock = home, deps, runner, deps.clock
         self._is_locked, self._backups = is_locked, backups
         self._cache: dict[str, _Cached] = {}
         self._changes = Condition(self._clock)
@@ -77,10 +77,10 @@ class StorageReports(BackgroundService):
 
     @deferred
     async def of(self, name: str) -> AppStorage:
-        document, now = self._parts.store.document, self._clock.seconds()
+        document, now = self._deps.store.document, self._clock.seconds()
         self._cache = {app: cached for app, cached in self._cache.items() if app in document.apps}
-        app, sites = document.app(name), self._parts.sites
-        basis = app.release, app.cwd, sites.copies(name)
+        app, snapshots = document.app(name), self._deps.snapshots
+        basis = app.release, app.cwd, snapshots.list_snapshots(name)
         cached = self._cache.setdefault(name, _Cached())
         is_due = basis != cached.basis or now >= cached.expires_at
         if is_due and self.running and not (cached.storage.measuring or self._is_locked(name)):
@@ -103,7 +103,7 @@ class StorageReports(BackgroundService):
             databases, error = await self._databases(name)
             async with self._turn:
                 uses = _by_kind([*databases, *await self._files(name)])
-            cached.storage = AppStorage(uses=uses, measured=stamp(wall_time()), error=error)
+            cached.storage = AppStorage(uses=uses, measured=to_rfc3339(wall_time()), error=error)
         except OodError as failure:
             cached.storage = replace(cached.storage, error=failure.message)
         finally:
@@ -114,7 +114,7 @@ class StorageReports(BackgroundService):
 
     async def _databases(self, name: str) -> tuple[list[SpaceUse], str]:
         """Return the sizes of the databases that ood has created here, and what is missing."""
-        databases = self._parts.databases
+        databases = self._deps.databases
         uses, missing = [], []
         for login in (login for login in databases.of(name) if not login.external):
             engine = databases.engine_of(login)
@@ -130,13 +130,15 @@ class StorageReports(BackgroundService):
         return uses, "; ".join(missing)
 
     async def _files(self, name: str) -> list[SpaceUse]:
-        app = self._parts.store.document.app(name)
-        trees, places = site_trees(self._home.apps, name, app), []
+        app = self._deps.store.document.app(name)
+        trees, places = app_trees(self._home.apps, name, app), []
         if app.release is not None:
-            places = await self._parts.in_thread(shared_places, self._home.apps / name, app.release)
-        shared = {f"{trees[RELEASE]}/{place}": place for place in places}
-        kinds = dict.fromkeys(shared, "data") | self._directories(name, trees)
-        paths, account = [*map(os.fsencode, kinds)], accounts.find(None, None)
+            places = await self._deps.in_thread(
+                persistent_paths_in_release, self._home.apps / name, app.release
+            )
+        persistent = {f"{trees[RELEASE]}/{place}": place for place in places}
+        kinds = dict.fromkeys(persistent, "data") | self._directories(name, trees)
+        paths, account = [*map(os.fsencode, kinds)], accounts.find_account(None, None)
         try:
             sizes = await self._runner.call(PROGRAM, paths, account, seconds=FILES_SECONDS_MAX)
         except HelperProgramError as error:
@@ -144,8 +146,8 @@ class StorageReports(BackgroundService):
         uses = []
         for path, (size, inner) in zip(kinds, sizes, strict=True):
             largest = inner if path in trees.values() else {}
-            if path in shared and size >= NOTABLE_BYTES:
-                largest = {shared[path]: size}
+            if path in persistent and size >= NOTABLE_BYTES:
+                largest = {persistent[path]: size}
             uses.append(SpaceUse(kind=kinds[path], bytes=size, largest=largest))
         return uses
 
@@ -158,7 +160,7 @@ class StorageReports(BackgroundService):
             (own / "releases", "releases"),
             *((cache, "caches") for cache in (own / reuse.DIRECTORY, *own.glob("cache-*"))),
             (own, "releases"),
-            (home.path / COPIES_DIRECTORY / name, "snapshots"),
+            (home.path / SNAPSHOTS_DIRECTORY / name, "snapshots"),
             (home.logs / name, "logs"),
             (home.path / BUILDS_DIRECTORY / name, "logs"),
             (trees.get(CWD), "directory"),

@@ -9,29 +9,33 @@ from zope.interface import implementer
 
 from ood.common.background import deferred
 from ood.control.cluster import RemoteRequest
-from ood.control.incidents.secret_rotation import SecretRenewal
+from ood.control.incidents.secret_rotation import SecretRotation
 from ood.control.machines import Machines
-from ood.interfaces.breakins import IBreakIns
-from ood.intrusions.service import Intrusions
-from ood.model.security.incidents import Dismissed, Renewal
+from ood.interfaces.breakins import IIncidentCommands
+from ood.intrusions.service import IntrusionMonitor
+from ood.model.security.incidents import DismissedAlerts, RotationResult
 
 
-@implementer(IBreakIns)
-class BreakIns:
-    def __init__(self, machines: Machines, intrusions: Intrusions, renewal: SecretRenewal) -> None:
+@implementer(IIncidentCommands)
+class IncidentCommands:
+    def __init__(
+        self, machines: Machines, intrusions: IntrusionMonitor, rotation: SecretRotation
+    ) -> None:
         self._machines = machines
         self._intrusions = intrusions
-        self._renewal = renewal
+        self._rotation = rotation
 
     @deferred
-    async def dismiss(self, name: str, *, expected: bool, everywhere: bool) -> Dismissed:
-        signs = await self._intrusions.dismiss(name, expected=expected)
+    async def dismiss(self, name: str, *, expected: bool, everywhere: bool) -> DismissedAlerts:
+        alerts = await self._intrusions.dismiss(name, expected=expected)
         body = {"expected": expected, "everywhere": False}
         for machine in self._machines.others() if everywhere else ():
             request = RemoteRequest("POST", f"/apps/{name}/dismiss", body)
-            signs += msgspec.convert(await self._machines.ask(machine, request), Dismissed).signs
-        return Dismissed(signs=tuple(signs))
+            alerts += msgspec.convert(
+                await self._machines.ask(machine, request), DismissedAlerts
+            ).signs
+        return DismissedAlerts(signs=tuple(alerts))
 
     @deferred
-    async def renew_secrets(self, name: str, keep: Collection[str]) -> Renewal:
-        return await self._renewal.renew(name, keep)
+    async def rotate_secrets(self, name: str, keep: Collection[str]) -> RotationResult:
+        return await self._rotation.rotate(name, keep)

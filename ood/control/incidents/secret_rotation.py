@@ -14,18 +14,18 @@ from shlex import quote
 import msgspec
 
 from ood.control.controller import Controller
-from ood.control.settings.generated_secrets import generated_variables, new_value
+from ood.control.settings.generated_secrets import generated_variables, new_secret_value
 from ood.control.settings.provenance import with_user_changes
 from ood.data.databases import Databases
 from ood.data.inventory import has_login
-from ood.data.secrets import SiteSecrets
+from ood.data.secrets import AppSecrets
 from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IStore
 from ood.model.deployment.build_variables import ACTIONS_KEY
 from ood.model.document import Document
 from ood.model.logins import Login
-from ood.model.security.findings import INTRUSION, Finding
-from ood.model.security.incidents import Renewal
+from ood.model.security.findings import INTRUSION, SecurityFinding
+from ood.model.security.incidents import RotationResult
 
 
 def _with_variables(document: Document, name: str, values: Mapping[str, str]) -> Document:
@@ -42,7 +42,7 @@ class _Progress:
     :ivar replaced: the logins whose passwords no longer work, each with its app.
     """
 
-    renewed: list[str] = field(default_factory=list)
+    rotated: list[str] = field(default_factory=list)
     failed: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     stale: list[str] = field(default_factory=list)
@@ -59,9 +59,9 @@ class _Progress:
             self.failed.append(f"{failure}: {error.strerror}")
 
 
-class SecretRenewal:
+class SecretRotation:
     """:param variables: returns each program's variables, with those in its ``.env`` files.
-    :param push_renewed: tells other machines of a webhook's new secret.
+    :param push_rotated: tells other machines of a webhook's new secret.
     """
 
     def __init__(
@@ -69,78 +69,78 @@ class SecretRenewal:
         store: IStore,
         controller: Controller,
         databases: Databases,
-        files: SiteSecrets,
+        files: AppSecrets,
         variables: Callable[[], Awaitable[Mapping[str, Mapping[str, str]]]],
         *,
-        push_renewed: Callable[[str], Awaitable[None]],
+        push_rotated: Callable[[str], Awaitable[None]],
     ) -> None:
-        self._push_renewed = push_renewed
+        self._push_rotated = push_rotated
         self._store = store
         self._controller = controller
         self._databases = databases
         self._files = files
         self._variables = variables
 
-    async def renew(self, name: str, keep: Collection[str]) -> Renewal:
+    async def rotate(self, name: str, keep: Collection[str]) -> RotationResult:
         """Renew the secrets of a site and its parts, and restart those that run.
 
         :param keep: variables to leave as they are.
         :raises OodError: nothing was changed.
         """
         document, progress = self._store.document, _Progress()
-        names = (name, *document.parts(name))
+        names = (name, *document.components(name))
         generated = {app: generated_variables(document.app(app)) for app in names}
         known = sorted({variable for variables in generated.values() for variable in variables})
         for variable in (variable for variable in keep if variable not in known):
             problem = f"{variable} is not an environment variable that ood generated for {name}"
             raise InvalidError([Fault("keep", problem, ", ".join(known))])
         async with self._controller.locked(*names):
-            self._files.begin_renewal(name)
+            self._files.begin_rotation(name)
             for app in names:
                 variables = [variable for variable in generated[app] if variable not in keep]
-                await self._renew(app, variables, progress)
+                await self._rotate(app, variables, progress)
             for app in dict.fromkeys(progress.stale):
                 await self._restart(app, progress)
-            self._files.end_renewal(name)
+            self._files.end_rotation(name)
             with progress.step("can't check whether other apps use the passwords"):
                 variables_by_app = await self._variables()
                 progress.notes += self._locked_out(progress.replaced, variables_by_app)
                 progress.notes += self._borrowed(names, variables_by_app)
-        return Renewal(
-            renewed=tuple(progress.renewed),
+        return RotationResult(
+            renewed=tuple(progress.rotated),
             failed=tuple(progress.failed),
             notes=tuple(progress.notes),
         )
 
-    async def _renew(self, name: str, variables: Collection[str], progress: _Progress) -> None:
+    async def _rotate(self, name: str, variables: Collection[str], progress: _Progress) -> None:
         with progress.step(f"can't rotate the webhook secret of {name}"):
-            self._files.renew_push(name)
-            await self._push_renewed(name)
+            self._files.rotate_webhook_secret(name)
+            await self._push_rotated(name)
             if self._store.document.app(name).has_webhook:
-                progress.renewed.append(f"{name}: webhook secret")
+                progress.rotated.append(f"{name}: webhook secret")
                 progress.notes.append(
                     "Pushes are refused until the repository's webhook has the new secret. To "
                     f"show it: ood deploy {quote(name)} --on-push"
                 )
         for login in self._databases.of(name):
-            await self._renew_password(name, login, progress)
+            await self._rotate_password(name, login, progress)
         for remote in self._databases.remote(name):
             progress.failed.append(
                 f"the database of {name} is on {remote.machine}: repeat the command there"
             )
         if variables:
             with progress.step(f"can't rotate the environment variables of {name}"):
-                await self._renew_variables(name, variables, progress)
+                await self._rotate_variables(name, variables, progress)
 
-    async def _renew_variables(
+    async def _rotate_variables(
         self, name: str, variables: Collection[str], progress: _Progress
     ) -> None:
         env = self._store.document.app(name).env
         file = self._files.keep_previous(name, {variable: env[variable] for variable in variables})
-        values = {variable: new_value(variable) for variable in variables}
+        values = {variable: new_secret_value(variable) for variable in variables}
         await self._store.update(lambda document: _with_variables(document, name, values))
         progress.stale.append(name)
-        progress.renewed += (f"{name}: {variable}" for variable in variables)
+        progress.rotated += (f"{name}: {variable}" for variable in variables)
         progress.notes.append(
             f"If {name} has encrypted data with one of these variables, its previous value is in "
             f"{file}."
@@ -151,7 +151,7 @@ class SecretRenewal:
                 f"ood deploy {quote(name)}"
             )
 
-    async def _renew_password(self, name: str, login: Login, progress: _Progress) -> None:
+    async def _rotate_password(self, name: str, login: Login, progress: _Progress) -> None:
         with progress.step(f"can't rotate the {login.engine} password of {name}"):
             title = self._databases.engine(login.engine).title
             if login.external:
@@ -163,8 +163,8 @@ class SecretRenewal:
                 return
             others = self._databases.sharing(name, login)
             progress.stale += (name, *others)
-            password = await self._databases.renew_password(name, login.engine)
-            progress.renewed.append(f"{name}: {title} password")
+            password = await self._databases.rotate_password(name, login.engine)
+            progress.rotated.append(f"{name}: {title} password")
             progress.replaced.append((name, login))
             with progress.step(
                 f"environment variables still contain the previous {title} password"
@@ -223,9 +223,9 @@ def _with_password(document: Document, previous: str, password: str) -> Document
     return document
 
 
-def interrupted_renewal(files: SiteSecrets, name: str) -> Iterable[Finding]:
+def interrupted_rotation_findings(files: AppSecrets, name: str) -> Iterable[SecurityFinding]:
     if name in files.interrupted:
-        yield Finding(
+        yield SecurityFinding(
             kind=INTRUSION,
             subject="secrets",
             since=files.interrupted[name],

@@ -6,14 +6,14 @@ from collections.abc import Callable
 
 from twisted.internet.defer import Deferred
 
-from ood.control.dependencies import Parts
+from ood.control.dependencies import Dependencies
 from ood.interfaces import ILogs
 from ood.model.status import ACCESS_STREAM, LogLine
 
 
 class LogReader:
-    def __init__(self, parts: Parts) -> None:
-        self._parts, self._store = parts, parts.store
+    def __init__(self, deps: Dependencies) -> None:
+        self._deps, self._store = deps, deps.store
 
     def tail(self, name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         return self._log_of(name, stream).tail(name, lines, stream)
@@ -25,4 +25,4 @@ class LogReader:
 
     def _log_of(self, name: str, stream: str | None) -> ILogs:
         self._store.document.app(name)
-        return self._parts.access if stream == ACCESS_STREAM else self._parts.logs
+        return self._deps.access_logs if stream == ACCESS_STREAM else self._deps.logs

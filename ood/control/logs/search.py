@@ -12,10 +12,10 @@ from urllib.parse import parse_qsl
 import msgspec
 from twisted.internet.defer import DeferredSemaphore
 
-from ood.api.problems import WebRequest, answer
+from ood.api.problems import WebRequest, json_response
 from ood.api.types import LOG_LINES_MAX, SEARCH_SECONDS_MAX
-from ood.common.clock import MonotonicClock, stamp
-from ood.control.logs.search_process import INVALID_PATTERN, PROGRAM, Search, SearchRequest
+from ood.common.clock import MonotonicClock, to_rfc3339
+from ood.control.logs.search_process import INVALID_PATTERN, PROGRAM, LogQuery, SearchRequest
 from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IController
 from ood.system import accounts
@@ -49,15 +49,15 @@ class LogSearch:
         self._runner = Runner(reactor, MonotonicClock(reactor))
         self._slots = DeferredSemaphore(PROCESSES_MAX)
 
-    async def here(self, request: WebRequest, app: str) -> bytes:
+    async def search_locally(self, request: WebRequest, app: str) -> bytes:
         """Respond with the matching lines from this machine."""
-        return answer(request, 200, {"lines": await self.search(app, parse_search(request))})
+        return json_response(request, 200, {"lines": await self.search(app, parse_search(request))})
 
-    async def search(self, app: str, wanted: Search) -> Any:
+    async def search(self, app: str, wanted: LogQuery) -> Any:
         """Return the last matching lines."""
         self._controller.status(app)  # raises if there is no such app
         request = SearchRequest(str(self._home.absolute()), app, wanted)
-        account, seconds = accounts.find(None, None), wanted.seconds + START_SECONDS
+        account, seconds = accounts.find_account(None, None), wanted.seconds + START_SECONDS
         try:
             async with self._slots:
                 return await self._runner.call(PROGRAM, request, account, seconds=seconds)
@@ -72,14 +72,14 @@ class LogSearch:
             raise SearchError(f"the log of {app} can't be searched: {error.message}") from None
 
 
-def parse_search(request: WebRequest) -> Search:
+def parse_search(request: WebRequest) -> LogQuery:
     """Parse a request's parameters, except the pattern: compiling one can take seconds.
 
     :raises InvalidError: they are invalid.
     """
     _, _, query = request.uri.partition(b"?")
     try:
-        wanted = msgspec.convert(dict(parse_qsl(query.decode())), Search, strict=False)
+        wanted = msgspec.convert(dict(parse_qsl(query.decode())), LogQuery, strict=False)
     except (msgspec.ValidationError, UnicodeDecodeError) as error:
         raise InvalidError([Fault("query", str(error))]) from None
     for name, value, most in (
@@ -96,7 +96,7 @@ def parse_search(request: WebRequest) -> Search:
 def _as_logged(name: str, moment: str) -> str:
     """Convert an RFC 3339 time to the format of log lines, which are compared as text."""
     try:
-        return stamp(msgspec.convert(moment, Annotated[datetime, msgspec.Meta(tz=True)]))
+        return to_rfc3339(msgspec.convert(moment, Annotated[datetime, msgspec.Meta(tz=True)]))
     except (msgspec.ValidationError, OverflowError):
         if _TIME_PREFIX.fullmatch(moment):
             return moment  # it compares correctly as it is

@@ -1,7 +1,7 @@
 """The process that searches an app's log files for :mod:`ood.control.logs.search`.
 
 An expensive pattern only costs this process time, and ends with it. The service needs only
-:class:`Search`, so the code that reads the files is imported in the process.
+:class:`LogQuery`, so the code that reads the files is imported in the process.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ NICENESS = 10
 """Lowers the priority of the process below that of sites."""
 
 
-class Search(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class LogQuery(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Parameters of a search.
 
     :ivar lines: number of matching lines to return, counted from the end.
     :ivar first: whether to count them from the beginning instead.
     :ivar since: earliest time, in the format of log lines; the others, too, are as in
-        :class:`~ood.cli.status.log_filter.Filter`.
+        :class:`~ood.cli.status.log_filter.LogFilter`.
     :ivar seconds: timeout.
     """
 
@@ -59,7 +59,7 @@ class SearchRequest(msgspec.Struct, frozen=True):
 
     home: str
     app: str
-    search: Search
+    search: LogQuery
 
 
 PROGRAM = HelperProgram(
@@ -69,7 +69,7 @@ PROGRAM = HelperProgram(
 
 def main(request: SearchRequest) -> list[dict[str, Any]]:
     """Return the matching lines in the API's format."""
-    from ood.cli.status.log_filter import Filter, newest, since  # noqa: PLC0415
+    from ood.cli.status.log_filter import LogFilter, all_matching_lines, last_matching_lines  # noqa: PLC0415
 
     home, app, wanted = Path(request.home), request.app, request.search
     signal.alarm(wanted.seconds)
@@ -79,9 +79,11 @@ def main(request: SearchRequest) -> list[dict[str, Any]]:
         pattern = wanted.pattern()
     except (re.error, RecursionError, OverflowError) as error:
         raise HelperProgramError(str(error), code=INVALID_PATTERN) from None
-    conditions = Filter(
+    conditions = LogFilter(
         wanted.since, wanted.until, wanted.stream, wanted.worker, pattern, wanted.invert
     )
     if wanted.first:
-        return [line for _, line in islice(since(home, [app], conditions), wanted.lines)]
-    return newest(home, app, conditions, wanted.lines)
+        return [
+            line for _, line in islice(all_matching_lines(home, [app], conditions), wanted.lines)
+        ]
+    return last_matching_lines(home, app, conditions, wanted.lines)

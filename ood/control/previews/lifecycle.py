@@ -13,12 +13,12 @@ from functools import partial
 from shlex import quote
 
 from ood.common.clock import wall_time
-from ood.control.clones.service import Clones
+from ood.control.clones.service import CloneService
 from ood.control.controller import Controller
-from ood.control.dependencies import Parts, changed
+from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.storage import KINDS, StorageReports
-from ood.control.previews.reports import Reports
+from ood.control.previews.reports import PreviewReporter
 from ood.errors import ConflictError, OodError
 from ood.model.apps.program import REF
 from ood.model.deployment import forges
@@ -26,41 +26,41 @@ from ood.model.deployment.clones import PreviewOrder, UnisolatedError
 from ood.model.deployment.previews import (
     USER,
     BranchEvent,
-    expiry,
-    original_for,
+    preview_expiry,
     preview_name,
+    preview_original,
     previews_of,
 )
 from ood.model.deployment.pushes import BRANCH
-from ood.model.deployment.release import Order
+from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Document
 from ood.model.http.passwords import SALT_BYTES, make_hash
 from ood.model.settings.snapshots import NEVER
 
 
-class TooLargeError(ConflictError):
+class PreviewTooLargeError(ConflictError):
     """A preview takes, or would take, more disk space than it may."""
 
 
 @dataclass(kw_only=True)
-class Previews:
+class PreviewLifecycle:
     """In all methods, ``name`` is the app that the previews belong to.
 
     :ivar pass_on: in a cluster, ``pass_on(machine, name, event)`` queues an event there.
     """
 
-    parts: Parts
+    deps: Dependencies
     controller: Controller
     deployments: Deployments
-    clones: Clones
+    clones: CloneService
     storage: StorageReports
-    reports: Reports
+    reports: PreviewReporter
     url_of: Callable[[str, App], str]
     pass_on: Callable[[str, str, BranchEvent], Awaitable[None]] | None = None
 
     @property
     def _document(self) -> Document:
-        return self.parts.store.document
+        return self.deps.store.document
 
     async def handle(self, name: str, event: BranchEvent, *, here: bool) -> None:
         preview = await self._unlocked(name, event.branch)
@@ -68,7 +68,9 @@ class Previews:
         if app is None or not app.preview_branches:
             return
         try:
-            machine = self.controller.machines.of_data(preview or app.preview_from or name)
+            machine = self.controller.machines.deployment_machine(
+                preview or app.preview_from or name
+            )
             if machine and self.pass_on and not here:
                 await self.pass_on(machine, name, event)
             elif not event.deleted:
@@ -81,7 +83,7 @@ class Previews:
                 with self.reports.recorded(name, event):
                     await self._remove(name, event.branch, "its branch was deleted")
         except OodError as error:
-            self.reports.failed(name, f"preview of {event.branch}", error)
+            self.reports.log_failure(name, f"preview of {event.branch}", error)
             await self.reports.post_status(name, event, forges.FAILURE)
 
     async def _unlocked(self, name: str, branch: str) -> str | None:
@@ -100,8 +102,8 @@ class Previews:
             raise ConflictError("ood can't fetch a branch with this name", hint) from None
         now = int(wall_time().timestamp())
         if preview := await self._unlocked(name, branch):
-            await self.parts.store.update(partial(changed, name=preview, preview_pushed=now))
-            order = Order(source=self._document.app(name).source, ref=ref, if_new=True)
+            await self.deps.store.update(partial(with_app_values, name=preview, preview_pushed=now))
+            order = DeployOrder(source=self._document.app(name).source, ref=ref, if_new=True)
             await self.controller.deploy(preview, order, lambda _: None)
         else:
             preview = await self._create(name, branch, now)
@@ -109,7 +111,7 @@ class Previews:
         return self.url_of(preview, self._document.app(preview))
 
     async def _create(self, name: str, branch: str, now: int) -> str:
-        app, original = self._document.app(name), original_for(self._document, name)
+        app, original = self._document.app(name), preview_original(self._document, name)
         preview = preview_name(name, app, branch)
         if preview in self._document.apps:
             raise ConflictError(f"another app has the name {preview}", "rename the branch")
@@ -144,35 +146,35 @@ class Previews:
             try:
                 if not self.controller.machines.runs_here(self._document.app(preview)):
                     continue
-                if expiry(self._document, self._document.app(preview)) <= wall_time():
+                if preview_expiry(self._document, self._document.app(preview)) <= wall_time():
                     await self._remove(name, branch, "it has expired, or previews are off")
                 else:
                     await self._apply_settings(name, branch, preview)
             except OodError as error:
-                self.reports.failed(name, f"preview of {branch}", error)
+                self.reports.log_failure(name, f"preview of {branch}", error)
 
     async def _hash(self, name: str, preview: str) -> str | None:
         """Hash the previews' password, with the same result at each sweep."""
         password = self._document.app(name).preview_password
         salt = hashlib.sha256(preview.encode()).digest()[:SALT_BYTES]
-        return await self.parts.in_thread(make_hash, password.encode(), salt) if password else None
+        return await self.deps.in_thread(make_hash, password.encode(), salt) if password else None
 
     async def _apply_settings(self, name: str, branch: str, preview: str) -> None:
         if hashed := await self._hash(name, preview):
-            await self.parts.store.update(partial(_with_password, preview, hashed))
+            await self.deps.store.update(partial(_with_password, preview, hashed))
         try:
             await self._check_size(name, preview, KINDS)
-        except TooLargeError:
+        except PreviewTooLargeError:
             await self._remove(name, branch, "it is too large")
             raise
 
-    async def _check_size(self, name: str, site: str, kinds: Collection[str]) -> None:
+    async def _check_size(self, name: str, parent: str, kinds: Collection[str]) -> None:
         size = 0
-        for app in (site, *self._document.parts(site)):
+        for app in (parent, *self._document.components(parent)):
             uses = (await self.storage.measured(app)).uses
             size += sum(use.bytes for use in uses if use.kind in kinds)
         if size > (limit := self._document.app(name).preview_size):
-            raise TooLargeError(
+            raise PreviewTooLargeError(
                 f"it needs {size >> 20} MiB of disk space, but the limit is {limit >> 20} MiB",
                 f"to allow more: ood config -a {quote(name)} -s previewSize SIZE",
             )
@@ -185,8 +187,8 @@ class Previews:
 
 def _with_password(preview: str, hashed: str, document: Document) -> Document:
     """Add the login wherever a preview asks for one; an administrator may have opened it."""
-    for name in (preview, *document.parts(preview)):
+    for name in (preview, *document.components(preview)):
         users = document.app(name).basic_auth
         if users and users.get(USER) != hashed:
-            document = changed(document, name, basic_auth={**users, USER: hashed})
+            document = with_app_values(document, name, basic_auth={**users, USER: hashed})
     return document

@@ -18,7 +18,7 @@ SWEEP_SECONDS = 600.0
 """Interval between checks of the previews' age and size."""
 
 
-class Work(Protocol):
+class PreviewHandler(Protocol):
     async def handle(self, name: str, event: BranchEvent, *, here: bool) -> None:
         """Deploy or remove a branch's preview; with ``here``, on no other machine."""
 
@@ -27,7 +27,7 @@ class Work(Protocol):
 
 
 class PreviewQueue(BackgroundService):
-    def __init__(self, store: IStore, clock: IReactorTime, work: Work) -> None:
+    def __init__(self, store: IStore, clock: IReactorTime, work: PreviewHandler) -> None:
         super().__init__()
         self._store, self._clock, self._work = store, clock, work
         self._waiting: dict[str, dict[str, tuple[BranchEvent, bool]]] = {}  # by app and branch

@@ -16,25 +16,25 @@ from ood.interfaces import IStore
 from ood.model.deployment.forges import status_body, status_url
 from ood.model.deployment.previews import BranchEvent
 from ood.model.monitoring.actions import DONE, PUSH, Actor
-from ood.notify.senders import Sender, SendError
+from ood.notify.senders import NotificationSender, SendError
 
 RETRY_SECONDS = (2.0, 10.0)
 """Pauses between attempts to post a status; the app's other previews wait meanwhile."""
 
 
 @dataclass(frozen=True)
-class Reports:
+class PreviewReporter:
     store: IStore
     clock: IReactorTime
     actions: ActionLog
-    sender: Sender
+    sender: NotificationSender
     notice: Callable[[str, str], None]
 
     def remark(self, name: str, text: str) -> None:
         if name in self.store.document.apps:
             self.notice(name, text)
 
-    def failed(self, name: str, subject: str, error: OodError) -> None:
+    def log_failure(self, name: str, subject: str, error: OodError) -> None:
         """Log an error with its output, since a new preview that fails leaves no log."""
         for line in error.log if isinstance(error, WorkerError) else ():
             self.remark(name, f"{subject}: {line}")

@@ -16,14 +16,14 @@ import msgspec
 from twisted.internet.defer import CancelledError, Deferred
 from zope.interface import implementer
 
-from ood.common.clock import name_after, stamp, wall_time
+from ood.common.clock import next_timestamped_name, to_rfc3339, wall_time
 from ood.errors import (
     NotFoundError,
     OodError,
     QuestionError,
     ReleaseError,
     WorkerError,
-    without_logins,
+    mask_credentials,
 )
 from ood.interfaces import IBuilds
 from ood.model.deployment.release import (
@@ -33,8 +33,8 @@ from ood.model.deployment.release import (
     RUNNING,
     SUCCEEDED,
     Build,
+    DeployOrder,
     OnStep,
-    Order,
     Step,
 )
 from ood.model.status import AppStatus
@@ -45,7 +45,7 @@ BUILDS_KEPT = 20
 LOG_BYTES_MAX = 4 << 20
 """Size at which a build's output is truncated, so that a loop can't fill the disk."""
 
-Work = Callable[[OnStep], Awaitable[AppStatus]]
+BuildFunction = Callable[[OnStep], Awaitable[AppStatus]]
 
 _encode = msgspec.json.Encoder().encode
 
@@ -107,7 +107,7 @@ class _Recording:
 
 
 @implementer(IBuilds)
-class Builds:
+class BuildRecorder:
     """:param directory: where the builds of all apps are recorded.
     :param is_app: whether there is an app of this name.
     """
@@ -119,7 +119,9 @@ class Builds:
         self._running: dict[tuple[str, str], tuple[_Recording, Deferred[AppStatus]]] = {}
         self._without_app: dict[str, Build] = {}
 
-    def record(self, app: str, order: Order, report: OnStep, work: Work) -> Deferred[AppStatus]:
+    def record(
+        self, app: str, order: DeployOrder, report: OnStep, work: BuildFunction
+    ) -> Deferred[AppStatus]:
         """Call ``work``, which builds an app, and record the steps that it reports.
 
         Work that fails before its first step isn't recorded.
@@ -159,17 +161,17 @@ class Builds:
         started.callback(None)
         return command
 
-    def _begin(self, app: str, order: Order) -> _Recording:
+    def _begin(self, app: str, order: DeployOrder) -> _Recording:
         self._without_app.pop(app, None)
         began = wall_time()
         earlier = self.listed(app)
         for old in earlier[BUILDS_KEPT - 1 :]:
             self._forget(old)
         build = Build(
-            name=name_after((old.name for old in earlier), began, "%Y%m%d-%H%M%S-%f"),
+            name=next_timestamped_name((old.name for old in earlier), began, "%Y%m%d-%H%M%S-%f"),
             app=app,
-            time=stamp(began),
-            source=without_logins(order.source or ""),
+            time=to_rfc3339(began),
+            source=mask_credentials(order.source or ""),
             ref=order.ref or "",
         )
         return _Recording(build, self._directory / app)

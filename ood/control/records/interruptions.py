@@ -12,23 +12,23 @@ import msgspec
 from msgspec.structs import replace
 from twisted.application.service import Service
 
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
-from ood.common.rights import RightLostError
-from ood.data.core.snapshot_retention import before_failures
-from ood.errors import OodError, without_logins
+from ood.common.rights import LockLostError
+from ood.data.core.snapshot_retention import snapshot_before_failures
+from ood.errors import OodError, mask_credentials
 from ood.interfaces import IStore
-from ood.model.copies import FAILED, REPLACED, KeptCopy, rollback_command
-from ood.model.deployment.release import Order
+from ood.model.copies import FAILED, REPLACED, Snapshot, rollback_command
+from ood.model.deployment.release import DeployOrder
 from ood.model.document import App
-from ood.model.monitoring.problems import Relation, Trouble
+from ood.model.monitoring.problems import Trouble, TroubleRelation
 
 BEFORE_START = "the start"
 """The reason of a snapshot from before a start, which replaces no data."""
 
 
-class Unfinished(msgspec.Struct, frozen=True):
+class UnfinishedDeployment(msgspec.Struct, frozen=True):
     """A deployment of a site with its parts.
 
     :ivar command: repeats it.
@@ -51,17 +51,17 @@ class Unfinished(msgspec.Struct, frozen=True):
 
 
 class _Record(msgspec.Struct, frozen=True):
-    sites: Mapping[str, Unfinished] = {}
+    sites: Mapping[str, UnfinishedDeployment] = {}
 
 
-Note = Callable[..., None]
-"""Records new values for attributes of :class:`Unfinished`, before they become true."""
+RecordProgress = Callable[..., None]
+"""Records new values for attributes of :class:`UnfinishedDeployment`, before they become true."""
 
 
-class Interruptions(Service):
+class InterruptedDeployments(Service):
     """A source of problems: deployments that were interrupted, or left old code on a new schema.
 
-    :param copies: returns a site's copies, newest first.
+    :param snapshots: returns a site's copies, newest first.
     :param changed: called when a deployment has caused or solved a problem.
     """
 
@@ -69,13 +69,13 @@ class Interruptions(Service):
         self,
         path: Path,
         store: IStore,
-        copies: Callable[[str], Sequence[KeptCopy]],
+        snapshots: Callable[[str], Sequence[Snapshot]],
         changed: Callable[[], object] = lambda: None,
     ) -> None:
         self._file = RecordFile(path, _Record, LIST_BYTES_MAX)
-        self._store, self._copies, self._changed = store, copies, changed
+        self._store, self._snapshots, self._changed = store, snapshots, changed
         self._interrupted = dict(self._file.record.sites)
-        self._active: dict[str, Unfinished] = {}
+        self._active: dict[str, UnfinishedDeployment] = {}
         self._is_stopping = False
 
     def stopService(self) -> None:
@@ -88,7 +88,7 @@ class Interruptions(Service):
         return name in self._interrupted and self._interrupted[name].migrated
 
     @contextmanager
-    def recording(self, name: str, order: Order) -> Iterator[Note]:
+    def recording(self, name: str, order: DeployOrder) -> Iterator[RecordProgress]:
         """Record a deployment during a block."""
         earlier = self._interrupted.get(name)
         if earlier is not None and order.security and not earlier.security:
@@ -107,13 +107,15 @@ class Interruptions(Service):
             self._save()
 
         command = _command(name, self._store.document.app(name), order)
-        begun = Unfinished(stamp(wall_time()), command, self._release(name), order.security)
+        begun = UnfinishedDeployment(
+            to_rfc3339(wall_time()), command, self._release(name), order.security
+        )
         self._active[name] = earlier if earlier and earlier.migrated else begun
         self._save()
         try:
             yield note
         except BaseException as error:
-            has_failed = isinstance(error, OodError) and not isinstance(error, RightLostError)
+            has_failed = isinstance(error, OodError) and not isinstance(error, LockLostError)
             is_cut = self._active[name].migrated and not has_failed
             if is_cut or self._active[name].gone or self._is_stopping:
                 self._interrupted[name] = self._active[name]
@@ -146,18 +148,22 @@ class Interruptions(Service):
             del self._interrupted[name]
             self._save()
         return [
-            _trouble(name, unfinished, self._way_back(name, unfinished))
+            _trouble(name, unfinished, self._rollback_command(name, unfinished))
             for name, unfinished in self._interrupted.items()
         ]
 
-    def _way_back(self, name: str, unfinished: Unfinished) -> str:
+    def _rollback_command(self, name: str, unfinished: UnfinishedDeployment) -> str:
         """Return the command that restores the data from before a deployment; may be empty.
 
         It names the copy: after a security update or a part's, the default is a later one.
         """
-        copies = self._copies(name) if unfinished.copied else ()
-        own = [copy for copy in copies if copy.kind == FAILED and copy.time >= unfinished.time]
-        first = before_failures(copies, own[-1]) if own else None
+        snapshots = self._snapshots(name) if unfinished.copied else ()
+        own = [
+            snapshot
+            for snapshot in snapshots
+            if snapshot.kind == FAILED and snapshot.time >= unfinished.time
+        ]
+        first = snapshot_before_failures(snapshots, own[-1]) if own else None
         if first is None or first.doubtful or first.failures:
             return ""
         return rollback_command(name, first.name)
@@ -170,25 +176,27 @@ class Interruptions(Service):
         release, since = app.release or "", re.sub("[-:]", "", unfinished.time[:19])
         if release > unfinished.release and release >= since.replace("T", "-"):
             return True
-        replaced = (copy for copy in self._copies(name) if copy.kind == REPLACED)
+        replaced = (snapshot for snapshot in self._snapshots(name) if snapshot.kind == REPLACED)
         return app.running and any(
-            copy.time > unfinished.time and not copy.partial and copy.reason != BEFORE_START
-            for copy in replaced
+            snapshot.time > unfinished.time
+            and not snapshot.partial
+            and snapshot.reason != BEFORE_START
+            for snapshot in replaced
         )
 
 
-def _command(name: str, app: App, order: Order) -> str:
+def _command(name: str, app: App, order: DeployOrder) -> str:
     if order.security:
         return f"ood update {quote(name)} --security"
     source = order.source or ""
-    if source == app.source or source != without_logins(source) or UPLOADS_DIRECTORY in source:
+    if source == app.source or source != mask_credentials(source) or UPLOADS_DIRECTORY in source:
         source = ""
     ref = ("--ref", order.ref) if order.ref and order.ref != app.ref else ()
     words = (*filter(None, (source,)), *ref)
     return join(("ood", "deploy", name, *words)) if words else f"ood update {quote(name)}"
 
 
-def _trouble(name: str, unfinished: Unfinished, back: str) -> Trouble:
+def _trouble(name: str, unfinished: UnfinishedDeployment, back: str) -> Trouble:
     cause = f"A deployment of {name} was interrupted"
     if unfinished.gone:
         cause = (
@@ -210,5 +218,5 @@ def _trouble(name: str, unfinished: Unfinished, back: str) -> Trouble:
         cause=cause,
         command=unfinished.command,
         apps=(name,),
-        relation=Relation.CAUSE if unfinished.migrated else Relation.NONE,
+        relation=TroubleRelation.CAUSE if unfinished.migrated else TroubleRelation.NONE,
     )

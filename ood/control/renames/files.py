@@ -11,13 +11,13 @@ from twisted.logger import Logger
 
 from ood.common import paths
 from ood.common.atomic import sync_directory
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 from ood.data.appdata.release import PASSAGE_MODE
 from ood.data.contents.operations import LOADED
-from ood.data.secrets import PUSH, RENEWED
+from ood.data.secrets import PUSH, ROTATED
 from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
 from ood.model.document import App, Document
-from ood.procmon.jobs.tasks import record_files
+from ood.procmon.jobs.tasks import state_files
 
 LINK_PREFIX = "././"
 """Tells ood's links from an administrator's, as to another disk."""
@@ -26,28 +26,28 @@ RECORDS = (
     f"{paths.BUILDS_DIRECTORY}/{{}}",
     f"{paths.ASSETS_DIRECTORY}/{{}}.json",
     f"{paths.AUDITS_DIRECTORY}/{{}}.json",
-    f"{paths.SIGNS_DIRECTORY}/{{}}.json",
+    f"{paths.ALERTS_DIRECTORY}/{{}}.json",
     f"{paths.MOVES_DIRECTORY}/{{}}.json",
-    f"{paths.COPIES_DIRECTORY}/{LOADED}/{{}}.json",
+    f"{paths.SNAPSHOTS_DIRECTORY}/{LOADED}/{{}}.json",
     f"{KEYS_DIRECTORY}/{{}}.{PUSH}",
-    f"{KEYS_DIRECTORY}/{RENEWED}/{{}}",
+    f"{KEYS_DIRECTORY}/{ROTATED}/{{}}",
 )
 """Paths in ood's home. Unlike data, they don't keep another app from taking the name."""
 
 
-class AppFiles:
+class FileRenamer:
     log = Logger()
 
-    def __init__(self, home: Home) -> None:
+    def __init__(self, home: StateDirectory) -> None:
         self._home, self.apps = home, home.apps
         self._linked: Mapping[str, str] | None = None
 
     def _data(self, name: str) -> list[Path]:
-        return [self.apps / name, self._home.path / paths.COPIES_DIRECTORY / name]
+        return [self.apps / name, self._home.path / paths.SNAPSHOTS_DIRECTORY / name]
 
     def _records(self, name: str, app: App) -> list[Path]:
         own = (self._home.path / pattern.format(name) for pattern in RECORDS)
-        return [*own, *record_files(self._home.run, name, app)]
+        return [*own, *state_files(self._home.run, name, app)]
 
     def has_data(self, name: str) -> bool:
         return any(map(_exists, self._data(name)))

@@ -9,11 +9,11 @@ import msgspec
 from ood.common.atomic import replace_file
 from ood.errors import StartupError
 from ood.interfaces import IStore
-from ood.model.apps.former_names import Rename, identity
+from ood.model.apps.former_names import Rename, stable_app_id
 from ood.model.http.rules import Maintenance
 
 
-class Unfinished(msgspec.Struct, frozen=True):
+class UnfinishedRename(msgspec.Struct, frozen=True):
     """A rename, with the state to which its app returns."""
 
     rename: Rename
@@ -23,7 +23,7 @@ class Unfinished(msgspec.Struct, frozen=True):
 
 class _Record(msgspec.Struct, frozen=True):
     done: tuple[Rename, ...] = ()
-    unfinished: Unfinished | None = None
+    unfinished: UnfinishedRename | None = None
 
 
 class RenameJournal:
@@ -39,7 +39,7 @@ class RenameJournal:
             raise StartupError(f"can't read {path}: {error}", "repair that file") from None
 
     @property
-    def unfinished(self) -> Unfinished | None:
+    def unfinished(self) -> UnfinishedRename | None:
         return self._record.unfinished
 
     def is_committed(self, rename: Rename) -> bool:
@@ -51,9 +51,9 @@ class RenameJournal:
         return (*done, last.rename) if last and self.is_committed(last.rename) else done
 
     def identity(self, name: str) -> str:
-        return identity(name, self.renames())
+        return stable_app_id(name, self.renames())
 
-    def begin(self, work: Unfinished) -> None:
+    def begin(self, work: UnfinishedRename) -> None:
         record = _Record(self._record.done, work)
         replace_file(self._path, msgspec.json.encode(record))
         self._record = record

@@ -10,7 +10,7 @@ from ood.model.apps.former_names import Rename
 from ood.model.document import Document
 
 
-def notes(before: Document, after: Document, rename: Rename) -> Iterator[str]:
+def notes_after_rename(before: Document, after: Document, rename: Rename) -> Iterator[str]:
     old, new = rename.old, rename.new
     app, earlier = after.app(new), before.app(old)
     lost = {*earlier.hosts(old)} - ({*app.hosts(new)} - {*app.redirected_hosts})

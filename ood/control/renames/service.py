@@ -21,50 +21,50 @@ from zope.interface import implementer
 
 from ood.actionlog import ActionLog
 from ood.backups.service import Backups
-from ood.common.atomic import remedy
-from ood.common.background import RETRY_SECONDS, Retries, TaskService, to_the_end
-from ood.control.clones.rewriting import Rewriter
+from ood.common.atomic import write_error_remedy
+from ood.common.background import RETRY_SECONDS, RetryService, TaskService, run_shielded
+from ood.control.clones.rewriting import AddressRewriter
 from ood.control.controller import Controller
-from ood.control.dependencies import changed
-from ood.control.records.interruptions import Interruptions
-from ood.control.renames.files import AppFiles
-from ood.control.renames.journal import RenameJournal, Unfinished
-from ood.control.renames.notes import notes
+from ood.control.dependencies import with_app_values
+from ood.control.records.interruptions import InterruptedDeployments
+from ood.control.renames.files import FileRenamer
+from ood.control.renames.journal import RenameJournal, UnfinishedRename
+from ood.control.renames.notes import notes_after_rename
 from ood.data.appdata.store import AppData
-from ood.data.contents.app_snapshots import SiteCopies
+from ood.data.contents.app_snapshots import AppSnapshots
 from ood.data.databases import Databases
 from ood.errors import ConflictError, OodError, UnavailableError, WorkerError
 from ood.interfaces import IApps, ILogs, IStore
 from ood.interfaces.renames import IRenames
 from ood.model.apps.former_names import Rename
 from ood.model.apps.types import PROXY
-from ood.model.deployment.renames import Renamed, renamed
+from ood.model.deployment.renames import RenameResult, with_app_renamed
 from ood.model.document import App, Document, to_plain
 from ood.system.processtree import POLL_SECONDS
 from ood.traffic.access import AccessLogs
-from ood.traffic.history import HistoryKeeper
+from ood.traffic.history import TrafficHistory
 
 
 @implementer(IRenames)
 @dataclass(kw_only=True, eq=False)
-class Renames(TaskService):
+class RenameService(TaskService):
     """:ivar is_cloning: returns whether a clone is being created."""
 
     journal: RenameJournal
-    files: AppFiles
+    files: FileRenamer
     store: IStore
     clock: IReactorTime
-    retries: Retries
+    retries: RetryService
     controller: Controller
     apps: IApps
     data: AppData
-    sites: SiteCopies
+    snapshots: AppSnapshots
     databases: Databases
     backups: Backups
-    interruptions: Interruptions
+    interruptions: InterruptedDeployments
     logs: ILogs
     access: AccessLogs
-    history: HistoryKeeper
+    history: TrafficHistory
     actions: ActionLog
     is_member: bool
     is_cloning: Callable[[], bool]
@@ -82,27 +82,29 @@ class Renames(TaskService):
         super().startService()  # type: ignore[no-untyped-call]
         self._recover_if_needed()
 
-    def rename(self, old: str, new: str, *, redirect: bool) -> Deferred[Renamed]:
+    def rename(self, old: str, new: str, *, redirect: bool) -> Deferred[RenameResult]:
         return self.tracked(partial(self._rename, Rename(old, new), redirect))
 
-    async def _rename(self, rename: Rename, redirect: bool) -> Renamed:
+    async def _rename(self, rename: Rename, redirect: bool) -> RenameResult:
         old, new, before = rename.old, rename.new, self.store.document
         self._check(rename, redirect)
         async with (
-            self.controller.locked(old, new, *before.parts(old)),
+            self.controller.locked(old, new, *before.components(old)),
             self.backups.lock,
-            self.sites.untouched(old),
+            self.snapshots.exclusive_access(old),
         ):
             self._check(rename, redirect)
             try:
-                await to_the_end(self._carry_out(rename, redirect), final=True)
+                await run_shielded(self._carry_out(rename, redirect), final=True)
             except OSError as error:
-                hint = remedy(error, "check that path")
+                hint = write_error_remedy(error, "check that path")
                 raise UnavailableError(f"can't rename {old}: {error}", hint, 0) from None
             finally:
                 self._recover_if_needed()
         (status,) = self.controller.status(new)
-        return Renamed(app=status, notes=tuple(notes(before, self.store.document, rename)))
+        return RenameResult(
+            app=status, notes=tuple(notes_after_rename(before, self.store.document, rename))
+        )
 
     def _check(self, rename: Rename, redirect: bool) -> None:
         old, new, app = rename.old, rename.new, self.store.document.app(rename.old)
@@ -112,7 +114,7 @@ class Renames(TaskService):
                 "and databases in one step",
                 "you can change its domain without renaming it; see: ood help domains",
             )
-        if redirect and not (app.is_site and "." in old and "." in new):
+        if redirect and not (app.serves_http and "." in old and "." in new):
             reason = (
                 f"{old} can't redirect to {new}: both names must be domains that the app serves"
             )
@@ -123,7 +125,7 @@ class Renames(TaskService):
         if self.interruptions.has_migrated(old):
             reason = f"an update of {old} has stopped after its migration"
             raise ConflictError(reason, f"finish or undo it first; see: ood status {quote(old)}")
-        if app.type == PROXY and self.sites.former(old):
+        if app.type == PROXY and self.snapshots.former_settings(old):
             raise ConflictError(f"{old} has moved to another server", "rename it there")
         self._renamed(self.store.document, rename, redirect)
         if self.files.has_data(new) or self.databases.of(new):
@@ -135,10 +137,10 @@ class Renames(TaskService):
     def _renamed(self, document: Document, rename: Rename, redirect: bool) -> Document:
         if rename.new in document.apps:
             raise ConflictError(f"the app {rename.new} already exists", "choose another name")
-        document, top = renamed(document, rename, redirect=redirect), self.files.apps
-        rewriter = Rewriter(paths={str(top / rename.old): str(top / rename.new)})
+        document, top = with_app_renamed(document, rename, redirect=redirect), self.files.apps
+        rewriter = AddressRewriter(paths={str(top / rename.old): str(top / rename.new)})
         apps = {
-            name: msgspec.convert(rewriter.value(to_plain(app)), App)
+            name: msgspec.convert(rewriter.rewrite_json(to_plain(app)), App)
             for name, app in document.apps.items()
         }
         return self.controller.settings.checked(msgspec.structs.replace(document, apps=apps))
@@ -147,7 +149,7 @@ class Renames(TaskService):
         old, new = rename.old, rename.new
         await self._remove_records(new, self.store.document.app(old))
         app = self.store.document.app(old)
-        self.journal.begin(work := Unfinished(rename, app.running, app.maintenance))
+        self.journal.begin(work := UnfinishedRename(rename, app.running, app.maintenance))
 
         def commit(document: Document) -> Document:
             if document.app(old).running:
@@ -158,7 +160,7 @@ class Renames(TaskService):
             return after
 
         try:
-            await self.sites.suspend(old)
+            await self.snapshots.suspend(old)
             await self.data.rename(old, new)
             await self.history.flush()
             await self.access.close()
@@ -171,7 +173,7 @@ class Renames(TaskService):
                 reason, f"to undo it: {join(('ood', 'rename', new, old))}", failure.log
             )
 
-    async def _finish(self, work: Unfinished) -> WorkerError | None:
+    async def _finish(self, work: UnfinishedRename) -> WorkerError | None:
         """Resume the app under the name that it has; return why it doesn't start, if so."""
         old, new = work.rename.old, work.rename.new
         name = new if self.journal.is_committed(work.rename) else old
@@ -208,16 +210,16 @@ class Renames(TaskService):
         await self.logs.purge(name)
         self.files.remove_records(name, app)
 
-    async def _resume(self, name: str, work: Unfinished) -> WorkerError | None:
+    async def _resume(self, name: str, work: UnfinishedRename) -> WorkerError | None:
         """Start the app if it ran, and then admit its visitors, even if the disk is full."""
         update = partial(self.store.update, must_last=False)
-        await update(partial(changed, name=name, running=work.running))
+        await update(partial(with_app_values, name=name, running=work.running))
         try:
             await self.apps.find(name).settled()
         except WorkerError as error:
             return error
         finally:
-            await update(partial(changed, name=name, maintenance=work.maintenance))
+            await update(partial(with_app_values, name=name, maintenance=work.maintenance))
         if self.data.ungathered(name):
             await self.data.catch_up(name, self.store.document.app(name))
         return None
@@ -226,14 +228,14 @@ class Renames(TaskService):
         if self.running and (work := self.journal.unfinished):
             self._tasks.run(f"finishing the rename of {work.rename.old}", self._recover(work))
 
-    async def _recover(self, work: Unfinished) -> None:
+    async def _recover(self, work: UnfinishedRename) -> None:
         old, new = work.rename.old, work.rename.new
         while self.controller.is_locked(old) or self.controller.is_locked(new):
             await deferLater(self.clock, POLL_SECONDS)
         async with self.controller.locked(old, new):
             while self.journal.unfinished is work:
                 try:
-                    await to_the_end(self._finish(work))
+                    await run_shielded(self._finish(work))
                 except (OodError, OSError) as error:
                     self.log.warn("can't finish renaming {old}: {why}", old=old, why=str(error))
                     await deferLater(self.clock, RETRY_SECONDS)

@@ -15,7 +15,7 @@ import msgspec
 
 from ood.common import userfiles
 from ood.detect.runtime.facts import RuntimeFacts
-from ood.detect.runtime.scaling import nextjs_fault, sharing
+from ood.detect.runtime.scaling import nextjs_fault, scaling_limits
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError
 from ood.model.apps.types import JOB, PROXY, STATIC
 from ood.model.document import App, Document
@@ -29,13 +29,13 @@ SCRIPT_INTERPRETERS = ("node",)
 """Interpreters whose ``script`` is a file, relative to ``cwd``."""
 
 
-def normalize_new(app: App) -> App:
+def normalize_new_app(app: App) -> App:
     """Normalize a new app: drop an unnecessary port and enable its schedule."""
-    port = app.port if app.is_site else 0
+    port = app.port if app.serves_http else 0
     return msgspec.structs.replace(app, port=port, running=app.schedule is not None)
 
 
-def check_unused(document: Document, name: str) -> None:
+def check_unreferenced(document: Document, name: str) -> None:
     """Check that no other app routes to this one, or clones its previews from it.
 
     :raises ConflictError: another app does.
@@ -105,7 +105,7 @@ def check_user(app: App) -> None:
         raise InvalidError(faults)
 
 
-def check_same(name: str, app: App, values: Mapping[str, Any]) -> None:
+def check_same_settings(name: str, app: App, values: Mapping[str, Any]) -> None:
     """Check that an existing app has the settings requested for a new one.
 
     :raises ConflictError: they differ.
@@ -116,10 +116,10 @@ def check_same(name: str, app: App, values: Mapping[str, Any]) -> None:
     if other:
         reason = f"the app {name} already exists, with different settings: {', '.join(other)}"
         quoted = " ".join(
-            f"-s {quote(part)} {_shell_quoted(new)}"
+            f"-s {quote(setting)} {_shell_quoted(new)}"
             for key, value in values.items()
             if key in other
-            for part, new in _settings_for(key, value)
+            for setting, new in _settings_for(key, value)
         )
         raise ConflictError(reason, f"change it with: ood config -a {shlex.quote(name)} {quoted}")
 
@@ -136,7 +136,7 @@ def _shell_quoted(value: Any) -> str:
     return shlex.quote(value if isinstance(value, str) else json.dumps(value))
 
 
-def check_index(before: App, after: App) -> None:
+def check_index_page(before: App, after: App) -> None:
     """Check that a new release has a front page if the previous one has.
 
     :param before: with its real working directory, as is ``after``.
@@ -197,9 +197,9 @@ def scaling_advice(
     name: str, after: App, facts: RuntimeFacts, *, several_machines: bool = False
 ) -> tuple[Advice, ...]:
     """Return advice for an app that goes from one worker to several."""
-    found = sharing(facts.packages)
+    found = scaling_limits(facts.packages)
     losses = [f"it may lose data: {found.single_worker}"] if found.single_worker else []
-    if after.is_site and after.overlap is False and not losses:
+    if after.serves_http and after.overlap is False and not losses:
         losses = ["it may lose data: overlap is false, as for a single-instance app"]
     advice = [Advice(text=found.remark)] if found.remark else []
     advice += (
@@ -208,7 +208,7 @@ def scaling_advice(
     )
     if fault := nextjs_fault(facts.nextjs, several_machines=several_machines):
         advice.append(Advice(text=fault))
-    if found.sticky and after.is_site and after.sticky == "off":
+    if found.sticky and after.serves_http and after.sticky == "off":
         advice.append(Advice(text=found.sticky, key="sticky", value="cookie"))
     return tuple(advice)
 
@@ -217,4 +217,4 @@ def single_machine_reason(app: App, facts: RuntimeFacts) -> str:
     """Return why an app can run on one machine only; empty if it can run on several."""
     if app.type == JOB:
         return "a job would run once on every server"
-    return sharing(facts.packages).local if app.is_program else ""
+    return scaling_limits(facts.packages).local if app.is_program else ""

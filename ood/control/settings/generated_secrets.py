@@ -23,12 +23,14 @@ def generated_variables(app: App) -> list[str]:
         if not (GENERATED_BASE64 if name == ACTIONS_KEY else GENERATED).fullmatch(value):
             return False
         raw = b64decode(value) if name == ACTIONS_KEY else bytes.fromhex(value)
-        return app.origins.get(f"env.{name}") == FOUND or raw == _sealed(raw[:-CHECKSUM_BYTES])
+        return app.origins.get(f"env.{name}") == FOUND or raw == _with_checksum(
+            raw[:-CHECKSUM_BYTES]
+        )
 
     return sorted(name for name, value in app.env.items() if is_generated(name, value))
 
 
-def with_renewed_secrets(app: App, former: App | None) -> App:
+def with_rotated_secrets(app: App, former: App | None) -> App:
     """Give ``app`` a deleted app's renewed secrets; its releases may record stolen ones."""
     if former is None or not app.is_program:
         return app
@@ -38,10 +40,10 @@ def with_renewed_secrets(app: App, former: App | None) -> App:
     return structs.replace(app, env={**{name: former.env[name] for name in names}, **app.env})
 
 
-def _sealed(random: bytes) -> bytes:
+def _with_checksum(random: bytes) -> bytes:
     return random + hashlib.sha256(random).digest()[:CHECKSUM_BYTES]
 
 
-def new_value(name: str) -> str:
-    raw = _sealed(secrets.token_bytes(SECRET_BYTES - CHECKSUM_BYTES))
+def new_secret_value(name: str) -> str:
+    raw = _with_checksum(secrets.token_bytes(SECRET_BYTES - CHECKSUM_BYTES))
     return b64encode(raw).decode() if name == ACTIONS_KEY else raw.hex()

@@ -16,19 +16,19 @@ import msgspec
 
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.errors import Fault, InvalidError
-from ood.model.access.tightening import GUARD_KEYS, tightened
-from ood.model.access.weak_rules import guard_warnings
+from ood.model.access.tightening import LOOSENING_KEYS, tighten_value
+from ood.model.access.weak_rules import weak_rule_warnings
 from ood.model.apps.variables import QUANTITY, is_plain_value
 from ood.model.data.engines import DIALECTS
-from ood.model.deployment.release import Order, Release
+from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import BY_HAND, FOUND, App, Document, to_plain
 from ood.model.logins import DATABASE
 from ood.model.schema import APP_KEYS, check_app, parse_value
 from ood.model.schema.key import stored_key
-from ood.model.settings.cloning import may_supply
+from ood.model.settings.cloning import clone_takes_from_release
 from ood.model.values import placeholders
 
-SHARED = "shared"
+PERSISTENT_KEY = "shared"
 """Paths that releases share; the app's own files are added to them."""
 SCRIPT = "script"
 """The answer that selects the start script; with a source it is detected again in each release."""
@@ -39,15 +39,15 @@ _OWN_WORDS = {"x-forwarded-proto"}.union(*(words.values() for words in DIALECTS.
 """Values that describe ood's proxy and databases."""
 
 
-class Loosening(str):
+class LooseningKey(str):
     """An overruled key whose value would have loosened another of the user's settings."""
 
     __slots__ = ()
 
 
-def with_written(app: App, paths: Iterable[str]) -> App:
+def with_persistent_paths(app: App, paths: Iterable[str]) -> App:
     """Add shared paths, independently of the release."""
-    origins = {key: origin for key, origin in app.origins.items() if key != SHARED}
+    origins = {key: origin for key, origin in app.origins.items() if key != PERSISTENT_KEY}
     return msgspec.structs.replace(app, shared=(*app.shared, *paths), origins=origins)
 
 
@@ -74,36 +74,38 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
         stored_key(APP_KEYS, plain, key): (value, origin)
         for values, origin in ((release.found, FOUND), (release.config, release.config_file))
         for key, value in _entries(values, origin)
-        if not base.clone_of or may_supply(key)
+        if not base.clone_of or clone_takes_from_release(key)
         if not base.is_removed(key)
     }
     overruled: list[str] = []
-    app_paths = plain.get(SHARED, [])
-    if app_paths and SHARED in supplied:  # the app's data is in both, and neither may be lost
-        value, _ = supplied.pop(SHARED)
-        plain[SHARED] = list(dict.fromkeys((*app_paths, *value)))
+    app_paths = plain.get(PERSISTENT_KEY, [])
+    if (
+        app_paths and PERSISTENT_KEY in supplied
+    ):  # the app's data is in both, and neither may be lost
+        value, _ = supplied.pop(PERSISTENT_KEY)
+        plain[PERSISTENT_KEY] = list(dict.fromkeys((*app_paths, *value)))
     for key, (value, origin) in supplied.items():
         if key in origins or _has(plain, key):
             if _get(plain, key) != value and not _may_be_switch(key, value, origin):
                 overruled.append(key)
             continue
-        kept = tightened(base, key, value)
+        kept = tighten_value(base, key, value)
         if kept != value:
-            overruled.append(Loosening(key))
+            overruled.append(LooseningKey(key))
         if kept is not None:
             _set(plain, key, kept)
             origins[key] = origin
     return _checked(name, plain, origins), tuple(overruled)
 
 
-def with_tight_guards(document: Document) -> Document:
+def tighten_access_rules(document: Document) -> Document:
     """Return a document in which no release loosens a user's guards.
 
     An earlier ood allowed that, and a user may add guards by editing the document's file.
     """
     for name, app in document.apps.items():
         supplied = (key for key, origin in app.origins.items() if origin != BY_HAND)
-        keys = [key for key in supplied if _split(key)[0] in GUARD_KEYS]
+        keys = [key for key in supplied if _split(key)[0] in LOOSENING_KEYS]
         if keys and (tight := _tightened(app, keys)) != app:
             document = document.with_app(name, tight)
     return document
@@ -113,7 +115,7 @@ def _tightened(app: App, keys: Iterable[str]) -> App:
     plain, origins = to_plain(app), dict(app.origins)
     base = msgspec.convert(_without(dict(plain), origins), App)
     for key in filter(partial(_has, plain), keys):
-        kept = tightened(base, key, _get(plain, key))
+        kept = tighten_value(base, key, _get(plain, key))
         if kept is None:
             _without(plain, {key: origins.pop(key)})
         else:
@@ -121,17 +123,21 @@ def _tightened(app: App, keys: Iterable[str]) -> App:
     return msgspec.convert({**plain, "origins": origins}, App)
 
 
-def with_guards_of(name: str, app: App, release: Release) -> App:
+def with_access_rules_of(name: str, app: App, release: Release) -> App:
     """Return ``app`` with the passwords and address rules that another release would add.
 
     :raises InvalidError: they conflict with the settings of the present release.
     """
     config = {key: value for key, value in release.config.items() if key in ACCESS_KEYS}
-    guards = msgspec.structs.replace(release, found={}, config=config)
-    return with_coming_guards(name, app, with_release(name, app, guards)[0]) if config else app
+    access_rules = msgspec.structs.replace(release, found={}, config=config)
+    return (
+        with_coming_access_rules(name, app, with_release(name, app, access_rules)[0])
+        if config
+        else app
+    )
 
 
-def with_coming_guards(name: str, app: App, coming: App) -> App:
+def with_coming_access_rules(name: str, app: App, coming: App) -> App:
     """Return ``app`` with the passwords and address rules that its next release adds.
 
     The workers of both releases answer during a switch. The additions count as the release's
@@ -142,7 +148,7 @@ def with_coming_guards(name: str, app: App, coming: App) -> App:
     plain, wanted, origins = to_plain(app), to_plain(coming), dict(app.origins)
     for key, origin in coming.origins.items():
         old, new = _get(plain, key), _get(wanted, key)
-        added = None if origin == BY_HAND or old == new else _added_guard(app, key, old, new)
+        added = None if origin == BY_HAND or old == new else _added_access_rule(app, key, old, new)
         if added:
             _set(plain, key, added)
             origins[key] = origin
@@ -151,17 +157,17 @@ def with_coming_guards(name: str, app: App, coming: App) -> App:
     return app if plain == to_plain(app) else _checked(name, plain, origins)
 
 
-def _added_guard(app: App, key: str, old: Any, new: Any) -> Any:
+def _added_access_rule(app: App, key: str, old: Any, new: Any) -> Any:
     """Return a value that admits no client whom ``app`` refuses; None to keep the old one."""
     head, _ = _split(key)
     if head == "deny" or (head == "basicAuthPaths" and old):
         return list(dict.fromkeys((*(old or ()), *new)))
     if head == "rules":
-        rule = tightened(app, key, new) or {}
+        rule = tighten_value(app, key, new) or {}
         access = {field: rule[field] for field in ("allow", "deny", "basicAuth") if field in rule}
         return {**(old or {}), **access}
     if head in {"basicAuth", "basicAuthPaths", "allow"} and not old:
-        return tightened(app, key, new)
+        return tighten_value(app, key, new)
     return None
 
 
@@ -286,7 +292,7 @@ def _attributed(fault: Fault, origins: Mapping[str, str]) -> Fault:
     return Fault(fault.key, f"{where} {fault.problem}", fault.allowed)
 
 
-def remembered(app: App, order: Order) -> Order:
+def complete_order(app: App, order: DeployOrder) -> DeployOrder:
     """Fill in ``order`` from the app's settings and earlier answers."""
     if app.source is None:
         return order
@@ -298,8 +304,8 @@ def remembered(app: App, order: Order) -> Order:
     return msgspec.structs.replace(order, source=source, ref=ref, answers=answers, script=None)
 
 
-def on_release(
-    name: str, app: App, release: Release | None, order: Order | None = None
+def configure_for_release(
+    name: str, app: App, release: Release | None, order: DeployOrder | None = None
 ) -> tuple[App, tuple[str, ...]]:
     """Return ``app`` configured for ``release``, and the keys that a user overrides.
 
@@ -321,15 +327,17 @@ def on_release(
     )
 
 
-def notes(name: str, release: Release, overruled: tuple[str, ...]) -> Iterator[str]:
+def describe_release_settings(
+    name: str, release: Release, overruled: tuple[str, ...]
+) -> Iterator[str]:
     """Describe a release, and the settings that a user has changed."""
     yield from release.notes
     if release.config:
         yield f"settings from {release.config_file}: {', '.join(release.config)}"
-        yield from guard_warnings(release.config)
+        yield from weak_rule_warnings(release.config)
     for key in overruled:
         where = release.config_file if key.partition(".")[0] in release.config else "the release"
-        if isinstance(key, Loosening):
+        if isinstance(key, LooseningKey):
             yield (
                 f"{key} from {where} is ignored where it could loosen your own settings (to "
                 f"change them: ood config -a {quote(name)} -s {quote(key)} VALUE)"

@@ -55,7 +55,9 @@ def _check_accessible(name: str, directory: Path) -> None:
             raise InvalidError([Fault("cwd", problem)], f"to run a copy: {command}")
 
 
-def with_users(before: Document, document: Document, new_user: Callable[[str], str]) -> Document:
+def with_default_users(
+    before: Document, document: Document, new_user: Callable[[str], str]
+) -> Document:
     """If ood is root, return a document in which programs have a user.
 
     Programs that an earlier version of ood ran as root continue to do so: they have no user in

@@ -7,7 +7,7 @@ from shlex import quote
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from ood.common.speed import wait_seconds
+from ood.common.speed import scaled_wait_seconds
 from ood.interfaces import IApp
 from ood.model.apps.types import WORKER
 from ood.model.status import TaskStatus
@@ -20,7 +20,7 @@ EXITS_MIN = 2
 """Exits that show a fault: the first may be due to a lock that its predecessor has left."""
 
 
-async def background_warnings(clock: IReactorTime, name: str, app: IApp) -> list[str]:
+async def background_worker_warnings(clock: IReactorTime, name: str, app: IApp) -> list[str]:
     """Wait until an app's background workers stay up; describe those that don't."""
     deadline = clock.seconds() + WATCHED_SECONDS_MAX
     while True:
@@ -32,7 +32,7 @@ async def background_warnings(clock: IReactorTime, name: str, app: IApp) -> list
 
 
 def _stays_up(task: TaskStatus) -> bool:
-    least_ms = 1000 * wait_seconds(FIRST_PROBATION_SECONDS)
+    least_ms = 1000 * scaled_wait_seconds(FIRST_PROBATION_SECONDS)
     return any(one.state == "online" and (one.uptime_ms or 0) >= least_ms for one in task.workers)
 
 

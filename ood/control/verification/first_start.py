@@ -12,10 +12,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import Background
-from ood.common.clock import stamp, wall_time
-from ood.common.speed import wait_seconds
-from ood.control.verification.history import HomePages
-from ood.control.verification.page_files import page_files
+from ood.common.clock import to_rfc3339, wall_time
+from ood.common.speed import scaled_wait_seconds
+from ood.control.verification.history import HomePageHistory
+from ood.control.verification.page_files import find_page_assets
 from ood.detect.facts import Facts
 from ood.errors import Remedy, WorkerError
 from ood.events import Event, EventBus
@@ -24,16 +24,22 @@ from ood.model.deployment.verification import VerificationError
 from ood.model.document import App
 from ood.model.remarks import HOME_PAGE_LOOPS
 from ood.model.status import Remark
-from ood.procmon.core.causes import Cause, explain_page
+from ood.procmon.core.causes import CrashCause, explain_error_page
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_TABLE
-from ood.procmon.crashes.site import site_facts
+from ood.procmon.crashes.site import collect_app_facts
 from ood.procmon.verification.home_page import (
     PAGE_SECONDS,
     check_home_page,
+    log_with_response,
     warm_up_seconds,
-    with_response,
 )
-from ood.procmon.verification.visiting import UNAVAILABLE, Answer, NewVisitor, Visit, Visitor
+from ood.procmon.verification.visiting import (
+    UNAVAILABLE,
+    NewVisitor,
+    PageResponse,
+    PageVisit,
+    PageVisitor,
+)
 
 WATCHED_SECONDS_MIN = 1.0
 """Minimum time to watch an app: most notice missing resources as soon as they listen."""
@@ -42,7 +48,7 @@ WATCHED_SECONDS_MAX = 10.0
 NOT_FOUND = 404
 SETTLING_SECONDS = 3.0
 """Time in which errors are normal: many apps listen first, and then create their tables."""
-NO_VISIT = Visit((Answer(None),))
+NO_VISIT = PageVisit((PageResponse(None),))
 LINES_READ = 100
 """Lines in which to look for the cause: some errors are longer than a screen."""
 EARLIER_LINES_READ = 1000
@@ -56,8 +62,8 @@ NOT_RENDERED = (
 )
 
 
-def settling_seconds(visit: Visit) -> float:
-    return wait_seconds(SETTLING_SECONDS) if visit.is_error else 0
+def error_grace_seconds(visit: PageVisit) -> float:
+    return scaled_wait_seconds(SETTLING_SECONDS) if visit.is_error else 0
 
 
 def _redirect_loop(name: str) -> Remark:
@@ -85,7 +91,7 @@ def _missing_frontend(name: str, directory: str) -> list[str]:
     ]
 
 
-class FirstStart:
+class FirstStartCheck:
     """:param events: reports deaths.
     :param logs: the apps' logs.
     :param logins: returns the values for placeholders of an app's databases.
@@ -98,7 +104,7 @@ class FirstStart:
         events: EventBus,
         logs: ILogs,
         visitor: NewVisitor,
-        home_pages: HomePages,
+        home_pages: HomePageHistory,
         *,
         logins: Callable[[str], Mapping[str, str]],
         latest_facts: Callable[[str, App], Facts | None],
@@ -111,7 +117,7 @@ class FirstStart:
         self._logins = logins
         self._latest_facts = latest_facts
 
-    async def watch(self, name: str, app: IApp, placed: App) -> Visit:
+    async def watch(self, name: str, app: IApp, placed: App) -> PageVisit:
         """Return the app's home page once the app has stayed up for a while and is ready.
 
         :param placed: its settings, with its real directory.
@@ -134,7 +140,7 @@ class FirstStart:
             if (event.kind, event.app) == ("death", name):
                 self._clock.callLater(0, decide, survived=False)  # the death is recorded by then
 
-        timer = self._clock.callLater(wait_seconds(seconds), completed, "time")
+        timer = self._clock.callLater(scaled_wait_seconds(seconds), completed, "time")
         unsubscribe = self._events.subscribe(on_event)
         visit, asking = NO_VISIT, Background()
 
@@ -155,17 +161,22 @@ class FirstStart:
                 timer.cancel()
         if not survived:
             self._raise_death(name, app)
-        self.note(name, visit)
+        self.record_visit(name, visit)
         if visit.is_error and not (visit.status == UNAVAILABLE and _has_health_check(placed)):
             await self._raise_page(name, placed, visit)
         return visit
 
-    def note(self, name: str, visit: Visit) -> None:
+    def record_visit(self, name: str, visit: PageVisit) -> None:
         if visit.works:
-            self.home_pages.note(name, visit.status)
+            self.home_pages.record(name, visit.status)
 
     async def warnings(
-        self, name: str, app: IApp, placed: App, page: Visit, facts: Callable[[], Awaitable[Facts]]
+        self,
+        name: str,
+        app: IApp,
+        placed: App,
+        page: PageVisit,
+        facts: Callable[[], Awaitable[Facts]],
     ) -> list[str | Remark]:
         """Return the signs that visitors won't see the site, although it answers."""
         log = await self.workers_log(name, app)
@@ -185,25 +196,25 @@ class FirstStart:
     async def workers_log(self, name: str, app: IApp, since: str = "") -> list[str]:
         """Return what an app has written since a time, or since its youngest worker started."""
         uptimes = [worker.uptime_ms for worker in app.status().workers if worker.uptime_ms]
-        since = since or stamp(wall_time() - timedelta(milliseconds=min(uptimes, default=0)))
+        since = since or to_rfc3339(wall_time() - timedelta(milliseconds=min(uptimes, default=0)))
         lines = await self._logs.tail(name, EARLIER_LINES_READ)
         return [line.text for line in lines if line.time >= since and line.stream != "ood"]
 
-    def logged_cause(self, name: str, placed: App, log: Sequence[str]) -> Cause | None:
+    def logged_cause(self, name: str, placed: App, log: Sequence[str]) -> CrashCause | None:
         """Return the error of a database that an app has logged, and survived."""
-        cause = explain_page(name, log)
+        cause = explain_error_page(name, log)
         if cause is None or cause.kind in (NO_TABLE, NO_COLUMN):
             return cause
         source = self._latest_facts(name, placed) or Facts()
-        facts = site_facts(placed, log, source, logins=self._logins(name))
-        return explain_page(name, log, facts, placed.cwd)
+        facts = collect_app_facts(placed, log, source, logins=self._logins(name))
+        return explain_error_page(name, log, facts, placed.cwd)
 
-    async def _missing_files(self, visitor: Visitor) -> list[str]:
+    async def _missing_files(self, visitor: PageVisitor) -> list[str]:
         """Return a warning if the first page loads scripts or style sheets that the app lacks."""
         page = await visitor.visit("/", PAGE_SECONDS, with_html=True)
         missing = [
             path
-            for path in page_files(page.answers[-1].body, page.path)
+            for path in find_page_assets(page.answers[-1].body, page.path)
             if (await visitor.visit(path, PAGE_SECONDS)).status == NOT_FOUND
         ]
         if not missing:
@@ -214,10 +225,12 @@ class FirstStart:
             "ood help projects"
         ]
 
-    async def _home_page(self, name: str, app: IApp, placed: App) -> Visit:
-        def patience(visit: Visit) -> float:
+    async def _home_page(self, name: str, app: IApp, placed: App) -> PageVisit:
+        def patience(visit: PageVisit) -> float:
             is_starting = visit.status == UNAVAILABLE and not _has_health_check(placed)
-            return warm_up_seconds(placed, UNAVAILABLE) if is_starting else settling_seconds(visit)
+            return (
+                warm_up_seconds(placed, UNAVAILABLE) if is_starting else error_grace_seconds(visit)
+            )
 
         if not placed.verify:
             return NO_VISIT
@@ -230,7 +243,7 @@ class FirstStart:
         message = f"{name}: its worker {reason} soon after it started"
         raise WorkerError(message, Remedy("see", f"ood why {quote(name)}"), log)
 
-    async def _raise_page(self, name: str, placed: App, visit: Visit) -> None:
+    async def _raise_page(self, name: str, placed: App, visit: PageVisit) -> None:
         lines = await self._logs.tail(name, LINES_READ)
         message = f"{name} is running, but its home page fails: {visit.describe()}"
         log = tuple(line.text for line in lines if line.stream != "ood")
@@ -241,4 +254,4 @@ class FirstStart:
         elif visit.status == UNAVAILABLE:
             command = f"ood config -a {quote(name)} -s healthPath /PATH"
             remedies.append(Remedy("if the 503 is intended, choose a page that works", command))
-        raise VerificationError(message, remedies, with_response(log[-LINES_SHOWN:], visit))
+        raise VerificationError(message, remedies, log_with_response(log[-LINES_SHOWN:], visit))

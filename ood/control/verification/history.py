@@ -14,7 +14,7 @@ class _Record(msgspec.Struct, frozen=True):
     sites: frozenset[str] = frozenset()
 
 
-class HomePages:
+class HomePageHistory:
     """Other sites may never answer it, as one that only takes POST requests or WebSockets."""
 
     def __init__(self, path: Path) -> None:
@@ -23,12 +23,12 @@ class HomePages:
     def has_worked(self, name: str) -> bool:
         return name in self._file.record.sites
 
-    def note(self, name: str, status: int | None) -> None:
+    def record(self, name: str, status: int | None) -> None:
         """Take the status of a site's home page; 0 or None if there was none."""
         if status and status < 500:
             self._file.change(sites=self._file.record.sites | {name})
 
     def converge(self, document: Document) -> None:
         renamed = document.former_names()
-        sites = frozenset(renamed.get(name, name) for name in self._file.record.sites)
-        self._file.change(sites=sites.intersection(document.apps))
+        names = frozenset(renamed.get(name, name) for name in self._file.record.sites)
+        self._file.change(sites=names.intersection(document.apps))

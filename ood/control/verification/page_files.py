@@ -19,7 +19,7 @@ _STYLE = re.compile(
 )
 
 
-def page_files(html: str, path: str) -> list[str]:
+def find_page_assets(html: str, path: str) -> list[str]:
     """Return the first scripts and style sheets that the page at ``path`` loads from its site."""
     html = _COMMENT.sub("", html)
     base = urljoin(path, next(iter(_BASE.findall(html)), ""))

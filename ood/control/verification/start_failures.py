@@ -6,14 +6,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from shlex import quote
 
-from ood.detect.databases.diagnosis import add_command, suspicion
+from ood.detect.databases.diagnosis import add_command, likely_need_advice
 from ood.errors import InvalidError, OodError, ReleaseError, Remedy, WorkerError
 from ood.model.deployment.verification import VerificationError
 from ood.model.plan import START, Plan
 
 
 @contextmanager
-def naming_start_command(name: str, plan: Plan, *, is_new: bool = False) -> Iterator[None]:
+def start_command_hint(name: str, plan: Plan, *, is_new: bool = False) -> Iterator[None]:
     """Add the start command's origin, and the way to change it, to a crash or a missing script.
 
     :param is_new: whether the failure leaves no app to configure.
@@ -42,4 +42,4 @@ def _is_failed_start(error: OodError) -> bool:
 def suggest_databases(error: WorkerError, name: str, engines: Sequence[str]) -> None:
     """Name the databases that a failed app seems to lack, unless its error already does."""
     new = (engine for engine in engines if add_command(name, engine) not in str(error))
-    error.set_remedies(*(suspicion(name, engine) for engine in new), *error.remedies)
+    error.set_remedies(*(likely_need_advice(name, engine) for engine in new), *error.remedies)

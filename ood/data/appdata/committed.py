@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from shlex import join
 
-from ood.data.appdata.records import is_installed
-from ood.data.appdata.release import COMPARED_BYTES_MAX, NAMED_MAX, ReleaseTree, named
+from ood.data.appdata.records import is_installed_file
+from ood.data.appdata.release import COMPARED_BYTES_MAX, NAMED_MAX, ReleaseTree, format_paths
 from ood.data.core.written import belongs_to_release, is_link
 from ood.model.data.persistent_files import DATABASES
-from ood.system.cloning import clone
+from ood.system.cloning import copy_content
 
 COMMITTED = ".committed"
 """Directory in the data directory for the versions that wait."""
@@ -26,7 +26,7 @@ class CommittedFiles:
     """The files that a new release ships, before the app's own take their place."""
 
     def __init__(self, new: ReleaseTree) -> None:
-        self._new, self._data = new, new.site.data
+        self._new, self._data = new, new.app_files.data
         self._waiting: list[str] = []
 
     def compare(self, old: ReleaseTree | None) -> None:
@@ -35,7 +35,7 @@ class CommittedFiles:
         sizes = {
             path: version[1]
             for path, version in new.shipped.items()
-            if not (is_link(version) or is_installed(path) or path.endswith(("/", *DATABASES)))
+            if not (is_link(version) or is_installed_file(path) or path.endswith(("/", *DATABASES)))
         }
         hidden = {path for path in sizes if old is not None and self._is_written(path, old)}
         others = (path for path in sizes if not belongs_to_release(path, new.shipped[path]))
@@ -53,16 +53,16 @@ class CommittedFiles:
         if old is not None:
             for path in (old.changes.data & old.shipped.keys()) - {*old.handover.created}:
                 if not old.is_declared(path) and new.counterpart(path, old) not in new.shipped:
-                    new.site.tell(KEPT, path)
+                    new.app_files.add_note(KEPT, path)
 
     def _keep(self, path: str, kept: str) -> None:
         try:
             self._data.remove(kept)
             with self._new.tree.opened(path) as source, self._data.created(kept) as copy:
                 if source is not None:
-                    clone(source, copy.fileno(), self._new.shipped[path][1])
+                    copy_content(source, copy.fileno(), self._new.shipped[path][1])
         except OSError:
-            self._new.site.tell(HIDDEN, path)
+            self._new.app_files.add_note(HIDDEN, path)
         else:
             self._waiting.append(path)
 
@@ -73,27 +73,29 @@ class CommittedFiles:
 
     def report(self) -> None:
         """Report committed files that differ from those in use, with commands to choose one."""
-        site, notes = self._new.site, dict[str, str]()
-        run = ("ood", "run", site.home.name, "--")
+        app_files, notes = self._new.app_files, dict[str, str]()
+        run = ("ood", "run", app_files.home.name, "--")
         for path in sorted(self._waiting):
             key, (tree, inner) = self._new.key(path), self._new.resolve(path)
             kept = f"{COMMITTED}/{key}"
-            if tree.has_same(inner, self._data, kept):
+            if tree.has_same_content(inner, self._data, kept):
                 self._data.remove(kept)
                 continue
             committed, own = str(self._data.path / kept), str(self._new.tree.path / path)
             replace = (
                 (*run, "cp", "--backup=numbered", own, f"{committed}.replaced"),
                 (*run, "mv", committed, own),
-                ("ood", "restart", site.home.name),
+                ("ood", "restart", app_files.home.name),
             )
             notes[key] = (
-                f"warning: the committed {named([key])} isn't in use, because the app has its own "
+                f"warning: the committed {format_paths([key])} isn't in use, because the app has its own "
                 f"version. To use the committed version: {' && '.join(map(join, replace))}. To "
                 f"keep the app's version: {join((*run, 'rm', committed))}"
             )
-        site.pending.notes += [*notes.values()][:NAMED_MAX]
+        app_files.pending.notes += [*notes.values()][:NAMED_MAX]
         for key in [*notes][NAMED_MAX:]:
-            site.tell(f"more unused committed files are in {self._data.path / COMMITTED}", key)
+            app_files.add_note(
+                f"more unused committed files are in {self._data.path / COMMITTED}", key
+            )
         if notes:
-            site.save()
+            app_files.save()

@@ -10,8 +10,8 @@ import re
 from collections.abc import Container, Iterator
 
 from ood.data.appdata.release import ReleaseTree
-from ood.data.core.written import is_same
-from ood.system.cloning import clone
+from ood.data.core.written import is_same_version
+from ood.system.cloning import copy_content
 from ood.system.usertree import BLOCKED
 
 REPLACED_KEY = (
@@ -21,7 +21,9 @@ REPLACED_KEY = (
 _KEY_NAME = re.compile(r"(?i)(?:\.key|\.pem|secrets?(?:\.json|\.txt)?)\Z")
 
 
-def inherit(old: ReleaseTree, new: ReleaseTree, closed: Container[str]) -> Iterator[str]:
+def inherit_created_files(
+    old: ReleaseTree, new: ReleaseTree, closed: Container[str]
+) -> Iterator[str]:
     """Copy what release commands have created into a new release; yield the paths.
 
     A file that the app has changed since is its data, and is passed on as such.
@@ -43,12 +45,12 @@ def _copy(path: str, old: ReleaseTree, new: ReleaseTree) -> bool:
             return False
         status = os.fstat(source)
         is_program = status.st_mode & 0o111
-        if is_program or not is_same(
+        if is_program or not is_same_version(
             path, old.shipped.get(path), (status.st_mtime_ns, status.st_size)
         ):
             return False
         with new.tree.created(path, mode=status.st_mode & 0o644 | 0o600) as copy:
-            clone(source, copy.fileno(), status.st_size)
+            copy_content(source, copy.fileno(), status.st_size)
     return True
 
 
@@ -58,4 +60,4 @@ def set_aside_replaced_keys(old: ReleaseTree, new: ReleaseTree) -> None:
         if _KEY_NAME.search(key) and new.handover.committed.get(key, digest) != digest:
             place = next(filter(old.tree.is_real, old.places(key)), None)
             if place is not None and place not in old.changes.files:
-                old.site.set_aside(old.tree, place, REPLACED_KEY)
+                old.app_files.set_aside(old.tree, place, REPLACED_KEY)

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from ood.data.appdata.release import ReleaseTree
-from ood.data.core.written import belongs_to_release, is_link, is_same, parents
+from ood.data.core.written import belongs_to_release, is_link, is_same_version, parents
 
 DELETED = "because the app deleted them"
 ABANDONED = "because the app's data has changed since they were written"
 RETURNED = "warning: the app deleted these files, but they are back because a commit changed them"
 
 
-def forget_deleted(release: ReleaseTree) -> list[str]:
+def set_aside_deleted(release: ReleaseTree) -> list[str]:
     """Set aside the parked paths whose links the app has deleted; return the paths of the links."""
-    site, linked = release.site, release.handover.linked
+    app_files, linked = release.app_files, release.handover.linked
     missing = [path for path in linked if release.tree.status(path) is None]
     if not missing:
         return []
@@ -22,9 +22,11 @@ def forget_deleted(release: ReleaseTree) -> list[str]:
     for path in missing:
         key = release.key(path)
         del linked[path]
-        is_used = key in renamed or (site.data.is_directory(key) and key in release.links.values())
-        if site.data.is_real(key) and not is_used and release.resolve(path)[0] is release.tree:
-            site.set_aside(site.data, key, DELETED, move=True)
+        is_used = key in renamed or (
+            app_files.data.is_directory(key) and key in release.links.values()
+        )
+        if app_files.data.is_real(key) and not is_used and release.resolve(path)[0] is release.tree:
+            app_files.set_aside(app_files.data, key, DELETED, move=True)
             deleted.append(path)
     return deleted
 
@@ -34,17 +36,17 @@ def delete_shipped(source: ReleaseTree, target: ReleaseTree) -> None:
     for path in sorted(source.deleted - {*source.handover.deleted}):
         place = target.counterpart(path, source)
         source.handover.deleted.append(path)
-        if not is_same(place, target.shipped.get(place), target.tree.version(place)):
+        if not is_same_version(place, target.shipped.get(place), target.tree.version(place)):
             continue
         if target.has_newer(place, source):
-            source.site.tell(RETURNED, place)
+            source.app_files.add_note(RETURNED, place)
         else:
             _remove(target, place, source)
 
 
-def repeat_late(source: ReleaseTree, target: ReleaseTree) -> None:
+def repeat_late_deletions(source: ReleaseTree, target: ReleaseTree) -> None:
     """Take out of ``target`` what the app has deleted in ``source`` since it was passed on."""
-    for path in forget_deleted(source):
+    for path in set_aside_deleted(source):
         for place in target.places(source.key(path)):
             if target.linked_key(place):
                 target.tree.remove(place)
@@ -53,7 +55,7 @@ def repeat_late(source: ReleaseTree, target: ReleaseTree) -> None:
         if source.tree.status(path) is not None:  # it was being replaced
             continue
         if source.resolve(path)[0] is source.tree and source.has_passed_on(path, target, place):
-            source.site.set_aside(target.tree, place, DELETED, move=True)
+            source.app_files.set_aside(target.tree, place, DELETED, move=True)
             _remove_parents(target, place, source)
         del source.handover.carried[path]
     delete_shipped(source, target)
@@ -68,7 +70,7 @@ def is_unlinked(path: str, source: ReleaseTree, place: str, target: ReleaseTree)
     return tree.status(inner) is None
 
 
-def drop_outdated(release: ReleaseTree, current: ReleaseTree, *, is_idle: bool) -> None:
+def drop_outdated_files(release: ReleaseTree, current: ReleaseTree, *, is_idle: bool) -> None:
     """Take out of a release that has had the app's files those that have changed since.
 
     :param is_idle: whether its workers have ended, and all that they wrote was gathered. Any other
@@ -94,15 +96,15 @@ def drop_outdated(release: ReleaseTree, current: ReleaseTree, *, is_idle: bool) 
         if is_written and not release.has_passed_on(path, release, path):
             if not is_idle:
                 continue
-            if not tree.has_same(inner, release.tree, path):
-                release.site.set_aside(release.tree, path, ABANDONED)
+            if not tree.has_same_content(inner, release.tree, path):
+                release.app_files.set_aside(release.tree, path, ABANDONED)
         if is_shipped and tree.version(inner) is not None:  # its own version is gone
-            release.tree.join(tree, inner, path, replace=True)
+            release.tree.hard_link(tree, inner, path, replace=True)
         elif version is not None:
             _remove(release, path, current)
 
 
-def drop_passed_on(release: ReleaseTree) -> None:
+def unlink_handed_over_files(release: ReleaseTree) -> None:
     """Unlink the app's files from an idle release, so that deleting them frees their space."""
     carried = release.handover.carried
     shipped = release.shipped_given({}) if carried else {}

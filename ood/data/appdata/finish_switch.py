@@ -16,12 +16,12 @@ from typing import Any
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from ood.common.background import Background, to_the_end
+from ood.common.background import Background, run_shielded
 from ood.common.clock import Condition
 from ood.common.userfiles import acting_as
 from ood.data.appdata import move_written_files, offloading, owndirectory, parking, sharing
-from ood.data.appdata.release import ReleaseTree, SiteFiles, in_use
-from ood.deploy.core.releases import began_ns
+from ood.data.appdata.release import AppFiles, ReleaseTree, directories_in_use
+from ood.deploy.core.releases import build_start_ns
 from ood.errors import ReleaseError, WorkerError
 from ood.model.document import App
 from ood.system import processes
@@ -32,7 +32,7 @@ PASS_SECONDS = 3.0
 """Interval between passes while workers linger: each reads the names of a whole release."""
 POLL_SECONDS = 0.1
 """Interval between checks whether they have ended."""
-SLOW = 20
+SLOWDOWN_FACTOR = 20
 """Factor for both intervals once the workers must have ended: a job's run may go on for hours."""
 
 
@@ -55,7 +55,7 @@ class _Pass:
         return not (self.lingering or self.commanded or self.is_postponed)
 
 
-class Gatherer:
+class LateWriteCollector:
     """:param in_thread: runs a blocking function, and raises its disk errors as ReleaseError.
     :param commanded: returns an app's releases in which an administrator's commands run.
     :param named: returns the paths in an app's data directory that settings name.
@@ -108,8 +108,10 @@ class Gatherer:
     def _follow(self, name: str, app: App, before: App | None, last: _Pass) -> None:
         async def follow(last: _Pass, deadline: float) -> None:
             while not last.is_final:
-                await self._wait(name, last, 1 if self._clock.seconds() < deadline else SLOW)
-                last = await to_the_end(self._pass(name, app, before, tell=False))
+                await self._wait(
+                    name, last, 1 if self._clock.seconds() < deadline else SLOWDOWN_FACTOR
+                )
+                last = await run_shielded(self._pass(name, app, before, tell=False))
 
         follower = self._followers.setdefault(name, Background())
         follower.run(f"keeping the files of {name}", follow(last, self._deadline(app)))
@@ -132,9 +134,11 @@ class Gatherer:
         done: _Pass
         home, commanded = self._apps / name, frozenset(self._commanded(name)) - {app.release}
         work = partial(_gather, home, app, before, commanded, self._named(name, app), tell=tell)
-        trees = in_use(home, [before] if before and before.release != app.release else [])
+        trees = directories_in_use(
+            home, [before] if before and before.release != app.release else []
+        )
         try:
-            done = await self._in_thread(lambda: offloading.run(work, trees))
+            done = await self._in_thread(lambda: offloading.run_in_child_if_large(work, trees))
         except (ReleaseError, WorkerError) as error:
             done = _Pass([f"{error.message}; the files stay there until the next deployment"])
         for note in done.notes:
@@ -153,64 +157,66 @@ def _gather(
 ) -> _Pass:
     if not home.is_dir():
         return _Pass()
-    with SiteFiles.of(home, app, named) as site:
-        pending, earlier = site.pending, set(site.pending.notes)
+    with AppFiles.of(home, app, named) as app_files:
+        pending, earlier = app_files.pending, set(app_files.pending.notes)
         if before is not None and before.release not in {None, app.release}:
-            site.note_replaced(before)
+            app_files.note_replaced(before)
         changed = bool(pending.releases or pending.is_switching or (tell and earlier))
         is_postponed = False
         copied: list[str] = []
         if app.release is not None or (before is not None and before.release is not None):
-            copied = owndirectory.forget_copied(site, app.shared)
+            copied = owndirectory.mark_copies_used(app_files, app.shared)
         lingering: list[Process] = []
-        if app.release is not None and site.has(app.release):
-            current = site.current(app)
+        if app.release is not None and app_files.has_release(app.release):
+            current = app_files.current(app)
             parking.update_shortcuts(current)
             if before is not None and before.release != app.release and before.cwd:
                 lingering += _leave_directory(before, current, copied)
             if pending.releases:
                 lingering += _gather_into(current, app, commanded)
             if pending.is_switching and app.is_program and not (pending.releases or lingering):
-                is_postponed = not sharing.settle(site.current(app))
+                is_postponed = not sharing.complete_handover(app_files.current(app))
         elif app.release is None and app.is_program and before is not None and before.release:
-            lingering += _leave_releases(site)
+            lingering += _leave_releases(app_files)
         others = pending.releases.keys() - {pending.replaced}
         stayed = before is not None and before.release == app.release
         failed = bool(lingering and others and app.release is not None and stayed)
-        notes = site.take_notes()
+        notes = app_files.take_notes()
         if not tell:
             pending.notes, notes = notes, [note for note in notes if note not in earlier]
         if changed or (notes and not tell):
-            site.save()
+            app_files.save()
         commanded = frozenset(commanded).intersection(pending.releases)
         return _Pass(notes, lingering, failed, commanded, is_postponed)
 
 
 def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> list[Process]:
-    site, pending, static = current.site, current.site.pending, not app.is_program
+    app_files, pending, static = current.app_files, current.app_files.pending, not app.is_program
     lingering: list[Process] = []
     for name, directory in list(pending.releases.items()):
         ended = True
-        if name != current.name and site.has(name):
+        if name != current.name and app_files.has_release(name):
             replaced = name == pending.replaced
             if static:
-                parking.park_all(site.release(name, directory))
+                parking.park_all(app_files.release(name, directory))
             else:
                 move_written_files.follow_renames(
-                    site.release(name, directory), has_failed=not replaced
+                    app_files.release(name, directory), has_failed=not replaced
                 )
-            source = site.release(name, directory)
-            running = _processes_in(site, source.tree.path)  # first: they may end during the scan
+            source = app_files.release(name, directory)
+            running = _processes_in(
+                app_files, source.tree.path
+            )  # first: they may end during the scan
             lingering += running
             ended = not running and name not in commanded
             source.adopt(current)
-            move_written_files.gather(
+            move_written_files.collect_late_writes(
                 source, current, replaced=replaced, static=static, ended=ended
             )
             if not static:
-                sharing.link_entries(source, current)
+                sharing.link_parked_entries(source, current)
             if replaced and not static:
-                owndirectory.keep_lacking(source, current, app.cwd)
+                owndirectory.preserve_dropped_files(source, current, app.cwd)
         if ended:
             del pending.releases[name]
             pending.gathered.append(name)
@@ -219,42 +225,44 @@ def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> 
     handover = current.handover  # it has the copies that count
     handover.carried, handover.inodes, handover.deleted = {}, {}, []
     current.save()
-    site.forget_removed()
+    app_files.forget_removed()
     return lingering
 
 
-def _leave_releases(site: SiteFiles) -> list[Process]:
+def _leave_releases(app_files: AppFiles) -> list[Process]:
     """Keep what the last release has written, if the site has returned to its own directory."""
-    name = site.pending.replaced
-    if name is None or not site.has(name):
+    name = app_files.pending.replaced
+    if name is None or not app_files.has_release(name):
         return []
-    directory = site.pending.releases[name]
-    running = _processes_in(site, site.home / "releases" / name)
-    move_written_files.follow_renames(site.release(name, directory))
-    sharing.leave(site.release(name, directory))
+    directory = app_files.pending.releases[name]
+    running = _processes_in(app_files, app_files.home / "releases" / name)
+    move_written_files.follow_renames(app_files.release(name, directory))
+    sharing.move_to_data_directory(app_files.release(name, directory))
     return running
 
 
 def _leave_directory(before: App, current: ReleaseTree, copied: Collection[str]) -> list[Process]:
     """Look for files that stay behind in ``cwd``, if the site ran there, or a copy of it."""
-    site = current.site
+    app_files = current.app_files
     if before.release is None:
-        running = _processes_in(site, Path(before.cwd))
-        owndirectory.catch_up(current, before.cwd, began_ns(current.name), copied)
+        running = _processes_in(app_files, Path(before.cwd))
+        owndirectory.copy_late_writes(current, before.cwd, build_start_ns(current.name), copied)
         return running
-    if site.has(before.release):
-        old, new = site.release(before.release).record, current.record
+    if app_files.has_release(before.release):
+        old, new = app_files.release(before.release).record, current.record
         if old is not None and new is not None and old.source == before.cwd != new.source:
-            owndirectory.catch_up(current, before.cwd, None)
+            owndirectory.copy_late_writes(current, before.cwd, None)
     return []
 
 
-def _processes_in(site: SiteFiles, directory: Path) -> list[Process]:
+def _processes_in(app_files: AppFiles, directory: Path) -> list[Process]:
     """Return the processes of the site's user whose working directory is in ``directory``."""
     found = []
-    with acting_as(site.account.identity):  # the service may not inspect other users' processes
+    with acting_as(
+        app_files.account.identity
+    ):  # the service may not inspect other users' processes
         top = os.path.realpath(directory)
-        for process in processes.table().values():
+        for process in processes.read_table().values():
             with suppress(OSError):
                 if Path(f"/proc/{process.pid}/cwd").readlink().is_relative_to(top):
                     found.append(process)

@@ -18,92 +18,106 @@ from ood.data.appdata import (
     rotation,
 )
 from ood.data.appdata.committed import CommittedFiles
-from ood.data.appdata.release import BESIDE, ReleaseTree, SiteFiles, prepare
-from ood.data.appdata.sharing import Sharing, settle
-from ood.data.core.loading import LoadPaths
-from ood.data.core.written import is_below, outermost
-from ood.deploy.core.releases import began_ns
-from ood.model.data.persistent_files import Written
+from ood.data.appdata.release import BESIDE, AppFiles, ReleaseTree, create_data_directory
+from ood.data.appdata.sharing import FileHandover, complete_handover
+from ood.data.core.loading import CodeLoadPaths
+from ood.data.core.written import is_below, outermost_paths
+from ood.deploy.core.releases import build_start_ns
+from ood.model.data.persistent_files import WrittenPaths
 from ood.model.document import App
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 
 
-def written(home: Path, app: App) -> Written:
-    with SiteFiles.of(home, app) as site:
-        if app.release is None or not site.has(app.release):
-            return Written()
-        release = site.current(app)
+def find_written_paths(home: Path, app: App) -> WrittenPaths:
+    with AppFiles.of(home, app) as app_files:
+        if app.release is None or not app_files.has_release(app.release):
+            return WrittenPaths()
+        release = app_files.current(app)
         known = release.handover.shortcuts.values()
-        release.unlisted = {f"{place}/" for place in known if parking.is_large(release.tree, place)}
-        keys = (release.key(path) for path in release.changes.shared)
+        release.unlisted = {
+            f"{place}/" for place in known if parking.is_large_directory(release.tree, place)
+        }
+        keys = (release.key(path) for path in release.changes.persistent)
         covered = {BESIDE, *(path.rstrip("/") for path in app.shared)}
-        return Written(tuple(sorted({key for key in keys if not is_below(key, covered)})))
+        return WrittenPaths(tuple(sorted({key for key in keys if not is_below(key, covered)})))
 
 
-def changing(home: Path, app: App, release: str) -> Sequence[str]:
-    with SiteFiles.of(home, app) as site:
-        found = owndirectory.changing(site.release(release, app.directory), app.cwd)
-    shared = [path.rstrip("/") for path in app.shared]
-    return [path for path in found if path not in shared and not is_below(path, shared)]
+def find_changing_files(home: Path, app: App, release: str) -> Sequence[str]:
+    with AppFiles.of(home, app) as app_files:
+        found = owndirectory.find_rewritten_files(
+            app_files.release(release, app.directory), app.cwd
+        )
+    persistent = [path.rstrip("/") for path in app.shared]
+    return [path for path in found if path not in persistent and not is_below(path, persistent)]
 
 
 def copy_late_files(home: Path, app: App, before: App) -> None:
-    with SiteFiles.of(home, app) as site:
-        new = site.release(str(app.release), app.directory)
-        copied = [key for key in app.shared if owndirectory.is_copied(site, key)]
-        owndirectory.catch_up(new, before.cwd, began_ns(new.name), copied, started=False)
+    with AppFiles.of(home, app) as app_files:
+        new = app_files.release(str(app.release), app.directory)
+        copied = [key for key in app.shared if owndirectory.is_unused_copy(app_files, key)]
+        owndirectory.copy_late_writes(
+            new, before.cwd, build_start_ns(new.name), copied, started=False
+        )
 
 
-def attach(home: Path, app: App, before: App, release: str, directory: str) -> None:
-    with SiteFiles.of(home, app) as site:
-        new = site.release(release, directory)
+def attach_app_files(home: Path, app: App, before: App, release: str, directory: str) -> None:
+    with AppFiles.of(home, app) as app_files:
+        new = app_files.release(release, directory)
         if app.release is None and app.cwd:
-            keys = migrating.share_own_directory(new, app)
+            keys = migrating.copy_from_own_directory(new, app)
         else:
-            keys = migrating.share_current(new, app, before.shared)
-        migrating.attach(new, keys, app)
+            keys = migrating.park_current_paths(new, app, before.shared)
+        migrating.link_app_files(new, keys, app)
 
 
-def detach(home: Path, app: App, release: str, directory: str) -> None:
-    with SiteFiles.of(home, app) as site:
-        migrating.detach(site.release(release, directory), app)
+def detach_app_files(home: Path, app: App, release: str, directory: str) -> None:
+    with AppFiles.of(home, app) as app_files:
+        migrating.unlink_app_files(app_files.release(release, directory), app)
 
 
 def apply_replacements(home: Path, app: App, release: str, directory: str) -> None:
-    with SiteFiles.of(home, app) as site:
-        migrating.apply_replacements(site.release(release, directory), app)
+    with AppFiles.of(home, app) as app_files:
+        migrating.apply_replacements(app_files.release(release, directory), app)
 
 
-def share(home: Path, app: App, before: App | None, named: Collection[str], overlaps: bool) -> None:
+def hand_over_files(
+    home: Path, app: App, before: App | None, named: Collection[str], overlaps: bool
+) -> None:
     assert app.release is not None, "only releases share data"
-    prepare(home, find(app.user, app.group))
-    with SiteFiles.of(home, app, named) as site:
-        if before is not None and site.has(before.release) and not site.pending.releases:
-            settle(site.current(before))  # earlier versions left all shared paths parked
-        new = site.release(app.release, app.directory)
+    create_data_directory(home, find_account(app.user, app.group))
+    with AppFiles.of(home, app, named) as app_files:
+        if (
+            before is not None
+            and app_files.has_release(before.release)
+            and not app_files.pending.releases
+        ):
+            complete_handover(
+                app_files.current(before)
+            )  # earlier versions left all shared paths parked
+        new = app_files.release(app.release, app.directory)
         if not new.has_manifest or new.created_record.exists():
             new.handover.created = _created_files(new, before)
         if not new.has_manifest and not new.was_a_directory:
             new.write_manifest(new.files)
-        old = None if before is None else _predecessor(site, before, new)
-        is_idle = new.name not in site.pending.releases
+        old = None if before is None else _predecessor(app_files, before, new)
+        is_idle = new.name not in app_files.pending.releases
         if before is not None:
             if before.release is None and before.cwd and before.is_program:
-                owndirectory.copy_shared(new, before.cwd, outermost(app.shared))
-            site.pending.releases[new.name] = new.directory
-            site.pending.is_switching = True
-            site.save()
-        sharing = Sharing(old, new, app.shared, () if before is None else before.shared)
+                owndirectory.copy_persistent_paths(new, before.cwd, outermost_paths(app.shared))
+            app_files.pending.releases[new.name] = new.directory
+            app_files.pending.is_switching = True
+            app_files.save()
+        handover = FileHandover(old, new, app.shared, () if before is None else before.shared)
         committed = CommittedFiles(new)
         if not new.has_handover:
             committed.compare(old)
             if old is not None:
                 created.set_aside_replaced_keys(old, new)
-        sharing.run(is_idle=is_idle, overlaps=overlaps)
+        handover.run(is_idle=is_idle, overlaps=overlaps)
         if before is None:
             parking.update_shortcuts(new)
-            if not site.pending.releases:
-                settle(site.current(app))
+            if not app_files.pending.releases:
+                complete_handover(app_files.current(app))
         new.created_record.unlink(missing_ok=True)
         committed.report()
         if old is not None:
@@ -112,23 +126,25 @@ def share(home: Path, app: App, before: App | None, named: Collection[str], over
 
 def _created_files(new: ReleaseTree, before: App | None) -> list[str]:
     """Return what release commands have created; a release without one gets its copies now."""
-    site, paths = new.site, records.read(new.created_record, list[str])
-    if paths is None and before is not None and site.has(before.release):
-        old = site.current(before)
-        closed = LoadPaths(new.tree.files()) if site.confined and old.handover.created else ()
-        paths = [*created.inherit(old, new, closed)]
+    app_files, paths = new.app_files, records.read(new.created_record, list[str])
+    if paths is None and before is not None and app_files.has_release(before.release):
+        old = app_files.current(before)
+        closed = (
+            CodeLoadPaths(new.tree.files()) if app_files.sandboxed and old.handover.created else ()
+        )
+        paths = [*created.inherit_created_files(old, new, closed)]
     return paths or []
 
 
-def _predecessor(site: SiteFiles, before: App, new: ReleaseTree) -> ReleaseTree | None:
+def _predecessor(app_files: AppFiles, before: App, new: ReleaseTree) -> ReleaseTree | None:
     """Return the release that has the app's latest data, even if it runs in ``cwd`` now."""
     if before.release is not None:
-        site.note_replaced(before)
-    name = site.pending.replaced
-    if name is None or name == new.name or not site.has(name):
+        app_files.note_replaced(before)
+    name = app_files.pending.replaced
+    if name is None or name == new.name or not app_files.has_release(name):
         return None
-    move_written_files.follow_renames(site.release(name, site.pending.releases[name]))
-    old = site.release(name, site.pending.releases[name])
+    move_written_files.follow_renames(app_files.release(name, app_files.pending.releases[name]))
+    old = app_files.release(name, app_files.pending.releases[name])
     parking.park_all(old, only_large=True)
     old.adopt(new)
     return old

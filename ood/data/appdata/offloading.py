@@ -15,12 +15,12 @@ from pathlib import Path
 from threading import Event
 from typing import TypeVar
 
-from ood.common.progress import Meter
+from ood.common.progress import ProgressMeter
 from ood.errors import UnavailableError
 from ood.model.data.persistent_files import UNWATCHED
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.child import run_in_child
-from ood.system.usertree import Tree
+from ood.system.usertree import UserTree
 
 ENTRIES_MAX = 10_000
 """Entries of a tree, apart from its packages, that the service lists itself: about 5 MB."""
@@ -28,7 +28,7 @@ ENTRIES_MAX = 10_000
 T = TypeVar("T")
 
 
-def run(work: Callable[[], T], trees: Iterable[Path]) -> T:
+def run_in_child_if_large(work: Callable[[], T], trees: Iterable[Path]) -> T:
     """Return the result of ``work``, or raise its error. This blocks.
 
     :param work: must be picklable, and safe to interrupt at any point.
@@ -38,17 +38,20 @@ def run(work: Callable[[], T], trees: Iterable[Path]) -> T:
 
 
 def _is_large(directory: Path) -> bool:
-    with suppress(OSError), Tree(directory, find(None, None)) as tree:  # the work reports errors
+    with (
+        suppress(OSError),
+        UserTree(directory, find_account(None, None)) as tree,
+    ):  # the work reports errors
         return any(islice(tree.scan(UNWATCHED), ENTRIES_MAX, None))
     return False
 
 
 def _in_child(work: Callable[[], T]) -> T:
     try:
-        return run_in_child(partial(_unmetered, work), Event(), Meter(""))
+        return run_in_child(partial(_unmetered, work), Event(), ProgressMeter(""))
     except UnavailableError as error:  # callers recover as they do from a disk error
         raise OSError(errno.EIO, error.message) from None
 
 
-def _unmetered(work: Callable[[], T], _interrupt: Event, _meter: Meter) -> T:
+def _unmetered(work: Callable[[], T], _interrupt: Event, _meter: ProgressMeter) -> T:
     return work()

@@ -16,22 +16,22 @@ from contextlib import suppress
 from pathlib import Path
 
 from ood.common.userfiles import acting_as
-from ood.data.appdata.records import is_installed
-from ood.data.appdata.release import ReleaseTree, SiteFiles
+from ood.data.appdata.records import is_installed_file
+from ood.data.appdata.release import AppFiles, ReleaseTree
 from ood.data.core.written import (
     LOCKS,
     PLACEHOLDERS,
     SQLITE_SIDECARS,
-    database_of,
+    database_of_sidecar,
     is_below,
+    is_build_output,
     is_link,
-    is_output,
-    is_same,
+    is_same_version,
 )
-from ood.deploy.core.releases import began_ns
-from ood.detect.core.framework_caches import cache_test
+from ood.deploy.core.releases import build_start_ns
+from ood.detect.core.framework_caches import cache_predicate
 from ood.model.data.persistent_files import CODE, DATABASES, MANIFESTS, UNWATCHED
-from ood.system.sealing import unseal
+from ood.system.sealing import make_writable
 
 FROM_CWD = "because the app may have written them in its own directory, which no longer has them"
 FROM_SOURCE = (
@@ -49,26 +49,26 @@ COPIED = ".ood-copied"
 """
 
 
-def copy_shared(new: ReleaseTree, cwd: str, shared: Iterable[str]) -> None:
+def copy_persistent_paths(new: ReleaseTree, cwd: str, persistent: Iterable[str]) -> None:
     """Copy the shared paths that no release has used yet, or what has changed in them since."""
-    site = new.site
-    for key in (path.rstrip("/") for path in shared):
+    app_files = new.app_files
+    for key in (path.rstrip("/") for path in persistent):
         if key in new.migration.keys:  # the copy is ahead
             continue
-        if not is_copied(site, key) and site.data.status(key) is not None:
-            with acting_as(site.account.identity):
-                is_ahead = _last_change(Path(cwd, key)) > _last_change(site.data.path / key)
+        if not is_unused_copy(app_files, key) and app_files.data.status(key) is not None:
+            with acting_as(app_files.account.identity):
+                is_ahead = _last_change(Path(cwd, key)) > _last_change(app_files.data.path / key)
             if is_ahead:
-                site.tell(f"{DIVERGED} {cwd}", key)
+                app_files.add_note(f"{DIVERGED} {cwd}", key)
             continue
-        with acting_as(site.account.identity):
+        with acting_as(app_files.account.identity):
             exists = os.path.exists(Path(cwd, key))
         if not exists:
             continue
-        if not is_copied(site, key):
-            site.data.write(_mark(key), b"")
-        with acting_as(site.account.identity):
-            source, target = Path(cwd, key), site.data.path / key
+        if not is_unused_copy(app_files, key):
+            app_files.data.write(_mark(key), b"")
+        with acting_as(app_files.account.identity):
+            source, target = Path(cwd, key), app_files.data.path / key
             for end in ("",) if source.is_dir() else (*SQLITE_SIDECARS, ""):
                 _mirror(Path(os.path.realpath(source) + end), Path(f"{target}{end}"))
 
@@ -82,17 +82,17 @@ def _last_change(path: Path) -> int:
     return max(times, default=0)
 
 
-def is_copied(site: SiteFiles, key: str) -> bool:
+def is_unused_copy(app_files: AppFiles, key: str) -> bool:
     """Whether a shared path is a copy from ``cwd`` that no release has used yet."""
-    return site.data.is_real(_mark(key))
+    return app_files.data.is_real(_mark(key))
 
 
-def forget_copied(site: SiteFiles, shared: Iterable[str]) -> list[str]:
+def mark_copies_used(app_files: AppFiles, persistent: Iterable[str]) -> list[str]:
     """Return the copies, and record that a release has run on them: they are its data now."""
-    if not (site.home / "data").is_dir():
+    if not (app_files.home / "data").is_dir():
         return []
-    copied = [key for path in shared if is_copied(site, key := path.rstrip("/"))]
-    site.data.remove(COPIED)
+    copied = [key for path in persistent if is_unused_copy(app_files, key := path.rstrip("/"))]
+    app_files.data.remove(COPIED)
     return copied
 
 
@@ -125,28 +125,32 @@ def _is_older(source: Path, copy: Path) -> bool:
     return _version(original) == _version(copied) and original.st_ctime < copied.st_ctime - 1
 
 
-def changing(release: ReleaseTree, cwd: str) -> list[str]:
+def find_rewritten_files(release: ReleaseTree, cwd: str) -> list[str]:
     """Return the files in ``cwd`` that the site keeps rewriting while a release is made.
 
     New workers would open or read an outdated version, so they have to be shared first.
     """
-    since_ns, is_cache = began_ns(release.name), cache_test(release.shipped)
-    with acting_as(release.site.account.identity):
+    since_ns, is_cache = build_start_ns(release.name), cache_predicate(release.shipped)
+    with acting_as(release.app_files.account.identity):
         files = dict(_files(cwd))
-        found = {database for path in files if (database := database_of(path, files))}
+        found = {database for path in files if (database := database_of_sidecar(path, files))}
         for path, status in files.items():
-            if status.st_mtime_ns < since_ns or _is_source(path) or database_of(path, files):
+            if (
+                status.st_mtime_ns < since_ns
+                or _is_source(path)
+                or database_of_sidecar(path, files)
+            ):
                 continue
             target = release.tree.path / release.places(path)[0]
             with suppress(OSError):  # it is named after the switch
                 if not target.exists():
                     found |= {path} if path.endswith(DATABASES) else set()
-                elif not is_output(path) and not _is_copy(Path(cwd, path), status, target):
+                elif not is_build_output(path) and not _is_copy(Path(cwd, path), status, target):
                     found.add(path)
     return sorted(path for path in found if not is_cache(path) and not path.endswith(LOCKS))
 
 
-def catch_up(
+def copy_late_writes(
     release: ReleaseTree,
     cwd: str,
     since_ns: int | None,
@@ -160,13 +164,17 @@ def catch_up(
     :param copied: the shared paths that it has copied; new workers may have changed them since.
     :param started: whether the new workers have started; until then, nothing is named.
     """
-    site, is_cache, shipped = release.site, cache_test(release.shipped), release.shipped
+    app_files, is_cache, shipped = (
+        release.app_files,
+        cache_predicate(release.shipped),
+        release.shipped,
+    )
     migration = release.migration
-    with acting_as(site.account.identity):
+    with acting_as(app_files.account.identity):
         files = dict(_files(cwd))
-        databases = {database_of(path, files) for path in files}
+        databases = {database_of_sidecar(path, files) for path in files}
         for path, status in files.items():
-            if is_cache(path) or path.endswith(LOCKS) or database_of(path, files):
+            if is_cache(path) or path.endswith(LOCKS) or database_of_sidecar(path, files):
                 continue
             is_migrated = path in migration.copies or is_below(path, migration.copies)
             if is_migrated and status.st_mtime_ns < migration.began_ns:
@@ -174,14 +182,16 @@ def catch_up(
             place = release.places(path)[0]
             source, target = Path(cwd, path), release.tree.path / place
             exists = os.path.lexists(target)
-            is_code = _is_source(path) and (exists or os.path.dirname(place) in release.held)
+            is_code = _is_source(path) and (
+                exists or os.path.dirname(place) in release.shipped_directories
+            )
             if is_code and release.resolve(place)[0] is release.tree:  # a shared file is data
                 continue
             with suppress(OSError):  # it is named below
                 if exists and (since_ns is None or _is_copy(source, status, target)):
                     continue
-                is_shared = path in copied or is_below(path, copied)
-                if is_shared and exists and status.st_ctime_ns < target.stat().st_mtime_ns:
+                is_persistent = path in copied or is_below(path, copied)
+                if is_persistent and exists and status.st_ctime_ns < target.stat().st_mtime_ns:
                     continue
                 is_late = since_ns is not None and status.st_mtime_ns >= since_ns
                 is_free = not exists or shipped.get(place) == _version(target.lstat())
@@ -190,14 +200,14 @@ def catch_up(
                 if is_late and is_free and not is_ahead and not is_open:
                     _copy(source, target)
                     if exists and started:
-                        site.tell(f"{READ_EARLIER} {cwd}", path)
+                        app_files.add_note(f"{READ_EARLIER} {cwd}", path)
                     continue
             if started:
                 text = f"these files are missing or different in the release; they stay in {cwd}"
-                site.tell(text, path)
+                app_files.add_note(text, path)
 
 
-def keep_lacking(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
+def preserve_dropped_files(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
     """Set aside what may be data among the files that only ``old`` still has.
 
     They count as shipped, although the site may have written them in ``cwd``, or on the server that
@@ -207,31 +217,31 @@ def keep_lacking(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
     if record is None or record.commit or record.source.startswith("npm:") or old.was_a_directory:
         return
     is_from_cwd = bool(cwd) and record.source == cwd
-    is_cache = cache_test(old.shipped)
+    is_cache = cache_predicate(old.shipped)
     is_edited = new.record is not None and new.record.source == record.source
     for path, version in old.files.items():
-        if is_installed(path) or is_cache(path) or path.endswith("/") or is_link(version):
+        if is_installed_file(path) or is_cache(path) or path.endswith("/") or is_link(version):
             continue
-        if not is_same(path, old.shipped.get(path), version):
+        if not is_same_version(path, old.shipped.get(path), version):
             continue
         place = new.counterpart(path, old)
         tree, inner = new.resolve(place)
         exists = tree.status(inner) is not None
-        if is_output(path):  # an upload can be there, too, if it is older than the build
-            is_renewed = exists or (is_edited and os.path.dirname(place) in new.held)
-            if is_renewed or _is_source(path) or version[0] >= began_ns(old.name):
+        if is_build_output(path):  # an upload can be there, too, if it is older than the build
+            is_rebuilt = exists or (is_edited and os.path.dirname(place) in new.shipped_directories)
+            if is_rebuilt or _is_source(path) or version[0] >= build_start_ns(old.name):
                 continue
-        if _is_source(path) and (exists or os.path.dirname(place) in new.held):
+        if _is_source(path) and (exists or os.path.dirname(place) in new.shipped_directories):
             continue
         if exists and is_edited and not path.endswith(DATABASES):
             continue
-        if exists and tree.has_same(inner, old.tree, path):
+        if exists and tree.has_same_content(inner, old.tree, path):
             continue
-        with acting_as(old.site.account.identity), suppress(OSError):
+        with acting_as(old.app_files.account.identity), suppress(OSError):
             if is_from_cwd and filecmp.cmp(Path(cwd, path), old.tree.path / path):
                 continue
-        unseal(old.tree, path)
-        old.site.set_aside(old.tree, path, FROM_CWD if is_from_cwd else FROM_SOURCE)
+        make_writable(old.tree, path)
+        old.app_files.set_aside(old.tree, path, FROM_CWD if is_from_cwd else FROM_SOURCE)
 
 
 def _files(cwd: str) -> Iterator[tuple[str, os.stat_result]]:

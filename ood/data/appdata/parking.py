@@ -19,11 +19,11 @@ from itertools import islice
 from pathlib import Path
 
 from ood.common import userfiles
-from ood.data.appdata.release import ReleaseTree, SiteFiles, below
+from ood.data.appdata.release import AppFiles, ReleaseTree, path_below
 from ood.data.core.written import SQLITE_SIDECARS, is_within, parents
 from ood.model.data.persistent_files import DATABASES, SQLITE_HEADER
 from ood.model.values.placeholders import DATA
-from ood.system.usertree import BLOCKED, Tree
+from ood.system.usertree import BLOCKED, UserTree
 
 LINKED_ENTRIES_MAX = 2_000
 """Entries of a directory to hard-link one by one, which takes about half a second."""
@@ -34,7 +34,7 @@ LINKED_BYTES_MAX = 256 << 20
 # -- what is parked
 
 
-def is_database(tree: Tree, path: str) -> bool:
+def is_sqlite_database(tree: UserTree, path: str) -> bool:
     """Whether a file is for SQLite, which would keep a separate log for each hard link."""
     return not tree.is_directory(path) and (
         path.endswith(DATABASES)
@@ -43,21 +43,23 @@ def is_database(tree: Tree, path: str) -> bool:
     )
 
 
-def is_large(tree: Tree, directory: str) -> bool:
-    with suppress(OSError), Tree(tree.path, tree.owner, directory) as inner:
+def is_large_directory(tree: UserTree, directory: str) -> bool:
+    with suppress(OSError), UserTree(tree.path, tree.owner, directory) as inner:
         return any(islice(inner.scan(), LINKED_ENTRIES_MAX, None))
     return False
 
 
-def can_hard_link(tree: Tree, path: str, since_ns: float, held: Container[tuple[int, int]]) -> bool:
+def can_hard_link(
+    tree: UserTree, path: str, since_ns: float, held: Container[tuple[int, int]]
+) -> bool:
     """Whether ``path`` is an ordinary file, or a small directory that isn't in use.
 
     :param since_ns: the time from which a change counts as use.
     :param held: device and inode of the files that are open for writing.
     """
     if not tree.is_directory(path):
-        return not is_database(tree, path)
-    if is_large(tree, path):
+        return not is_sqlite_database(tree, path)
+    if is_large_directory(tree, path):
         return False
     size = 0
     for inner, _, _, status in tree.entries(path):
@@ -65,12 +67,12 @@ def can_hard_link(tree: Tree, path: str, since_ns: float, held: Container[tuple[
         if stat.S_ISDIR(status.st_mode):
             if status.st_mtime_ns >= since_ns:
                 return False
-        elif (status.st_dev, status.st_ino) in held or is_database(tree, inner):
+        elif (status.st_dev, status.st_ino) in held or is_sqlite_database(tree, inner):
             return False
     return size <= LINKED_BYTES_MAX
 
 
-def named_keys(home: Path, own: str, others: str) -> frozenset[str]:
+def paths_named_in_settings(home: Path, own: str, others: str) -> frozenset[str]:
     """Return the paths in an app's data directory that settings name; it is itself ``""``.
 
     :param own: the app's settings as JSON; ``others`` has those of all apps.
@@ -80,14 +82,14 @@ def named_keys(home: Path, own: str, others: str) -> frozenset[str]:
     return frozenset(path.strip("/") for path in paths)
 
 
-def stays_parked(site: SiteFiles, key: str) -> bool:
+def stays_parked(app_files: AppFiles, key: str) -> bool:
     """Whether settings name ``key`` in the data directory, or it is on a disk of its own there."""
     return (
-        posixpath.dirname(key) in site.named
-        or "" in site.mounted
+        posixpath.dirname(key) in app_files.named
+        or "" in app_files.mounted
         or any(
             is_within(key, [path]) or is_within(path, [key])
-            for path in (*site.named, *site.mounted)
+            for path in (*app_files.named, *app_files.mounted)
         )
     )
 
@@ -96,7 +98,7 @@ def stays_parked(site: SiteFiles, key: str) -> bool:
 
 
 @contextmanager
-def locked(home: Path, mode: int = fcntl.LOCK_SH) -> Iterator[None]:
+def lock_parked_files(home: Path, mode: int = fcntl.LOCK_SH) -> Iterator[None]:
     """Keep parked files in place: a snapshot reads the release first, and would miss them."""
     if not home.is_dir():
         yield
@@ -112,11 +114,11 @@ def locked(home: Path, mode: int = fcntl.LOCK_SH) -> Iterator[None]:
 
 def park(release: ReleaseTree, place: str, key: str) -> None:
     """Move ``place`` to the data directory, which has a shortcut or nothing at ``key``."""
-    data = release.site.data
+    data = release.app_files.data
     sidecars = [end for end in SQLITE_SIDECARS if release.tree.is_real(place + end)]
     for end in sidecars:  # first, so that the database is never without them
-        data.join(release.tree, place + end, key + end)
-    data.take_linked(release.tree, place, key)
+        data.hard_link(release.tree, place + end, key + end)
+    data.move_and_link(release.tree, place, key)
     for end in sidecars:
         release.tree.remove(place + end)
     release.handover.linked[place] = data.version(key)
@@ -125,19 +127,25 @@ def park(release: ReleaseTree, place: str, key: str) -> None:
 def park_all(release: ReleaseTree, *, only_large: bool = False) -> None:
     """Park the paths that shortcuts lead to. Call it before the release is listed."""
     for key, place in release.handover.shortcuts.items():
-        is_due = is_large(release.tree, place) if only_large else release.tree.is_real(place)
-        if is_due and shortcut_release(release.site, key) == release.name:
+        is_due = (
+            is_large_directory(release.tree, place) if only_large else release.tree.is_real(place)
+        )
+        if is_due and shortcut_release(release.app_files, key) == release.name:
             park(release, place, key)
             release.save()
 
 
 def unpark(release: ReleaseTree) -> None:
     """Replace a release's links with the files that they lead to; no other release may use them."""
-    site, data, handover = release.site, release.site.data, release.handover
+    app_files, data, handover = release.app_files, release.app_files.data, release.handover
     places: dict[str, str] = {}
     for place in (*handover.linked, *handover.shortcuts.values()):
         key = release.linked_key(place)
-        if key and data.is_real(key) and not (is_database(data, key) or stays_parked(site, key)):
+        if (
+            key
+            and data.is_real(key)
+            and not (is_sqlite_database(data, key) or stays_parked(app_files, key))
+        ):
             places[key] = max(place, places.get(key, ""), key=len)  # the server's is the deepest
     handover.shortcuts |= places
     release.save()
@@ -145,9 +153,9 @@ def unpark(release: ReleaseTree) -> None:
         if not data.is_real(key) or release.linked_key(place) != key:  # the app is running
             continue
         try:
-            release.tree.take_linked(data, key, place)
+            release.tree.move_and_link(data, key, place)
         except OSError as error:
-            site.tell(f"still symlinks to {data.path} ({error.strerror})", place)
+            app_files.add_note(f"still symlinks to {data.path} ({error.strerror})", place)
         else:
             handover.linked.pop(place, None)
     release.save()
@@ -156,40 +164,40 @@ def unpark(release: ReleaseTree) -> None:
 # -- shortcuts
 
 
-def shortcut_release(site: SiteFiles, key: str) -> str | None:
+def shortcut_release(app_files: AppFiles, key: str) -> str | None:
     """Return the release that the shortcut at ``key`` leads to; None if there is no shortcut."""
-    text = site.data.link_text(key)
-    target = os.path.normpath(site.data.path / posixpath.dirname(key) / (text or "/"))
-    inner = below(target, os.path.normpath(site.home / "releases"))
+    text = app_files.data.link_text(key)
+    target = os.path.normpath(app_files.data.path / posixpath.dirname(key) / (text or "/"))
+    inner = path_below(target, os.path.normpath(app_files.home / "releases"))
     return inner and inner.partition("/")[0]
 
 
-def is_parked(site: SiteFiles, key: str) -> bool:
-    return site.data.status(key) is not None and shortcut_release(site, key) is None
+def is_parked(app_files: AppFiles, key: str) -> bool:
+    return app_files.data.status(key) is not None and shortcut_release(app_files, key) is None
 
 
 def update_shortcuts(release: ReleaseTree) -> None:
     """Point the shortcuts at the current release, and tidy up after an interrupted move."""
-    site, tree = release.site, release.tree
+    app_files, tree = release.app_files, release.tree
     for key, place in release.handover.shortcuts.items():
         try:
             tree.finish_move(place)
-            site.data.finish_move(key)
-            text = site.data.relative(key, tree.path / place)
+            app_files.data.finish_move(key)
+            text = app_files.data.relative(key, tree.path / place)
             if not tree.is_real(place):
-                remove_shortcuts(site, [key])
-            elif not is_parked(site, key) and site.data.link_text(key) != text:
-                site.data.replace_link(key, text)
+                remove_shortcuts(app_files, [key])
+            elif not is_parked(app_files, key) and app_files.data.link_text(key) != text:
+                app_files.data.replace_link(key, text)
         except OSError as error:
             if error.errno not in BLOCKED:
                 raise
     for key, place in release.handover.shortcuts.items():
         tree.forget_move(place)
-        site.data.forget_move(key)
+        app_files.data.forget_move(key)
 
 
-def remove_shortcuts(site: SiteFiles, keys: Collection[str]) -> None:
+def remove_shortcuts(app_files: AppFiles, keys: Collection[str]) -> None:
     for key in keys:
-        if shortcut_release(site, key) is not None:
-            site.data.remove(key)
-            site.data.remove_empty(parents(key))
+        if shortcut_release(app_files, key) is not None:
+            app_files.data.remove(key)
+            app_files.data.remove_empty(parents(key))

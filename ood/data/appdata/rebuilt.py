@@ -10,27 +10,31 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from ood.data.appdata import records
-from ood.data.appdata.records import Handover
-from ood.data.appdata.release import ReleaseTree, SiteFiles
+from ood.data.appdata.records import HandoverRecord
+from ood.data.appdata.release import AppFiles, ReleaseTree
 from ood.data.core.written import is_link
 from ood.system.accounts import SystemUser
-from ood.system.sealing import unseal
-from ood.system.usertree import Tree
+from ood.system.sealing import make_writable
+from ood.system.usertree import UserTree
 
 
-def inherit(home: Path, account: SystemUser, copy: Path, kept: Path, release: str) -> None:
+def restore_written_files(
+    home: Path, account: SystemUser, saved_release: Path, kept: Path, release: str
+) -> None:
     """Put the written files and the links to shared paths into ``release``, as data.
 
     :param home: the directory ``apps/APP``.
-    :param copy: the saved release, under its own name in a directory beside ``releases``.
+    :param saved_release: the saved release, under its own name in a directory beside ``releases``.
     :param kept: the directory with its saved records.
     """
-    with SiteFiles.opened(home, account) as site, Tree(copy, account) as tree:
-        _place_records(home, copy, kept)
-        old, new = ReleaseTree(site, tree, ""), site.release(release)
+    with AppFiles.opened(home, account) as app_files, UserTree(saved_release, account) as tree:
+        _place_records(home, saved_release, kept)
+        old, new = ReleaseTree(app_files, tree, ""), app_files.release(release)
         if new.has_manifest:
             return
-        old.handover = saved = records.read(kept / "handover.json", Handover) or Handover()
+        old.handover = saved = (
+            records.read(kept / "handover.json", HandoverRecord) or HandoverRecord()
+        )
         changes = old.changes
         shipped = {
             path: version for path, version in new.files.items() if path not in changes.files
@@ -38,13 +42,13 @@ def inherit(home: Path, account: SystemUser, copy: Path, kept: Path, release: st
         for path in changes.files & old.shipped.keys():
             shipped[path] = (0, 0)  # the build took the changed file for a source
         shipped |= {path: old.shipped[path] for path in old.deleted - new.files.keys()}
-        for place in filter(new.tree.is_real, {*saved.declared, *changes.shared}):
-            unseal(new.tree, place)
+        for place in filter(new.tree.is_real, {*saved.declared, *changes.persistent}):
+            make_writable(new.tree, place)
         for path in sorted(changes.files - changes.aside):
             if path.endswith("/"):
                 new.tree.make_directory(path.rstrip("/"))
             else:
-                new.tree.join(tree, path, path, replace=True)
+                new.tree.hard_link(tree, path, path, replace=True)
         for path, version in tree.files().items():
             if is_link(version) and (key := old.linked_key(path)):
                 new.tree.remove(path)
@@ -54,9 +58,9 @@ def inherit(home: Path, account: SystemUser, copy: Path, kept: Path, release: st
         new.write_manifest(shipped)
 
 
-def _place_records(home: Path, copy: Path, kept: Path) -> None:
-    """Put the saved records where those of a release at ``copy`` are looked for."""
-    record = copy.with_name(f"{copy.name}.json")
+def _place_records(home: Path, saved_release: Path, kept: Path) -> None:
+    """Put the saved records where those of a release at ``saved_release`` are looked for."""
+    record = saved_release.with_name(f"{saved_release.name}.json")
     shutil.copyfile(kept / "release.json", record)
     # Without a manifest, files are told apart by the time at which the release was complete.
     time = (records.read(record, dict[str, object]) or {}).get("time")
@@ -66,6 +70,6 @@ def _place_records(home: Path, copy: Path, kept: Path) -> None:
     manifest = records.read(kept / "manifest.json", dict[str, object])
     if manifest is not None:
         records.write(home / "manifests" / record.name, manifest)
-    records.KeptPaths(home / "beside.json").with_new(
+    records.WrittenPathsFile(home / "beside.json").with_new(
         records.read(kept / "beside.json", list[str]) or ()
     )

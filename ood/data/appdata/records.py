@@ -2,12 +2,12 @@
 
 ==============================  ==============================================================
 ``manifests/RELEASE.json``      the files of a complete release; what differs was written later
-``manifests/RELEASE.handover``  what the release has passed on or received, see :class:`Handover`
-``manifests/RELEASE.attached``  while its release command runs: see :class:`Attachment`
-``manifests/RELEASE.created``   from then until the switch: see :attr:`Handover.created`
+``manifests/RELEASE.handover``  what the release has passed on or received, see :class:`HandoverRecord`
+``manifests/RELEASE.attached``  while its release command runs: see :class:`AttachmentRecord`
+``manifests/RELEASE.created``   from then until the switch: see :attr:`HandoverRecord.created`
 ``manifests/RELEASE.programs``  its programs, if it is sealed: see :mod:`ood.system.sealing`
 ``beside.json``                 the paths that ood shares because the app wrote to them
-``pending.json``                what is left to do after a switch, see :class:`Pending`
+``pending.json``                what is left to do after a switch, see :class:`PendingSwitch`
 ==============================  ==============================================================
 
 They are read and written with :mod:`json`, because msgspec refuses names that aren't UTF-8.
@@ -25,8 +25,8 @@ from typing import TypeVar
 import msgspec
 
 from ood.common.atomic import replace_file
-from ood.data.core.written import Files, held_directories, is_link, parents
-from ood.model.data.persistent_files import UNWATCHED, Version
+from ood.data.core.written import Files, directories_with_files, is_link, parents
+from ood.model.data.persistent_files import UNWATCHED, FileVersion
 
 T = TypeVar("T")
 
@@ -41,7 +41,7 @@ _INSTALLED_IN = re.compile(rf"((?:[^/]*/)*?)(?:{'|'.join(map(re.escape, UNWATCHE
 """Matches an installed file; the group is the directory, with a slash, that it is installed in."""
 
 
-class Handover(msgspec.Struct):
+class HandoverRecord(msgspec.Struct):
     """Versions of a release's written files, by path, when they were last dealt with.
 
     :ivar carried: files that another release has too.
@@ -59,10 +59,10 @@ class Handover(msgspec.Struct):
     :ivar shortcuts: the places of the shared paths, by key; see :mod:`.parking`.
     """
 
-    carried: dict[str, Version] = {}
-    placed: dict[str, Version | None] = {}
-    aside: dict[str, Version] = {}
-    linked: dict[str, Version | None] = {}
+    carried: dict[str, FileVersion] = {}
+    placed: dict[str, FileVersion | None] = {}
+    aside: dict[str, FileVersion] = {}
+    linked: dict[str, FileVersion | None] = {}
     directory: str | None = None
     committed: dict[str, str] = {}
     created: list[str] = []
@@ -73,7 +73,7 @@ class Handover(msgspec.Struct):
     shortcuts: dict[str, str] = {}
 
 
-class Attachment(msgspec.Struct):
+class AttachmentRecord(msgspec.Struct):
     """What a release has of the app's files while its release command runs.
 
     :ivar links: the keys of shared paths, by place.
@@ -85,11 +85,11 @@ class Attachment(msgspec.Struct):
 
     links: dict[str, str]
     joined: dict[str, tuple[int, str]]
-    files: dict[str, Version]
+    files: dict[str, FileVersion]
     inherited: list[str]
 
 
-class Migration(msgspec.Struct):
+class MigrationRecord(msgspec.Struct):
     """A release command that ran on a copy of the files in ``cwd``.
 
     :ivar keys: the shared paths that it had.
@@ -102,7 +102,7 @@ class Migration(msgspec.Struct):
     copies: tuple[str, ...] = ()
 
 
-class Pending(msgspec.Struct):
+class PendingSwitch(msgspec.Struct):
     """:ivar releases: the app's directory in each release whose workers may have written more.
     :ivar replaced: the one of them that was current.
     :ivar migration: the last release command that ran while the app was in ``cwd``.
@@ -113,7 +113,7 @@ class Pending(msgspec.Struct):
 
     releases: dict[str, str] = {}
     replaced: str | None = None
-    migration: Migration | None = None
+    migration: MigrationRecord | None = None
     notes: list[str] = []
     is_switching: bool = False
     gathered: list[str] = []
@@ -126,16 +126,18 @@ def read(file: Path, kind: type[T]) -> T | None:
         return None
 
 
-def pending(home: Path) -> Pending:
+def read_pending_switch(home: Path) -> PendingSwitch:
     """:param home: the directory ``apps/APP``."""
-    return read(home / "pending.json", Pending) or Pending()
+    return read(home / "pending.json", PendingSwitch) or PendingSwitch()
 
 
-def shared_places(home: Path, release: str) -> list[str]:
+def persistent_paths_in_release(home: Path, release: str) -> list[str]:
     """Return the shared paths in a release, except for files that it shipped."""
     manifest = home / "manifests" / f"{release}.json"
-    handover = read(manifest.with_suffix(".handover"), Handover) or Handover()
-    return sorted({*handover.shortcuts.values()} - {*(read(manifest, dict[str, Version]) or ())})
+    handover = read(manifest.with_suffix(".handover"), HandoverRecord) or HandoverRecord()
+    return sorted(
+        {*handover.shortcuts.values()} - {*(read(manifest, dict[str, FileVersion]) or ())}
+    )
 
 
 def write(file: Path, record: object) -> None:
@@ -143,7 +145,7 @@ def write(file: Path, record: object) -> None:
     replace_file(file, json.dumps(record, default=msgspec.structs.asdict).encode())
 
 
-class KeptPaths:
+class WrittenPathsFile:
     """The paths that an app has written to, relative to the root of its releases.
 
     :param file: where they are recorded.
@@ -164,20 +166,22 @@ class KeptPaths:
         write(self._file, [kept for kept in self.with_new(()) if kept != path])
 
 
-def is_installed(path: str) -> bool:
+def is_installed_file(path: str) -> bool:
     return _INSTALLED_IN.match(path) is not None
 
 
 def manifest_of(files: Files, now_ns: int) -> Files:
     """Return the manifest of a release with these files."""
-    times = (time for path, (time, _) in files.items() if is_installed(path) and time <= now_ns)
+    times = (
+        time for path, (time, _) in files.items() if is_installed_file(path) and time <= now_ns
+    )
     newest = max(times, default=0)
     listed = {
         path: version
         for path, version in files.items()
-        if not is_installed(path) or version[0] > newest
+        if not is_installed_file(path) or version[0] > newest
     }
-    held = held_directories(listed)
+    held = directories_with_files(listed)
     listed |= {path: files[path] for path in files if not _is_implied(path, held)}
     return {**listed, INSTALLED: (newest, 0)}
 
@@ -185,7 +189,7 @@ def manifest_of(files: Files, now_ns: int) -> Files:
 def shipped_files(manifest: Files, now: Files) -> Files:
     """Return the files that a release shipped, including the installed ones that are unchanged."""
     listed = {path: version for path, version in manifest.items() if path != INSTALLED}
-    held, newest = held_directories(listed), manifest[INSTALLED][0]
+    held, newest = directories_with_files(listed), manifest[INSTALLED][0]
     installed = {
         path: version
         for path, version in now.items()
@@ -200,7 +204,7 @@ def _is_implied(path: str, held: set[str]) -> bool:
     return found is not None and found[1][:-1] in held
 
 
-def upgraded(manifest: Files | None, now: Files, complete_ns: int) -> Files:
+def upgrade_manifest(manifest: Files | None, now: Files, complete_ns: int) -> Files:
     """Return a manifest for a release that has none, or one in the earlier format.
 
     What that doesn't cover was shipped if it is older than the release's record.
@@ -214,7 +218,7 @@ def upgraded(manifest: Files | None, now: Files, complete_ns: int) -> Files:
             return False
         return UP in manifest or path.startswith(prefix)
 
-    older = (path for path in now if now[path][0] <= complete_ns and not is_installed(path))
+    older = (path for path in now if now[path][0] <= complete_ns and not is_installed_file(path))
     return {
         **{path: now[path] for path in older if not is_covered(path)},
         **{path.removeprefix(UP): manifest[path] for path in manifest.keys() - inside - {UP}},
@@ -227,7 +231,7 @@ def _prefix(inside: Files, now: Files) -> str:
     """Return the directory, with a slash, in which most of the files ``inside`` are found."""
     found: Counter[str] = Counter()
     for path, version in now.items():
-        if not is_installed(path):
+        if not is_installed_file(path):
             for prefix in ("", *(f"{above}/" for above in parents(path))):
                 if inside.get(path.removeprefix(prefix)) == version:
                     found[prefix] += 1

@@ -9,12 +9,12 @@ from collections.abc import Container, Iterable
 from shlex import quote
 from typing import NamedTuple
 
-from ood.data.appdata.release import ReleaseTree, named
+from ood.data.appdata.release import ReleaseTree, format_paths
 from ood.errors import ReleaseError
 from ood.model.data.persistent_files import ASIDE
 from ood.system.cloning import sync_disk
-from ood.system.sealing import open_for_writing
-from ood.system.usertree import Tree
+from ood.system.sealing import files_open_for_writing
+from ood.system.usertree import UserTree
 
 PREVIOUS = "as they were before the release command replaced them"
 REFUSED = "as the release command wrote them"
@@ -22,33 +22,33 @@ LOGS = ("-wal", "-journal")
 """Suffixes of SQLite's logs, which would corrupt another version of their database."""
 
 
-class Replacement(NamedTuple):
+class ReplacedFile(NamedTuple):
     """:ivar place: the command's version, in the new release.
     :ivar path: the app's version, in ``tree``.
     :ivar is_outdated: whether the app has saved that over its own link, unseen by the command.
     """
 
     place: str
-    tree: Tree
+    tree: UserTree
     path: str
     is_outdated: bool = False
 
 
-def has_content(tree: Tree, path: str) -> bool:
+def has_content(tree: UserTree, path: str) -> bool:
     """Whether ``path`` is a file or directory that isn't empty."""
     return bool(tree.names(path) if tree.is_directory(path) else tree.head(path, 1))
 
 
-def apply(new: ReleaseTree, replacements: Iterable[Replacement]) -> None:
+def adopt_replaced_files(new: ReleaseTree, replacements: Iterable[ReplacedFile]) -> None:
     """Move the command's versions to the app, and set the app's aside. Neither is ever deleted.
 
     :raises ReleaseError: the app would lose writes to one of them, so none is applied.
     """
-    site, data = new.site, new.site.data
+    app_files, data = new.app_files, new.app_files.data
     changed = []
     for replacement in replacements:
         place, tree, path, _ = replacement
-        if tree.has_same(path, new.tree, place) and not _has_log(new.tree, place):
+        if tree.has_same_content(path, new.tree, place) and not _has_log(new.tree, place):
             new.tree.remove(place)
         else:
             changed.append(replacement)
@@ -59,30 +59,32 @@ def apply(new: ReleaseTree, replacements: Iterable[Replacement]) -> None:
     _check_unused(new, changed)
     aside, staged = f"{ASIDE}/{new.name}", {}
     for place, *_ in changed:  # first, so that a full disk applies none
-        staged[place] = data.unused(f"{aside}/{place}")
-        data.take(new.tree, place, staged[place])
+        staged[place] = data.unused_path(f"{aside}/{place}")
+        data.move_from(new.tree, place, staged[place])
     for place, tree, path, _ in changed:
         tree.swap(path, data, staged[place])
-        site.tell(f"set aside in {data.path / aside}, {PREVIOUS}", place)
+        app_files.add_note(f"set aside in {data.path / aside}, {PREVIOUS}", place)
 
 
-def _check_unused(new: ReleaseTree, replacements: list[Replacement]) -> None:
-    held = open_for_writing(new.site.account)
+def _check_unused(new: ReleaseTree, replacements: list[ReplacedFile]) -> None:
+    held = files_open_for_writing(new.app_files.account)
     used = [each.place for each in replacements if _is_in_use(new.tree, each, held)]
     if not used:
         return
     for path in (place + end for place, *_ in replacements for end in ("", *LOGS)):
-        new.site.set_aside(new.tree, path, REFUSED, move=True)
-    name = new.site.home.name
+        new.app_files.set_aside(new.tree, path, REFUSED, move=True)
+    name = new.app_files.home.name
     raise ReleaseError(
-        f"the release command replaced {named(used)} while in use, so {name} keeps its own files",
+        f"the release command replaced {format_paths(used)} while in use, so {name} keeps its own files",
         "if the command records which migrations it ran, roll the data back first. Then have it "
         "change these files in place, or stop the app before updating again: ood stop "
         f"{quote(name)}",
     )
 
 
-def _is_in_use(release: Tree, replacement: Replacement, held: Container[tuple[int, int]]) -> bool:
+def _is_in_use(
+    release: UserTree, replacement: ReplacedFile, held: Container[tuple[int, int]]
+) -> bool:
     """Whether the app's version is open for writing, or was written after it was replaced."""
     place, tree, path, is_outdated = replacement
     replaced = release.status(place)
@@ -97,5 +99,5 @@ def _is_in_use(release: Tree, replacement: Replacement, held: Container[tuple[in
     )
 
 
-def _has_log(tree: Tree, path: str) -> bool:
+def _has_log(tree: UserTree, path: str) -> bool:
     return any(has_content(tree, path + end) for end in LOGS)

@@ -22,19 +22,23 @@ ENTRIES_MAX = 20_000
 
 
 def report_abandoned_logs(old: ReleaseTree) -> None:
-    site, own_path = old.site, f"/releases/{old.name}/".encode()
-    parked = ((site.data, path) for path, _ in islice(site.data.scan(UNWATCHED), ENTRIES_MAX))
+    app_files, own_path = old.app_files, f"/releases/{old.name}/".encode()
+    parked = (
+        (app_files.data, path) for path, _ in islice(app_files.data.scan(UNWATCHED), ENTRIES_MAX)
+    )
     with suppress(OSError):
         for tree, path in chain(parked, ((old.tree, path) for path in old.changes.data)):
             is_list = path.endswith(LIST_SUFFIX) and os.path.basename(path).startswith(".")
             if is_list and own_path in tree.head(path, HEAD_BYTES):
-                key = path if tree is site.data else old.key(path)
+                key = path if tree is app_files.data else old.key(path)
                 directory = f"./{os.path.dirname(key)}/"
                 old_logs = ("-maxdepth", "1", "-name", "*.log*", "-mtime", "+30", "-delete")
-                command = join(("ood", "run", site.home.name, "--", "find", directory, *old_logs))
-                site.pending.notes.append(
+                command = join(
+                    ("ood", "run", app_files.home.name, "--", "find", directory, *old_logs)
+                )
+                app_files.pending.notes.append(
                     "warning: log files of earlier releases pile up, because the app rotates them "
                     "by their absolute path; a developer can make it relative. To delete those "
                     f"older than 30 days: {command}"
                 )
-                site.save()
+                app_files.save()

@@ -35,12 +35,12 @@ RECORD = Path("/var/lib/ood-user-ids")
 _UNIT_SUBGROUP = re.compile(rf"(/{re.escape(UNIT.name)})/.*")
 
 
-def reserve(ids: range, record: Path = RECORD) -> int | None:
+def reserve_id(ids: range, record: Path = RECORD) -> int | None:
     """Record and return an ID that no user, group, process or former app has; None if all do.
 
     :raises OSError: the record can't be written.
     """
-    taken = recorded(record) | _running_ids()
+    taken = recorded_ids(record) | _running_ids()
     for candidate in random.sample(ids, min(len(ids), TRIES_MAX)):
         if candidate not in taken and not _has_name(candidate):
             with record.open("a", encoding="ascii") as file:
@@ -51,7 +51,7 @@ def reserve(ids: range, record: Path = RECORD) -> int | None:
     return None
 
 
-def recorded(record: Path = RECORD) -> set[int]:
+def recorded_ids(record: Path = RECORD) -> set[int]:
     try:
         return {int(word) for word in record.read_bytes().split() if word.isdigit()}
     except FileNotFoundError:
@@ -70,7 +70,7 @@ def own_processes(uid: int) -> list[Process]:
     They share its PID namespace and control group, or descend from one that does, as a browser's
     sandbox does.
     """
-    table, here = processes.table(), _place(os.getpid())
+    table, here = processes.read_table(), _place(os.getpid())
     same_user = {pid for pid in table if processes.status_field(pid, "Uid") == str(uid)}
     roots = [pid for pid in same_user if _place(pid) == here]
     return [process for process in processes.family(table, roots) if process.pid in same_user]

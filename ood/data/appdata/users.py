@@ -17,12 +17,12 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import InThread
 from ood.common.clock import Condition
-from ood.common.system import OUTSIDE, SYSTEM_ENVIRONMENT, SYSTEM_PATH
+from ood.common.system import OUTSIDE_UNIT, SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.data.appdata import userids
 from ood.data.core import usernames
 from ood.errors import WorkerError
 from ood.system import processes
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.command import ResolvedCommand
 from ood.system.processtree import KILLED_SECONDS, POLL_SECONDS
 from ood.system.runner import Runner
@@ -42,7 +42,7 @@ def home_of(name: str) -> str | None:
         return None
 
 
-def user_at(home: str) -> str | None:
+def user_with_home(home: str) -> str | None:
     """Return the user that was created for the app with this home, under any of its names."""
     users = (user.pw_name for user in pwd.getpwall() if user.pw_dir == home)
     return next((name for name in users if name.startswith(usernames.PREFIX)), None)
@@ -67,8 +67,8 @@ class SystemUsers:
 
         def choose() -> tuple[str, bool]:
             if wanted is None:
-                own = user_at(home)
-                return (own, True) if own else usernames.choose(app, home, home_of)
+                own = user_with_home(home)
+                return (own, True) if own else usernames.choose_username(app, home, home_of)
             return wanted, home_of(wanted) is not None
 
         name, exists = choose()
@@ -99,7 +99,7 @@ class SystemUsers:
     async def _create(self, name: str, home: str, app: str) -> None:
         fault, busybox = f"can't create the user {name}", _is_busybox()
         try:
-            number = await self._in_thread(userids.reserve, userids.usable_ids(busybox=busybox))
+            number = await self._in_thread(userids.reserve_id, userids.usable_ids(busybox=busybox))
         except OSError as error:
             raise WorkerError(f"{fault}: {userids.RECORD}: {error.strerror}", _hint(app)) from None
         if number is None:
@@ -118,10 +118,10 @@ class SystemUsers:
 
     async def change_home(self, old: str, new: str) -> None:
         """Record another home for the user that was created with ``old``, if there is one."""
-        if os.geteuid() != 0 or (name := user_at(old)) is None:
+        if os.geteuid() != 0 or (name := user_with_home(old)) is None:
             return
         # usermod refuses while the user has processes, such as those of an audit.
-        uid, deadline = find(name, None).uid, self._clock.seconds() + KILLED_SECONDS
+        uid, deadline = find_account(name, None).uid, self._clock.seconds() + KILLED_SECONDS
         waiting = Condition(self._clock)
         await waiting.until(lambda: not userids.own_processes(uid), deadline, POLL_SECONDS)
         async with self._exclusively():
@@ -135,7 +135,7 @@ class SystemUsers:
         """Remove the app's user, unless its home shows that it wasn't created for the app."""
         if os.geteuid() != 0 or not name.startswith(usernames.PREFIX) or home_of(name) != home:
             return
-        uid = find(name, None).uid
+        uid = find_account(name, None).uid
 
         def ended() -> bool:
             remaining = userids.own_processes(uid)
@@ -155,16 +155,16 @@ class SystemUsers:
             gid = grp.getgrnam(name).gr_gid
         except KeyError:
             return
-        if gid in userids.recorded():
+        if gid in userids.recorded_ids():
             command = usernames.remove_group_command(name, busybox=_is_busybox())
             await self._do(command, f"can't remove the group {name}")
 
     async def _do(self, command: tuple[str, ...], fault: str, hint: str = "") -> None:
-        argv = command if os.access("/etc", os.W_OK) else (*OUTSIDE, *command)
+        argv = command if os.access("/etc", os.W_OK) else (*OUTSIDE_UNIT, *command)
         program = shutil.which(argv[0], path=SYSTEM_PATH)
         if program is None:
             raise WorkerError(f"{fault}: {argv[0]} is not installed", hint)
-        resolved = ResolvedCommand((program, *argv[1:]), "/", find(None, None))
+        resolved = ResolvedCommand((program, *argv[1:]), "/", find_account(None, None))
         outcome = await self._runner.run(resolved, SYSTEM_ENVIRONMENT, seconds=COMMAND_SECONDS_MAX)
         if outcome.fault:
             raise WorkerError(f"{fault}: {command[0]} {outcome.fault}", hint, outcome.lines)

@@ -9,72 +9,79 @@ from pathlib import Path
 from msgspec.structs import replace
 from zope.interface import implementer
 
-from ood.common.atomic import remedy
-from ood.common.background import to_the_end
-from ood.data.contents.journal import COMMITTED, PREPARING, Replacement
-from ood.data.contents.loads import Load, Loads
-from ood.data.contents.operations import operation
-from ood.data.contents.replacing import settings_of
-from ood.data.contents.saved import SavedDirectory
-from ood.data.contents.snapshots import Snapshots
-from ood.data.contents.targets import Target
+from ood.common.atomic import write_error_remedy
+from ood.common.background import run_shielded
+from ood.data.contents.journal import COMMITTED, PREPARING, RestoreJournal
+from ood.data.contents.loads import DatabaseLoad, DatabaseLoads
+from ood.data.contents.operations import shielded
+from ood.data.contents.replacing import parse_app_settings
+from ood.data.contents.saved import SavedAppDirectory
+from ood.data.contents.snapshots import SnapshotTaker
+from ood.data.contents.targets import RestoreTarget
 from ood.data.inventory import Inventory
 from ood.errors import ConflictError, OodError, UnavailableError
-from ood.interfaces.data import ISiteCopies
+from ood.interfaces.data import IAppSnapshots
 from ood.model.apps.types import PROXY
-from ood.model.copies import KeptCopy, Occasion, Replaced, rollback_command
+from ood.model.copies import ReplacementResult, Snapshot, SnapshotOccasion, rollback_command
 from ood.model.document import App, to_plain
 from ood.model.logins import Login
 
 
-@implementer(ISiteCopies)
-class SiteCopies(Snapshots):
-    @operation
-    async def keep_database(self, name: str, engine: str) -> Replaced:
+@implementer(IAppSnapshots)
+class AppSnapshots(SnapshotTaker):
+    @shielded
+    async def snapshot_database(self, name: str, engine: str) -> ReplacementResult:
         async with self._locked(name):
             self._recovery.require_complete(name)
-            login = Loads(self._databases, name).require(engine)
+            login = DatabaseLoads(self._databases, name).require(engine)
             sharers = tuple(await self.sharing(name, login))
             inventory = Inventory(trees={}, databases=[login], sharers=sharers)
             app = self._store.document.app(name)
-            copy = await self._keep(name, app, inventory, self.occasion("the database's removal"))
-            self._copies.prune(name)
-            (database,) = SavedDirectory(self._copies.find(name, copy.name)).site().databases
-            undo = rollback_command(name, copy.name)
-            return Replaced(copy=copy.name, undo=undo, notes=tuple(database.remarks()))
+            snapshot = await self._take(
+                name, app, inventory, self.occasion("the database's removal")
+            )
+            self._snapshots.prune(name)
+            (database,) = (
+                SavedAppDirectory(self._snapshots.find(name, snapshot.name)).read_info().databases
+            )
+            undo = rollback_command(name, snapshot.name)
+            return ReplacementResult(copy=snapshot.name, undo=undo, notes=tuple(database.remarks()))
 
-    @operation
-    async def take_back(
-        self, site: str, copies: Sequence[tuple[str, str]], *, overwrite: bool = False
-    ) -> Replaced:
+    @shielded
+    async def roll_back(
+        self, name: str, snapshots: Sequence[tuple[str, str]], *, overwrite: bool = False
+    ) -> ReplacementResult:
         return await self._replace(
-            lambda: [self._target(app, self._copies.find(app, copy)) for app, copy in copies],
-            self.occasion("the rollback", apps=(site,)),
+            lambda: [
+                self._target(app, self._snapshots.find(app, snapshot))
+                for app, snapshot in snapshots
+            ],
+            self.occasion("the rollback", apps=(name,)),
             overwrite=overwrite,
         )
 
-    @operation
+    @shielded
     async def load_dump(
         self, name: str, engine: str, directory: Path, *, overwrite: bool = False
-    ) -> Replaced:
-        def targets() -> list[Target]:
-            loads = Loads(self._databases, name)
-            loads.loads.append(Load(engine, directory, loads.require(engine)))
-            return [Target(name, loads)]
+    ) -> ReplacementResult:
+        def targets() -> list[RestoreTarget]:
+            loads = DatabaseLoads(self._databases, name)
+            loads.loads.append(DatabaseLoad(engine, directory, loads.require(engine)))
+            return [RestoreTarget(name, loads)]
 
         occasion = self.occasion("loading a dump", apps=(name,))
         return await self._replace(targets, occasion, overwrite=overwrite)
 
-    @operation
-    async def hold(self, name: str, occasion: Occasion) -> KeptCopy:
+    @shielded
+    async def hold(self, name: str, occasion: SnapshotOccasion) -> Snapshot:
         app = await self._pause(name)
         try:
-            return await self._keep(name, app, await self._saver.inventory(name, app), occasion)
+            return await self._take(name, app, await self._saver.inventory(name, app), occasion)
         except BaseException:
-            await to_the_end(self._release(name, None))
+            await run_shielded(self._release(name, None))
             raise
 
-    @operation
+    @shielded
     async def pause(self, name: str) -> None:
         await self._pause(name)
 
@@ -83,10 +90,10 @@ class SiteCopies(Snapshots):
         self._interrupt_backup(name)
         await self._locks[name].acquire()
         try:
-            await self._copies.dumped(name)
+            await self._snapshots.wait_for_dumps(name)
             await self._recovery.settle(name)
             app = self._store.document.app(name)
-            work = Replacement(state=PREPARING, before=to_plain(app), after=to_plain(app))
+            work = RestoreJournal(state=PREPARING, before=to_plain(app), after=to_plain(app))
             self._replacer.journals.write(name, work)
         except BaseException:
             self._locks[name].release()
@@ -94,11 +101,11 @@ class SiteCopies(Snapshots):
         try:
             await self._replacer.pause(name)
         except BaseException:
-            await to_the_end(self._release(name, None))
+            await run_shielded(self._release(name, None))
             raise
         return app
 
-    @operation
+    @shielded
     async def release(self, name: str, after: App | None) -> None:
         await self._release(name, after)
 
@@ -110,7 +117,7 @@ class SiteCopies(Snapshots):
         try:
             if after is not None:
                 if after.type == PROXY:
-                    self._copies.remember(name, settings_of(name, work.before))
+                    self._snapshots.record_settings(name, parse_app_settings(name, work.before))
                 committed = replace(work, state=COMMITTED, after=to_plain(after))
                 self._replacer.journals.write(name, committed)
                 work = committed
@@ -123,7 +130,7 @@ class SiteCopies(Snapshots):
             self._locks[name].release()
 
     @asynccontextmanager
-    async def untouched(self, name: str) -> AsyncIterator[None]:
+    async def exclusive_access(self, name: str) -> AsyncIterator[None]:
         """Finish all work on a site's data, and begin none during the block."""
         async with self._locked(name):
             self._recovery.require_complete(name)
@@ -140,13 +147,13 @@ class SiteCopies(Snapshots):
             async with self._locked(app):
                 self._recovery.dismiss(app)
 
-    def remember(self, name: str, app: App) -> None:
+    def record_settings(self, name: str, app: App) -> None:
         try:
             if app.type != PROXY:
-                self._copies.remember(name, app)
+                self._snapshots.record_settings(name, app)
         except OSError as error:
             reason = f"can't record where the data of {name} is kept: {error.strerror}"
-            hint = remedy(error, f"check the owner of {self._copies.directory}")
+            hint = write_error_remedy(error, f"check the owner of {self._snapshots.directory}")
             raise UnavailableError(reason, hint, 0) from None
 
     def releases_in_use(self, name: str) -> Sequence[str]:
@@ -156,30 +163,30 @@ class SiteCopies(Snapshots):
         work = self._replacer.journals.read(name)
         return work is not None and work.state == COMMITTED
 
-    def former(self, name: str) -> App | None:
-        return self._copies.former(name)
+    def former_settings(self, name: str) -> App | None:
+        return self._snapshots.former_settings(name)
 
     def tenants(self, name: str) -> list[str]:
-        return self._tools.claims.tenants(name)
+        return self._deps.ownership.tenants(name)
 
     def mounts(self, name: str) -> list[str]:
-        return self._tools.claims.mounts(name)
+        return self._deps.ownership.mounts(name)
 
     async def users(self, name: str) -> Mapping[str, str]:
-        found: Mapping[str, str] = await self._in_thread(self._tools.claims.users, name)
+        found: Mapping[str, str] = await self._in_thread(self._deps.ownership.users, name)
         return found
 
     async def sharing(self, app: str, login: Login) -> Sequence[str]:
-        return await self._saver.sharing(app, login)
+        return await self._saver.apps_using(app, login)
 
     async def purge(self, app: str) -> None:
         self._interrupt_backup(app)
         async with self._locks[app]:
-            await self._copies.stop_jobs(app)
-            for journals in (self._replacer.journals, self._tools.loaded):
+            await self._snapshots.stop_jobs(app)
+            for journals in (self._replacer.journals, self._deps.loaded):
                 journals.remove(app)
             self._recovery.dismiss(app)
-            await self._in_thread(self._copies.purge, app)
+            await self._in_thread(self._snapshots.purge, app)
             await self._recovery.complete(app)  # removes what is set aside
             # After a move, its settings don't contain the user.
             await self._planner.remove_user(app)

@@ -19,25 +19,25 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from ood.common import userfiles
-from ood.common.background import completed
-from ood.common.progress import metered
+from ood.common.background import wait_shielded
+from ood.common.progress import track_progress
 from ood.data.contents import inplace, treejobs
-from ood.data.contents.app_snapshots import SiteCopies
-from ood.data.contents.directories import opened
-from ood.data.contents.inplace import Listing, Source
+from ood.data.contents.app_snapshots import AppSnapshots
+from ood.data.contents.directories import open_app_directory
+from ood.data.contents.inplace import InPlaceFiles, SourceTree
 from ood.data.contents.interruption import Interruption
-from ood.data.contents.operations import operation
-from ood.data.contents.saved import FORMAT, SavedDirectory, SavedSite
+from ood.data.contents.operations import shielded
+from ood.data.contents.saved import FORMAT, SavedAppDirectory, SavedAppInfo
 from ood.data.contents.snapshot_store import is_disk_full
 from ood.data.inventory import CWD, Inventory
 from ood.deploy.releases.archive import platform
 from ood.errors import ConflictError, OodError, PartlySavedError
-from ood.interfaces.backups import IPieces
-from ood.model.copies import Gap
-from ood.model.data.backups import DisturbedError
+from ood.interfaces.backups import IPieceUploader
+from ood.model.copies import DataGap
+from ood.model.data.backups import BackupInterruptedError
 from ood.model.data.dumps import DumpOptions
 from ood.model.document import App
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.child import Work, run_in_child
 
 COPIED_FILES_MAX, COPIED_BYTES_MAX = 1000, 16 << 20
@@ -46,21 +46,21 @@ COPIED_FILES_MAX, COPIED_BYTES_MAX = 1000, 16 << 20
 T = TypeVar("T")
 
 
-class BackingUp(SiteCopies):
+class BackupSaver(AppSnapshots):
     async def save(
-        self, name: str, directory: Path, pieces: IPieces | None = None
-    ) -> Sequence[Gap]:
+        self, name: str, directory: Path, pieces: IPieceUploader | None = None
+    ) -> Sequence[DataGap]:
         version, listing = self._version(name), None
         if pieces is not None:
-            listing = await self._copies.with_room(partial(self._store_files, name, pieces))
-        return await self._save(name, SavedDirectory(directory), version, pieces, listing)
+            listing = await self._snapshots.with_room(partial(self._store_files, name, pieces))
+        return await self._save(name, SavedAppDirectory(directory), version, pieces, listing)
 
     def _version(self, name: str) -> object:
         """Return a value that changes when a command moves or replaces an app's files."""
-        work = self._tools.loaded.read(name)
+        work = self._deps.loaded.read(name)
         return self._store.document.app(name).release, work and work.occasion
 
-    async def _store_files(self, name: str, pieces: IPieces) -> Listing | None:
+    async def _store_files(self, name: str, pieces: IPieceUploader) -> InPlaceFiles | None:
         """Have ordinary files read in place, unless there are few; leave lists of them."""
         lists, report = pieces.directory, pieces.directory / "report"
         _empty(lists)
@@ -71,82 +71,84 @@ class BackingUp(SiteCopies):
         if not pieces.reuse_files(listing.digest):
             targets = list(listing.targets.values())
             await pieces.store_files(targets, listing.skipped, report, listing.files, listing.size)
-            work = partial(inplace.keep_reported, listing, lists, report)
+            work = partial(inplace.drop_unsaved_files, listing, lists, report)
             if await self._in_child("comparing files", work) == listing.files:
                 pieces.identify_files(listing.digest)
         return listing
 
-    async def _list_files(self, name: str, lists: Path) -> Listing:
+    async def _list_files(self, name: str, lists: Path) -> InPlaceFiles:
         app = self._store.document.app(name)
         files = await self._saver.files(name, app, excluding=app.backup_exclude)
         with ExitStack() as stack:
             sources = await self._in_thread(_open_trees, stack, app, files)
             if not sources:
-                return Listing()
+                return InPlaceFiles()
             work = partial(inplace.list_files, sources, lists)
             fds = [source.directory for source in sources.values()]
             return await self._in_child("listing files", work, fds)
 
     async def _in_child(self, task: str, work: Work[T], fds: Collection[int] = ()) -> T:
-        with metered(task) as meter:
+        with track_progress(task) as meter:
             running = self._in_thread(run_in_child, work, self._interrupt, meter, fds)
-            result: T = await completed(running)
+            result: T = await wait_shielded(running)
         return result
 
-    @operation
+    @shielded
     async def _save(
         self,
         name: str,
-        target: SavedDirectory,
+        target: SavedAppDirectory,
         version: object,
-        pieces: IPieces | None,
-        listing: Listing | None,
-    ) -> Sequence[Gap]:
+        pieces: IPieceUploader | None,
+        listing: InPlaceFiles | None,
+    ) -> Sequence[DataGap]:
         async with self._locked(name):
             for fault in self.trouble(name) if self._recovery.is_pending(name) else ():
                 raise ConflictError(fault)
             if listing is not None and self._version(name) != version:
-                raise DisturbedError  # or all of its files might have to be copied
+                raise BackupInterruptedError  # or all of its files might have to be copied
             app = self._store.document.app(name)
             interrupt = self._saving[name] = Interruption()
             try:
                 inventory = await self._saver.inventory(name, app, excluding=app.backup_exclude)
                 write = partial(self._write, name, app, inventory, target, pieces)
-                site = await self._copies.with_room(write)
+                saved_app = await self._snapshots.with_room(write)
             except OodError:
                 if interrupt.is_set() and not self._interrupt.is_set():
-                    raise DisturbedError from None
+                    raise BackupInterruptedError from None
                 raise
             finally:
                 del self._saving[name]
             if self._store.document.app(name).release != app.release:
-                raise DisturbedError
+                raise BackupInterruptedError
             if listing is not None:
-                site = _with_stored(site, listing)
-            target.write(replace(site, format=FORMAT) if pieces and pieces.is_used else site, app)
-        if CWD in inventory.trees and not site.directory:
+                saved_app = _with_stored(saved_app, listing)
+            target.write(
+                replace(saved_app, format=FORMAT) if pieces and pieces.is_used else saved_app, app
+            )
+        if CWD in inventory.trees and not saved_app.directory:
             raise PartlySavedError(
                 f"its directory {app.cwd} is missing or can't be read, so only its databases "
                 "and its data directory are saved",
                 f"put the directory back, or run: ood restore {quote(name)}",
             )
-        return site.gaps
+        return saved_app.gaps
 
     async def _write(
         self,
         name: str,
         app: App,
         inventory: Inventory,
-        target: SavedDirectory,
-        pieces: IPieces | None,
-    ) -> SavedSite:
+        target: SavedAppDirectory,
+        pieces: IPieceUploader | None,
+    ) -> SavedAppInfo:
         try:
             return await self._saver.write(
                 name,
                 app,
                 inventory,
                 target,
-                earlier=self._copies.newest_files(name),
+                earlier=self._snapshots.newest_files(name),
                 interrupt=self._saving[name],
                 stored=pieces.directory if pieces else None,
                 options=DumpOptions(sink=pieces.store_dump if pieces else None),
@@ -156,18 +158,20 @@ class BackingUp(SiteCopies):
                 await self._in_thread(treejobs.remove, target.path, self._interrupt)
             raise
 
-    @operation
+    @shielded
     async def add_stored(self, directory: Path, fetched: Path, only: Sequence[str] = ()) -> None:
-        work = partial(inplace.add_stored, directory, fetched, only)
+        work = partial(inplace.merge_fetched_files, directory, fetched, only)
         await self._in_child("arranging files", work)
 
 
-def _open_trees(stack: ExitStack, app: App, files: Inventory) -> dict[str, Source]:
-    sources, uid = {}, find(app.user, app.group).uid
+def _open_trees(stack: ExitStack, app: App, files: Inventory) -> dict[str, SourceTree]:
+    sources, uid = {}, find_account(app.user, app.group).uid
     for tree, path in files.trees.items():
         with suppress(OSError):  # the second step reports that
             owners, excluded = {uid, userfiles.owner_of(path)}, files.excluded.get(tree, ())
-            sources[tree] = Source(stack.enter_context(opened(path)), owners, frozenset(excluded))
+            sources[tree] = SourceTree(
+                stack.enter_context(open_app_directory(path)), owners, frozenset(excluded)
+            )
     return sources
 
 
@@ -176,10 +180,10 @@ def _empty(lists: Path) -> None:
         (lists / name).unlink()
 
 
-def _with_stored(site: SavedSite, listing: Listing) -> SavedSite:
+def _with_stored(saved_app: SavedAppInfo, listing: InPlaceFiles) -> SavedAppInfo:
     return replace(
-        site,
-        files=site.files + listing.files,
-        size=site.size + listing.size,
-        platform=platform() if listing.has_programs else site.platform,
+        saved_app,
+        files=saved_app.files + listing.files,
+        size=saved_app.size + listing.size,
+        platform=platform() if listing.has_programs else saved_app.platform,
     )

@@ -9,8 +9,8 @@ from pathlib import Path
 from threading import Event
 
 from ood.data.contents import sqlite, treejobs
-from ood.data.contents.copying import check_databases
-from ood.data.contents.saved import SavedDatabase, SavedDirectory
+from ood.data.contents.copying import check_sqlite_copies
+from ood.data.contents.saved import SavedAppDirectory, SavedDatabase
 from ood.data.inventory import CWD, DATA, RELEASE
 from ood.errors import OodError
 from ood.interfaces.data import IDatabases, IStagingEngine
@@ -20,18 +20,18 @@ TEMPORARY = ".check-"
 """Prefix of temporary directories, which the next ood removes if this one is stopped."""
 
 
-class DamagedError(OodError):
+class DamagedSavedAppError(OodError):
     """A saved site can't be restored."""
 
     code = "damaged"
 
 
-def check_files(saved: SavedDirectory, scratch: Path, interrupt: Event) -> None:
+def check_saved_files(saved: SavedAppDirectory, scratch: Path, interrupt: Event) -> None:
     """Copy a saved site's directories, and open its SQLite databases; blocks on the disk.
 
     :param scratch: temporary directory for the copy, which is made of hard links if possible.
     """
-    saved.app(saved.site().name)
+    saved.read_settings(saved.read_info().name)
     scratch.mkdir(exist_ok=True, mode=0o700)
     for tree in (RELEASE, CWD, DATA):
         if not saved.tree(tree).is_dir():
@@ -43,35 +43,39 @@ def check_files(saved: SavedDirectory, scratch: Path, interrupt: Event) -> None:
             treejobs.remove(directory, interrupt)
 
 
-def _check_tree(saved: SavedDirectory, tree: str, directory: str, interrupt: Event) -> None:
-    recorded = saved.copied(tree)
-    found = treejobs.copy_saved(saved.tree(tree), directory, interrupt, spent=True)
+def _check_tree(saved: SavedAppDirectory, tree: str, directory: str, interrupt: Event) -> None:
+    recorded = saved.tree_summary(tree)
+    found = treejobs.copy_saved_tree(saved.tree(tree), directory, interrupt, spent=True)
     if found.files != recorded.files:
-        raise DamagedError(f"the saved {tree} has {found.files} files instead of {recorded.files}")
+        raise DamagedSavedAppError(
+            f"the saved {tree} has {found.files} files instead of {recorded.files}"
+        )
     try:
-        check_databases(directory, recorded)
+        check_sqlite_copies(directory, recorded)
     except sqlite.DamagedDatabaseError as error:
-        raise DamagedError(error.message) from None
+        raise DamagedSavedAppError(error.message) from None
 
 
-def check_rows(
+def check_row_counts(
     database: str, recorded: Mapping[str, tuple[int, int]], found: Mapping[str, int]
 ) -> None:
     """Compare a database's row counts at the time of saving with those after loading.
 
     :param recorded: numbers by table before and after saving, because visitors may have written
         meanwhile.
-    :raises DamagedError: they differ.
+    :raises DamagedSavedAppError: they differ.
     """
     for table, span in recorded.items():
         rows = found.get(table)
         if rows is None:
-            raise DamagedError(f"{database} has no table {table}")
+            raise DamagedSavedAppError(f"{database} has no table {table}")
         if not min(span) <= rows <= max(span):
-            raise DamagedError(f"{database} has {rows} rows in {table} instead of {span[0]}")
+            raise DamagedSavedAppError(
+                f"{database} has {rows} rows in {table} instead of {span[0]}"
+            )
 
 
-async def check_database(databases: IDatabases, database: SavedDatabase, dump: Path) -> None:
+async def check_saved_database(databases: IDatabases, database: SavedDatabase, dump: Path) -> None:
     """Load a dump into a temporary database, by the steps of a restore, and compare the result."""
     engine = databases.engine(database.engine)
     async with scratch_database(databases, database.engine) as login:
@@ -79,7 +83,9 @@ async def check_database(databases: IDatabases, database: SavedDatabase, dump: P
         if IStagingEngine.providedBy(engine):
             await IStagingEngine(engine).compare(login, dump)
         if database.rows:
-            check_rows(f"the database {database.name}", database.rows, await engine.counts(login))
+            check_row_counts(
+                f"the database {database.name}", database.rows, await engine.counts(login)
+            )
 
 
 @asynccontextmanager

@@ -10,14 +10,14 @@ from shlex import quote
 
 from ood.common import userfiles
 from ood.data import namedfiles
-from ood.data.contents.journal import Journals
-from ood.data.contents.snapshot_store import Copies
+from ood.data.contents.journal import JournalStore
+from ood.data.contents.snapshot_store import SnapshotStore
 from ood.data.core.external_data import is_within
 from ood.data.inventory import used_paths
 from ood.errors import ConflictError
 from ood.interfaces import IStore
-from ood.model.copies import Occasion
-from ood.model.data.backups import is_elsewhere
+from ood.model.copies import SnapshotOccasion
+from ood.model.data.backups import is_remote_repository
 from ood.model.data.persistent_files import STAGING
 from ood.system.mounts import mounts_below
 
@@ -40,19 +40,19 @@ def has_content(path: str, spared: Collection[str] = ()) -> bool:
         return True
 
 
-class Claims:
+class DirectoryOwnership:
     """:param home: ood's home.
     :param files: directory with all apps' files.
     :param loaded: each site's last complete replacement.
     """
 
     def __init__(
-        self, home: Path, files: Path, store: IStore, copies: Copies, loaded: Journals
+        self, home: Path, files: Path, store: IStore, snapshots: SnapshotStore, loaded: JournalStore
     ) -> None:
         self._home = home
         self._files = files
         self._store = store
-        self._copies = copies
+        self._snapshots = snapshots
         self._loaded = loaded
 
     def neighbours(self, name: str, path: str) -> list[str]:
@@ -120,20 +120,20 @@ class Claims:
         if others:
             names = ", ".join(others)
             return [f"{name} shares {path} with {names}, whose files there would be replaced, too"]
-        own = (self._store.document.apps.get(name), self._copies.former(name))
+        own = (self._store.document.apps.get(name), self._snapshots.former_settings(name))
         is_own = any(
             app is not None and app.cwd and os.path.realpath(app.cwd) == real for app in own
         )
-        inner = self.spared(path, neighbours)
-        is_shared = any(not self.spared(path, [other]) for other in neighbours)
+        inner = self.inner_app_directories(path, neighbours)
+        is_shared = any(not self.inner_app_directories(path, [other]) for other in neighbours)
         if is_own or is_shared or not has_content(path, inner):
             return []
         return [f"{path} has files that don't belong to {name}, and they would be replaced"]
 
-    def is_replaced(self, path: str, occasion: Occasion, others: Iterable[str]) -> bool:
+    def is_replaced(self, path: str, occasion: SnapshotOccasion, others: Iterable[str]) -> bool:
         """Whether a command replaces a directory with another app's, or has done so.
 
-        One inside such a directory is :meth:`spared`, and gets its own saved files.
+        One inside such a directory is :meth:`inner_app_directories`, and gets its own saved files.
 
         :param others: directories that it is about to replace.
         """
@@ -146,7 +146,7 @@ class Claims:
         ]
         return os.path.realpath(path) in map(os.path.realpath, (*done, *others))
 
-    def spared(self, path: str, apps: Iterable[str]) -> tuple[str, ...]:
+    def inner_app_directories(self, path: str, apps: Iterable[str]) -> tuple[str, ...]:
         """Return the directories inside ``path`` of apps that get their own saved files.
 
         The outer directory's copy of them may be older, and its owners are mapped for another site.
@@ -158,8 +158,8 @@ class Claims:
 
     def backup_location(self) -> tuple[str, ...]:
         """Return the real path of this machine's backups, which keep their content in any site."""
-        place = self._store.document.settings.backup_to or ""
-        return () if is_elsewhere(place) else (os.path.realpath(place),)
+        repository = self._store.document.settings.backup_to or ""
+        return () if is_remote_repository(repository) else (os.path.realpath(repository),)
 
     @staticmethod
     def create(path: str) -> None:

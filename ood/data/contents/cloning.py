@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from threading import Event
 
-from ood.common.atomic import room_bytes
+from ood.common.atomic import unreserved_bytes
 from ood.system.child import check_interrupted
 from ood.system.cloning import SMALL_BYTES_MAX, copy_bytes, reflink
 
@@ -86,7 +86,7 @@ class FileCopier:
         """:raises OSError: the disk of ``copy`` has no room for ``size`` more bytes."""
         self._allowance -= size
         if self._allowance < 0:
-            left = room_bytes(os.statvfs(copy)) - self.spared - size
+            left = unreserved_bytes(os.statvfs(copy)) - self.spared - size
             self._allowance = min(left, SPACE_CHECK_BYTES)
         if self._allowance < 0:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -96,19 +96,19 @@ class FileCopier:
         if self.retries == 0:
             return False
         same = _version(os.fstat(source)) == _version(before)
-        if same and not is_recent(before.st_mtime):
+        if same and not is_recent_timestamp(before.st_mtime):
             return False
         self.retries -= 1
         self._interrupt.wait(CHANGING_SECONDS)
         return _version(os.fstat(source)) != _version(before)
 
 
-def is_recent(seconds: float) -> bool:
+def is_recent_timestamp(seconds: float) -> bool:
     """Whether a timestamp is so recent that another write might not change it."""
-    return 0 <= age(seconds) < (CHANGING_SECONDS if seconds % 1 else COARSE_SECONDS)
+    return 0 <= seconds_since(seconds) < (CHANGING_SECONDS if seconds % 1 else COARSE_SECONDS)
 
 
-def age(seconds: float) -> float:
+def seconds_since(seconds: float) -> float:
     """Return the seconds since a file's timestamp."""
     return time.time() - seconds  # noqa: TID251 - ood.common.clock would import Twisted
 

@@ -13,17 +13,23 @@ from collections.abc import Collection
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 from ood.common import userfiles
-from ood.common.atomic import FULL_ERRORS, room_bytes
+from ood.common.atomic import FULL_ERRORS, unreserved_bytes
 from ood.data.contents import sqlite
-from ood.data.contents.entries import Entry, Listing, held_entry, printable, status_of
-from ood.data.contents.filecopies import Copied, FileCopies, Owner, Reader
-from ood.data.contents.links import outside_target
-from ood.data.contents.reuse import Index, metadata, version_of
+from ood.data.contents.entries import (
+    DirectoryListing,
+    OpenEntry,
+    lstat_or_none,
+    open_entry,
+    printable_path,
+)
+from ood.data.contents.filecopies import Owner, ReadAccess, RegularFileCopier, TreeSummary
+from ood.data.contents.links import outside_link_target
+from ood.data.contents.reuse import FileIndex, comparable_metadata, version_of
 from ood.data.contents.sqlite import DamagedDatabaseError
 from ood.errors import OodError, UnavailableError
 from ood.system.child import check_interrupted
 
-__all__ = ["Copied", "Owner", "Reader", "TreeCopy"]
+__all__ = ["Owner", "ReadAccess", "TreeCopier", "TreeSummary"]
 
 DEPTH_MAX = 200
 """Maximum directory depth: each level holds descriptors; node_modules has about 30 levels."""
@@ -35,14 +41,14 @@ LISTINGS_MAX = 4
 """Times to list a directory in which entries are renamed or removed while it is copied."""
 
 
-class UnreadableError(OodError):
+class UnreadableFilesError(OodError):
     """Some of a site's files can't be copied."""
 
     code = "unreadable"
     http_status = 409
 
 
-class SkippedError(UnreadableError):
+class SkippedFilesError(UnreadableFilesError):
     """The copy is complete, except for the files that the message names."""
 
 
@@ -55,7 +61,7 @@ class NoRoomError(UnavailableError):
     needed = 0
 
 
-class TreeCopy(FileCopies):
+class TreeCopier(RegularFileCopier):
     """Brings the copy of a directory up to date; blocks on the disk.
 
     :raises OodError: the copy is incomplete.
@@ -68,26 +74,28 @@ class TreeCopy(FileCopies):
         """
         top = os.fstat(source)
         is_kept = self._root and self._owner(0, top.st_gid) == (0, top.st_gid)
-        self._sealed_for = top.st_gid if is_kept and userfiles.is_sealed(top) else None
+        self._read_only_for = (
+            top.st_gid if is_kept and userfiles.is_read_only_release(top) else None
+        )
         self._earlier.begin_tree()
         try:
             if self._ahead:
-                self._files.spared = max(room_bytes(os.statvfs(target)), 0) / 2
+                self._files.spared = max(unreserved_bytes(os.statvfs(target)), 0) / 2
             self._directory(source, target, "", os.listdir(target))
         except OSError as error:
             if error.errno in FULL_ERRORS:
                 reason = f"there isn't enough disk space to copy {shown}"
                 raise NoRoomError(reason, "free some space, then try again", 0) from None
-            raise UnreadableError(f"{shown} can't be copied: {error}") from None
-        for path, (digest, is_snapshot) in self.index.databases.items():
-            self.copied.digests[quoted(path)] = digest
-            if is_snapshot:
-                self.copied.databases[quoted(path)] = {}
+            raise UnreadableFilesError(f"{shown} can't be copied: {error}") from None
+        for path, (digest, is_online_copy) in self.index.databases.items():
+            self.summary.digests[quote_path(path)] = digest
+            if is_online_copy:
+                self.summary.databases[quote_path(path)] = {}
         if self._problems:
             more = len(self._problems) - PROBLEMS_SHOWN_MAX
             named = "; ".join(self._problems[:PROBLEMS_SHOWN_MAX])
             named += f"; and {more} more" if more > 0 else ""
-            raise SkippedError(
+            raise SkippedFilesError(
                 f"in {shown} {named}", "remove them, or make the app's user their owner"
             )
 
@@ -99,7 +107,9 @@ class TreeCopy(FileCopies):
         if path.count("/") > DEPTH_MAX:
             self._problem(path, "directories are nested too deeply")
             return
-        listing = Listing.read(source, target, f"{path}/" if path else "", set(self._left_out))
+        listing = DirectoryListing.read(
+            source, target, f"{path}/" if path else "", set(self._left_out)
+        )
         outdated = [name for name in held if not self._keep(listing, name)]
         for name in outdated:
             self._remove(f"{target}/{name}")
@@ -108,37 +118,37 @@ class TreeCopy(FileCopies):
         for _ in range(LISTINGS_MAX):
             if self._copy_entries(listing):
                 break
-            listing = listing.again()
+            listing = listing.reread()
             seen |= listing.names
         if self._reader is not None and not self._ahead and is_multifile_database(seen):
             is_changed = True
-            with self._site_paused():
-                self._refresh(listing.again())
+            with self._app_paused():
+                self._refresh(listing.reread())
         status = os.fstat(source)
         self._record_owner(status)
-        if is_changed or metadata(os.lstat(target)) != metadata(status):
+        if is_changed or comparable_metadata(os.lstat(target)) != comparable_metadata(status):
             self._copy_metadata(target, status)
             self._written(target)
 
-    def _keep(self, listing: Listing, name: str) -> bool:
+    def _keep(self, listing: DirectoryListing, name: str) -> bool:
         """Keep an entry from an earlier pass if it is still right; return whether it is."""
         check_interrupted(self._interrupt)
         path, target = listing.prefix + name, f"{listing.target}/{name}"
         if name not in listing.names or name in listing.done or path in self._excluded:
             return False
-        status = status_of(listing.source, name)
+        status = lstat_or_none(listing.source, name)
         if status is None:
             return False
         if stat.S_ISREG(status.st_mode):
             is_kept = name not in listing.grouped and self._keep_file(listing, name, status)
         else:
-            with held_entry(listing.source, name, path) as entry:
+            with open_entry(listing.source, name, path) as entry:
                 is_kept = entry is not None and self._keep_other(entry, target)
         if is_kept:
             listing.done.add(name)
         return is_kept
 
-    def _keep_file(self, listing: Listing, name: str, status: os.stat_result) -> bool:
+    def _keep_file(self, listing: DirectoryListing, name: str, status: os.stat_result) -> bool:
         path, target = listing.prefix + name, f"{listing.target}/{name}"
         if (first := self._first_link(status)) is not None:
             return os.path.samestat(os.lstat(first), os.lstat(target))
@@ -146,16 +156,18 @@ class TreeCopy(FileCopies):
             if record[0] != version_of(status) or not self._earlier.claim(record[1], status.st_ino):
                 return False
             self._inherit(listing, name, self._before, path)
-        elif not (self._is_sealed(status) and os.path.samestat(status, os.lstat(target))):
+        elif not (self._is_read_only(status) and os.path.samestat(status, os.lstat(target))):
             return False
         self._count(listing.source, name, status, target)
         return True
 
-    def _keep_other(self, entry: Entry, target: str) -> bool:
+    def _keep_other(self, entry: OpenEntry, target: str) -> bool:
         status, copy = entry.status, os.lstat(target)
         if stat.S_ISDIR(status.st_mode) and stat.S_ISDIR(copy.st_mode):
             return self._descend(entry, target, exists=True)
-        if not stat.S_ISLNK(status.st_mode) or metadata(copy) != metadata(status):
+        if not stat.S_ISLNK(status.st_mode) or comparable_metadata(copy) != comparable_metadata(
+            status
+        ):
             return False
         self._record_link(entry)
         self._record_owner(status)
@@ -168,7 +180,7 @@ class TreeCopy(FileCopies):
             userfiles.remove_tree(target, self._interrupt)
             check_interrupted(self._interrupt)
 
-    def _copy_entries(self, listing: Listing) -> bool:
+    def _copy_entries(self, listing: DirectoryListing) -> bool:
         """Copy the entries that aren't done.
 
         :return: False if an entry has vanished, and may now have another name.
@@ -179,24 +191,24 @@ class TreeCopy(FileCopies):
             if name in done or self._skip_or_reuse(listing, name):
                 done.add(name)
                 continue
-            with held_entry(listing.source, name, listing.prefix + name, listing.grouped) as entry:
+            with open_entry(listing.source, name, listing.prefix + name, listing.grouped) as entry:
                 if entry is None:
                     complete = False
                 else:
                     done.update((name, *self._entry(entry, f"{listing.target}/{name}")))
         return complete
 
-    def _skip_or_reuse(self, listing: Listing, name: str) -> bool:
+    def _skip_or_reuse(self, listing: DirectoryListing, name: str) -> bool:
         """Deal with an entry without opening it; return whether that was possible."""
         may_help = self._excluded or self._is_stored or self._earlier.exist
-        if not may_help or (status := status_of(listing.source, name)) is None:
+        if not may_help or (status := lstat_or_none(listing.source, name)) is None:
             return False
         path, target = listing.prefix + name, f"{listing.target}/{name}"
         if path in self._excluded:
             return not stat.S_ISLNK(status.st_mode)
         if not stat.S_ISREG(status.st_mode) or name in listing.grouped or self._first_link(status):
             return False
-        is_public = status.st_mode & 0o444 == 0o444 or self._is_sealed(status)
+        is_public = status.st_mode & 0o444 == 0o444 or self._is_read_only(status)
         if (
             self._is_stored
             and (is_public or self._is_own(status))
@@ -211,22 +223,22 @@ class TreeCopy(FileCopies):
         self._count(listing.source, name, status, target)
         return True
 
-    def _inherit(self, listing: Listing, name: str, index: Index, path: str) -> None:
+    def _inherit(self, listing: DirectoryListing, name: str, index: FileIndex, path: str) -> None:
         """Take over what another index says about the file that it has at ``path``."""
         self.index.files[listing.prefix + name] = index.files[path]
         if path in index.databases:
             self.index.databases[listing.prefix + name] = index.databases[path]
-            listing.done.update(name + end for end in sqlite.BESIDE)  # any would be newer
+            listing.done.update(name + end for end in sqlite.SIDECAR_SUFFIXES)  # any would be newer
 
-    def _refresh(self, listing: Listing) -> None:
+    def _refresh(self, listing: DirectoryListing) -> None:
         """Recopy a directory's files that have changed since, while the site is paused."""
         removed, databases = set(), self.index.databases
         for name in os.listdir(listing.target):
             path, target = listing.prefix + name, f"{listing.target}/{name}"
-            copy, status = os.lstat(target), status_of(listing.source, name)
+            copy, status = os.lstat(target), lstat_or_none(listing.source, name)
             if not stat.S_ISREG(copy.st_mode) or path in databases:
                 continue
-            if name.endswith(sqlite.BESIDE) and path.rpartition("-")[0] in databases:
+            if name.endswith(sqlite.SIDECAR_SUFFIXES) and path.rpartition("-")[0] in databases:
                 continue
             version, _ = self.index.files.get(path, (None, 0))
             if status and (version == version_of(status) or os.path.samestat(status, copy)):
@@ -235,12 +247,12 @@ class TreeCopy(FileCopies):
             removed.add(target)
             listing.done.discard(name)
             if self.index.files.pop(path, None):
-                self.copied.files -= 1
-                self.copied.size -= copy.st_size
+                self.summary.files -= 1
+                self.summary.size -= copy.st_size
         self._links = {file: copy for file, copy in self._links.items() if copy not in removed}
         self._copy_entries(listing)
 
-    def _entry(self, entry: Entry, target: str) -> Collection[str]:
+    def _entry(self, entry: OpenEntry, target: str) -> Collection[str]:
         """Copy an entry of any type; return the names of other entries that this covers."""
         kind = stat.S_IFMT(entry.status.st_mode)
         if kind == stat.S_IFREG:
@@ -259,7 +271,7 @@ class TreeCopy(FileCopies):
             self._problem(entry.path, "a device")
         return ()
 
-    def _descend(self, entry: Entry, target: str, *, exists: bool) -> bool:
+    def _descend(self, entry: OpenEntry, target: str, *, exists: bool) -> bool:
         """Copy a subdirectory; return whether it is readable."""
         source = self._open(entry, userfiles.DIRECTORY_FLAGS & ~os.O_NOFOLLOW)
         if source is None:
@@ -272,16 +284,16 @@ class TreeCopy(FileCopies):
             os.close(source)
         return True
 
-    def _record_link(self, entry: Entry) -> None:
+    def _record_link(self, entry: OpenEntry) -> None:
         if self._reader is not None:
-            path = outside_target(
+            path = outside_link_target(
                 entry.directory, entry.name, self._reader.user, self._reader.roots
             )
             if path is not None:
-                self.copied.outside.add(printable(path))
+                self.summary.outside.add(printable_path(path))
 
 
-def check_databases(directory: str, recorded: Copied) -> None:
+def check_sqlite_copies(directory: str, recorded: TreeSummary) -> None:
     """Check that the SQLite databases in a copy are sound, and are what was copied.
 
     :raises OodError: one of them isn't.
@@ -294,16 +306,18 @@ def check_databases(directory: str, recorded: Copied) -> None:
                 problem = "it is missing"
             elif key in recorded.digests and sqlite.digest(path) != recorded.digests[key]:
                 problem = "it differs from what was saved"
-            elif rows is not None and not rows.items() <= sqlite.counts(path).items():
+            elif rows is not None and not rows.items() <= sqlite.check_and_count_rows(path).items():
                 problem = "it lacks tables or rows"
             else:
                 continue
         except DamagedDatabaseError as error:
             problem = error.message
-        raise DamagedDatabaseError(f"the saved database {printable(name)} is damaged: {problem}")
+        raise DamagedDatabaseError(
+            f"the saved database {printable_path(name)} is damaged: {problem}"
+        )
 
 
-def quoted(path: str) -> str:
+def quote_path(path: str) -> str:
     """Quote a path, which may contain arbitrary bytes, for JSON."""
     return quote_from_bytes(os.fsencode(path))
 

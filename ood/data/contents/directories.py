@@ -15,10 +15,10 @@ from threading import Event
 from twisted.logger import Logger
 
 from ood.common import userfiles
-from ood.common.progress import Meter
+from ood.common.progress import ProgressMeter
 from ood.data.contents import treejobs
 from ood.data.contents.copying import Owner
-from ood.data.contents.journal import Carried
+from ood.data.contents.journal import PreservedPath
 from ood.errors import ConflictError, OodError
 from ood.model.data.persistent_files import STAGING
 from ood.system.cloning import sync_disk
@@ -37,12 +37,12 @@ _log = Logger()
 
 
 @contextmanager
-def opened(path: str) -> Iterator[int]:
+def open_app_directory(path: str) -> Iterator[int]:
     """Yield an open directory, resolved with the rights of the user who can change the path.
 
     :raises OSError: it doesn't exist.
     """
-    with userfiles.directory(path) as handle:
+    with userfiles.open_directory(path) as handle:
         fd = os.dup(handle)
     try:
         yield fd
@@ -51,7 +51,7 @@ def opened(path: str) -> Iterator[int]:
 
 
 @contextmanager
-def parent_of(top: int, path: str) -> Iterator[int]:
+def open_parent(top: int, path: str) -> Iterator[int]:
     """Yield the open directory that contains a path below ``top``, following no links."""
     with ExitStack() as stack:
         for name in path.split("/")[:-1]:
@@ -59,7 +59,7 @@ def parent_of(top: int, path: str) -> Iterator[int]:
         yield top
 
 
-def has_closed_parent(path: str) -> bool:
+def has_private_parent(path: str) -> bool:
     """Whether a directory above ``path``, such as a private home, keeps other users out."""
     parents = reversed(Path(os.path.realpath(path)).parents)
     return any(not parent.stat().st_mode & stat.S_IXOTH for parent in parents)
@@ -88,8 +88,8 @@ class ReplaceableDirectory:
 
     def __init__(self, path: str) -> None:
         self._path = path
-        with opened(path) as fd:
-            owner = userfiles.keeper_of(os.fstat(fd))
+        with open_app_directory(path) as fd:
+            owner = userfiles.effective_owner(os.fstat(fd))
             if os.geteuid() == 0 and owner != userfiles.owner_of(path):
                 raise _foreign(path)
             self._fd = os.dup(fd)
@@ -102,19 +102,19 @@ class ReplaceableDirectory:
 
     def prepare(
         self,
-        copy: Path | None,
+        saved_tree: Path | None,
         owner: Callable[[int, int], Owner],
         interrupt: Event,
         *,
         spent: bool = False,
         closed: bool = False,
-        meter: Meter | None = None,
+        meter: ProgressMeter | None = None,
     ) -> None:
         """Prepare the next content.
 
-        :param copy: None leaves the directory empty.
-        :param spent: whether the files of ``copy`` aren't needed afterwards.
-        :param closed: whether to keep other users out, whatever the mode of ``copy`` is.
+        :param saved_tree: None leaves the directory empty.
+        :param spent: whether the files of ``saved_tree`` aren't needed afterwards.
+        :param closed: whether to keep other users out, whatever the mode of ``saved_tree`` is.
         :raises OodError: there isn't enough space, or something can't be replaced.
         """
         for point in mounts_below(f"/proc/self/fd/{self._fd}"):
@@ -126,12 +126,18 @@ class ReplaceableDirectory:
             _make_like(os.fstat(self._fd), OLD, staging)
             for name in (UNUSED, COPYING):
                 os.mkdir(name, 0o700, dir_fd=staging)
-            if copy is None:
+            if saved_tree is None:
                 os.chmod(COPYING, stat.S_IMODE(os.fstat(self._fd).st_mode), dir_fd=staging)
             else:
                 target = f"/proc/self/fd/{staging}/{COPYING}"
-                treejobs.copy_saved(
-                    copy, target, interrupt, owners=owner, spent=spent, fds=(staging,), meter=meter
+                treejobs.copy_saved_tree(
+                    saved_tree,
+                    target,
+                    interrupt,
+                    owners=owner,
+                    spent=spent,
+                    fds=(staging,),
+                    meter=meter,
                 )
             if closed:
                 mode = stat.S_IMODE(os.stat(COPYING, dir_fd=staging).st_mode)
@@ -143,7 +149,7 @@ class ReplaceableDirectory:
     def _take_over(self, saved: os.stat_result) -> None:
         """Give the directory the owner and mode of the saved one, if its disk has such things."""
         present = os.fstat(self._fd)
-        is_given = os.geteuid() == 0 and userfiles.keeper_of(saved) != 0
+        is_given = os.geteuid() == 0 and userfiles.effective_owner(saved) != 0
         with suppress(PermissionError):
             # The mode comes first: for another group, chmod drops the setgid bit.
             if (is_given or present.st_uid == saved.st_uid) and present.st_mode != saved.st_mode:
@@ -179,14 +185,18 @@ class ReplaceableDirectory:
             self._take_over(os.fstat(new))
         self._exchange()
 
-    def carry(self, move: Carried) -> None:
+    def preserve(self, move: PreservedPath) -> None:
         """Move a live entry of any directory into the new content, unless that is already done."""
         (directory, source), (_, target), inode = move
-        with suppress(FileNotFoundError), opened(directory) as live, self._staging() as staging:
+        with (
+            suppress(FileNotFoundError),
+            open_app_directory(directory) as live,
+            self._staging() as staging,
+        ):
             _carry(live, source, staging, target, lambda found: found.st_ino == inode)
 
     @contextmanager
-    def aside(self) -> Iterator[int]:
+    def open_previous(self) -> Iterator[int]:
         """Yield the open directory with the previous content.
 
         :raises ConflictError: it is gone.

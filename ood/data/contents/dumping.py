@@ -11,15 +11,15 @@ from pathlib import Path
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from ood.common.atomic import room_bytes
+from ood.common.atomic import unreserved_bytes
 from ood.common.background import Background
-from ood.common.clock import watched
-from ood.common.progress import Meter, metered
-from ood.data.clients import server_of
+from ood.common.clock import run_with_checks
+from ood.common.progress import ProgressMeter, track_progress
+from ood.data.clients import server_identity
 from ood.data.contents.copying import NoRoomError
 from ood.data.contents.interruption import Interruption
 from ood.data.contents.saved import SavedDatabase
-from ood.data.dumpoutput import DumpOutput, IPipingEngine
+from ood.data.dumpoutput import DumpOutput, IDumpStreamingEngine
 from ood.errors import OodError
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IMeasuringEngine, IStagingEngine
 from ood.model.data.dumps import DumpOptions
@@ -34,7 +34,7 @@ STAGED_SHARE_MAX = 0.5
 
 
 @dataclass(frozen=True)
-class Dumper:
+class DatabaseDumper:
     databases: IDatabases
     clock: IReactorTime
 
@@ -63,7 +63,7 @@ class Dumper:
             name=login.database,
             rows={table: (count, after.get(table, 0)) for table, count in before.items()},
             external=login.stored() if login.external else None,
-            server=await server_of(engine, login) if login.external else "",
+            server=await server_identity(engine, login) if login.external else "",
             omitted=tuple(omitted),
         )
 
@@ -72,7 +72,7 @@ class Dumper:
     ) -> Sequence[str]:
         """Prefer a file if there is room: a stream holds its locks for as long as the upload."""
         staged = DumpOutput(file, replace(options, sink=None))
-        if options.sink is None or not IPipingEngine.providedBy(engine):
+        if options.sink is None or not IDumpStreamingEngine.providedBy(engine):
             return await self._write(engine, login, staged)
         if await database_bytes(engine, login) < _room(file) * STAGED_SHARE_MAX:
             try:
@@ -95,7 +95,7 @@ class Dumper:
         check_space()
         work = self._run(engine, login, output)
         try:
-            omitted = await watched(self.clock, SPACE_CHECK_SECONDS, check_space, work)
+            omitted = await run_with_checks(self.clock, SPACE_CHECK_SECONDS, check_space, work)
         except OodError:
             check_space()  # the disk may have filled up between two checks
             raise
@@ -105,23 +105,23 @@ class Dumper:
     async def _run(
         self, engine: IDatabaseEngine, login: Login, output: DumpOutput
     ) -> Sequence[str]:
-        async def estimate(meter: Meter) -> None:
+        async def estimate(meter: ProgressMeter) -> None:
             await deferLater(self.clock, ESTIMATE_SECONDS)
             meter.total_bytes = await database_bytes(engine, login)
 
         background = Background()
-        with metered(f"dumping {engine.title}", poll=output.written) as meter:
+        with track_progress(f"dumping {engine.title}", poll=output.written) as meter:
             background.run("estimating the size of a dump", estimate(meter))
             try:
-                if IPipingEngine.providedBy(engine):
-                    return await IPipingEngine(engine).dump_into(login, output)
+                if IDumpStreamingEngine.providedBy(engine):
+                    return await IDumpStreamingEngine(engine).dump_into(login, output)
                 return await engine.dump(login, output.file.parent) or ()
             finally:
                 await background.stop()
 
 
 def _room(file: Path) -> float:
-    return room_bytes(os.statvfs(file.parent))
+    return unreserved_bytes(os.statvfs(file.parent))
 
 
 async def database_bytes(engine: IDatabaseEngine, login: Login) -> int:

@@ -12,7 +12,7 @@ from ood.common import userfiles
 from ood.data.contents import sqlite
 
 
-class Listing(NamedTuple):
+class DirectoryListing(NamedTuple):
     """A directory that is being copied.
 
     :ivar source: the open directory; ``target`` is the path of its copy.
@@ -29,18 +29,18 @@ class Listing(NamedTuple):
     done: set[str]
 
     @classmethod
-    def read(cls, source: int, target: str, prefix: str, done: set[str]) -> Listing:
+    def read(cls, source: int, target: str, prefix: str, done: set[str]) -> DirectoryListing:
         names = frozenset(os.listdir(source))
-        sidecars = [name for name in names if name.endswith(sqlite.BESIDE)]
+        sidecars = [name for name in names if name.endswith(sqlite.SIDECAR_SUFFIXES)]
         grouped = frozenset((*sidecars, *(name.rpartition("-")[0] for name in sidecars)))
         return cls(source, target, prefix, names, grouped, done)
 
-    def again(self) -> Listing:
+    def reread(self) -> DirectoryListing:
         return self.read(self.source, self.target, self.prefix, self.done)
 
 
 @dataclass(slots=True)
-class Entry:
+class OpenEntry:
     """An entry of a directory, with its status when it was found.
 
     :ivar fd: an O_PATH descriptor for the entry.
@@ -56,46 +56,46 @@ class Entry:
     path: str
     present: frozenset[str]
 
-    def __enter__(self) -> Entry:
+    def __enter__(self) -> OpenEntry:
         return self
 
     def __exit__(self, *_: object) -> None:
         os.close(self.fd)
 
 
-def held_entry(
+def open_entry(
     directory: int, name: str, path: str, present: frozenset[str] = frozenset()
-) -> Entry | nullcontext[None]:
+) -> OpenEntry | nullcontext[None]:
     """Hold on to an entry for a block, whatever happens to its name; None if it is missing."""
     try:
         fd = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
     except FileNotFoundError:
         return nullcontext()
     try:
-        return Entry(fd, os.fstat(fd), directory, name, path, present)
+        return OpenEntry(fd, os.fstat(fd), directory, name, path, present)
     except OSError:
         os.close(fd)
         raise
 
 
-def status_of(directory: int, name: str) -> os.stat_result | None:
+def lstat_or_none(directory: int, name: str) -> os.stat_result | None:
     try:
         return os.lstat(name, dir_fd=directory)
     except FileNotFoundError:
         return None
 
 
-def change_of(directory: int, name: str) -> tuple[int, int] | None:
+def inode_and_ctime(directory: int, name: str) -> tuple[int, int] | None:
     """Return inode and ctime of an entry; None if it is missing."""
-    status = status_of(directory, name)
+    status = lstat_or_none(directory, name)
     return None if status is None else (status.st_ino, status.st_ctime_ns)
 
 
-def printable(path: str) -> str:
+def printable_path(path: str) -> str:
     """Escape the bytes of a path that aren't UTF-8."""
     return path.encode(errors="surrogateescape").decode(errors="backslashreplace")
 
 
 def is_other_than_file(directory: int, name: str) -> bool:
-    status = status_of(directory, name)
+    status = lstat_or_none(directory, name)
     return status is not None and not stat.S_ISREG(status.st_mode)

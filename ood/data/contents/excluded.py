@@ -13,17 +13,17 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from ood.data.appdata.release import below
-from ood.data.contents.directories import opened, parent_of
-from ood.data.contents.journal import Carried, Place
-from ood.data.contents.saved import SavedDirectory
-from ood.data.core.written import OUTPUT, database_of
+from ood.data.appdata.release import path_below
+from ood.data.contents.directories import open_app_directory, open_parent
+from ood.data.contents.journal import PreservedPath, TreePath
+from ood.data.contents.saved import SavedAppDirectory
+from ood.data.core.written import OUTPUT, database_of_sidecar
 from ood.data.inventory import DATA, RELEASE
 from ood.model.data.persistent_files import UNWATCHED
 
 
 @dataclass(frozen=True)
-class Layout:
+class TreeLayout:
     """:ivar trees: the paths of an app's directory trees, by name.
     :ivar directory: its directory in its release.
     """
@@ -31,53 +31,61 @@ class Layout:
     trees: Mapping[str, str]
     directory: str
 
-    def resolve(self, path: str, content: str = "") -> Place:
+    def resolve(self, path: str, content: str = "") -> TreePath:
         """Return where a path in the release leads, given its links into the data directory.
 
         :param content: where the release's files are, if they aren't in place yet.
         """
         release, data = self.trees[RELEASE], self.trees[DATA]
         for link in map(str, (path, *PurePosixPath(path).parents)):
-            with suppress(OSError), opened(content or release) as top, parent_of(top, link) as fd:
+            with (
+                suppress(OSError),
+                open_app_directory(content or release) as top,
+                open_parent(top, link) as fd,
+            ):
                 text = os.readlink(posixpath.basename(link), dir_fd=fd)
                 target = posixpath.normpath(posixpath.join(release, posixpath.dirname(link), text))
-                if key := below(target, data):
+                if key := path_below(target, data):
                     return data, key + path.removeprefix(link)
         return release, path
 
 
-def carried_paths(saved: SavedDirectory, live: Layout, restored: Layout) -> tuple[Carried, ...]:
+def paths_to_preserve(
+    saved: SavedAppDirectory, live: TreeLayout, restored: TreeLayout
+) -> tuple[PreservedPath, ...]:
     """Return the moves that keep the excluded paths, also those that don't exist."""
     excluded = {
         (restored.trees[tree], path)
-        for tree, paths in saved.site().excluded.items()
+        for tree, paths in saved.read_info().excluded.items()
         for path in paths
         if tree in restored.trees
     }
     moved = [pair for pair in _through_releases(saved, live, restored) if pair[1] in excluded]
     # What an earlier release still has in such a place is outdated.
     staying = excluded - {place for _, place in moved if place[0] == restored.trees[RELEASE]}
-    found: list[Carried] = []
+    found: list[PreservedPath] = []
     for source, target in dict.fromkeys((*moved, *((place, place) for place in sorted(staying)))):
         if not any(
             move.inode and (move.source == source or move.target == target) for move in found
         ):
-            found.append(Carried(source, target, _inode(source)))
+            found.append(PreservedPath(source, target, _inode(source)))
     return tuple(sorted(found, key=lambda move: move.target))  # a directory before its content
 
 
 def _through_releases(
-    saved: SavedDirectory, live: Layout, restored: Layout
-) -> Iterator[tuple[Place, Place]]:
+    saved: SavedAppDirectory, live: TreeLayout, restored: TreeLayout
+) -> Iterator[tuple[TreePath, TreePath]]:
     """Yield where both releases find each excluded path, except for a release's own build."""
     if not all({RELEASE, DATA} <= layout.trees.keys() for layout in (live, restored)):
         return
-    site = saved.site()
-    linked = (posixpath.join(restored.directory, key) for key in site.excluded.get(DATA, ()))
-    paths = (*site.excluded.get(RELEASE, ()), *linked)
+    saved_app = saved.read_info()
+    linked = (posixpath.join(restored.directory, key) for key in saved_app.excluded.get(DATA, ()))
+    paths = (*saved_app.excluded.get(RELEASE, ()), *linked)
     for whole in paths:
-        path = database_of(whole, paths) or whole  # SQLite's logs lie beside the link's target
-        end, inner = whole.removeprefix(path), below(path, restored.directory)
+        path = (
+            database_of_sidecar(whole, paths) or whole
+        )  # SQLite's logs lie beside the link's target
+        end, inner = whole.removeprefix(path), path_below(path, restored.directory)
         source = live.resolve(path if inner is None else posixpath.join(live.directory, inner))
         target = restored.resolve(path, str(saved.tree(RELEASE)))
         is_built = not (OUTPUT | UNWATCHED).isdisjoint(path.split("/"))
@@ -86,10 +94,10 @@ def _through_releases(
             yield (source[0], source[1] + end), (target[0], target[1] + end)
 
 
-def _inode(place: Place) -> int:
+def _inode(place: TreePath) -> int:
     directory, path = place
     try:
-        with opened(directory) as top, parent_of(top, path) as parent:
+        with open_app_directory(directory) as top, open_parent(top, path) as parent:
             return os.lstat(posixpath.basename(path), dir_fd=parent).st_ino
     except (FileNotFoundError, NotADirectoryError):
         return 0

@@ -12,29 +12,24 @@ from threading import Event
 import msgspec
 
 from ood.common import userfiles
-from ood.common.progress import Meter
-from ood.common.userfiles import Identity
+from ood.common.progress import ProgressMeter
+from ood.common.userfiles import UserIdentity
 from ood.data.contents import sqlite
-from ood.data.contents.cloning import (
-    CHANGING_SECONDS,
-    NEW_FILE_FLAGS,
-    FileCopier,
-    age,
-)
+from ood.data.contents.cloning import CHANGING_SECONDS, NEW_FILE_FLAGS, FileCopier, seconds_since
 from ood.data.contents.entries import (
-    Entry,
-    change_of,
-    held_entry,
+    OpenEntry,
+    inode_and_ctime,
     is_other_than_file,
-    printable,
+    open_entry,
+    printable_path,
 )
-from ood.data.contents.pausing import paused
-from ood.data.contents.reuse import EarlierFiles, Index, settled_version
+from ood.data.contents.pausing import suspend_processes
+from ood.data.contents.reuse import FileIndex, ReusableFiles, version_to_record
 from ood.data.contents.sqlite import DamagedDatabaseError, UnreadableDatabaseError
 from ood.model.data.persistent_files import ASIDE, SQLITE_HEADER
-from ood.system.cloning import link_open
+from ood.system.cloning import link_open_file
 from ood.system.elf import is_program
-from ood.system.sealing import is_sealed_file
+from ood.system.sealing import is_read_only_file
 
 Owner = tuple[int, int]
 """IDs of a user and a group."""
@@ -46,7 +41,7 @@ _READING = os.O_RDONLY | os.O_CLOEXEC
 
 
 @dataclass(frozen=True)
-class Reader:
+class ReadAccess:
     """The identity that determines which files may be copied.
 
     :ivar user: the site's user.
@@ -56,14 +51,14 @@ class Reader:
     :ivar is_live: False if no program uses the files any more.
     """
 
-    user: Identity
+    user: UserIdentity
     owners: frozenset[int]
     roots: tuple[str, ...] = ()
     workers: tuple[int, ...] = ()
     is_live: bool = True
 
 
-class Copied(msgspec.Struct):
+class TreeSummary(msgspec.Struct):
     """Content of a copy. Paths are quoted as in URLs, because names may be any bytes.
 
     :ivar size: in bytes.
@@ -89,7 +84,7 @@ def same_owner(uid: int, gid: int) -> Owner:
     return uid, gid
 
 
-class FileCopies:
+class RegularFileCopier:
     """Copies the regular files of one tree, and records them. ``TreeCopy`` walks the tree.
 
     :param reader: None if only ood's user can have changed the files, and nobody writes to them.
@@ -109,10 +104,10 @@ class FileCopies:
 
     def __init__(
         self,
-        reader: Reader | None,
+        reader: ReadAccess | None,
         *,
-        earlier: EarlierFiles | None = None,
-        before: Index | None = None,
+        earlier: ReusableFiles | None = None,
+        before: FileIndex | None = None,
         interrupt: Event | None = None,
         owner: Callable[[int, int], Owner] = same_owner,
         spent: bool = False,
@@ -121,33 +116,33 @@ class FileCopies:
         ahead: bool = False,
         is_stored: Callable[[str, os.stat_result], bool] | None = None,
         written: Callable[[str], None] = lambda _: None,
-        meter: Meter | None = None,
+        meter: ProgressMeter | None = None,
     ) -> None:
-        self.copied, self.index = Copied(), Index()
+        self.summary, self.index = TreeSummary(), FileIndex()
         self._reader = reader
-        self._earlier, self._before = earlier or EarlierFiles(), before or Index()
+        self._earlier, self._before = earlier or ReusableFiles(), before or FileIndex()
         self._owner = owner
         self._spent = spent and reader is None  # a site could swap a file before it is linked
         self._left_out, self._excluded = left_out, excluded
         self._ahead = ahead
         self._is_stored = is_stored
         self._written = written
-        self._meter = meter or Meter("")
+        self._meter = meter or ProgressMeter("")
         self._metered = self._meter.bytes
         self._root = os.geteuid() == 0
         self._problems: list[str] = []
         self._links: dict[tuple[int, ...], str] = {}
         self._is_paused = False
-        self._sealed_for: int | None = None
+        self._read_only_for: int | None = None
         self._interrupt = interrupt or Event()
         changing = reader is not None and not ahead
         self._files = FileCopier(self._interrupt, changing=changing, reached=self._reached)
 
-    def _file(self, entry: Entry, target: str) -> Collection[str]:
+    def _file(self, entry: OpenEntry, target: str) -> Collection[str]:
         if (first := self._first_link(entry.status)) is not None:
             os.link(first, target)
             return ()
-        if self._share(entry, target) or (self._spent and self._move(entry, target)):
+        if self._link_read_only(entry, target) or (self._spent and self._move(entry, target)):
             self._count(entry.directory, entry.name, entry.status, target)
             return ()
         source = self._open(entry, _READING)
@@ -166,28 +161,28 @@ class FileCopies:
         finally:
             os.close(source)
 
-    def _plain_file(self, entry: Entry, source: int, target: str) -> None:
-        status, version = entry.status, settled_version(entry.status)
+    def _plain_file(self, entry: OpenEntry, source: int, target: str) -> None:
+        status, version = entry.status, version_to_record(entry.status)
         inode = self._earlier.link_equal(source, status, entry.path, target)
         if inode is None:
             status, inode = self._copy_content(source, target, status)
         self.index.files[entry.path] = version, inode
         self._count(entry.directory, entry.name, status, target)
 
-    def _database(self, entry: Entry, source: int, target: str, *, is_alone: bool) -> None:
-        status, version = entry.status, settled_version(entry.status)
-        if self._ahead and (not is_alone or age(status.st_mtime) < IDLE_SECONDS):
+    def _database(self, entry: OpenEntry, source: int, target: str, *, is_alone: bool) -> None:
+        status, version = entry.status, version_to_record(entry.status)
+        if self._ahead and (not is_alone or seconds_since(status.st_mtime) < IDLE_SECONDS):
             return
         # SQLite would replay a stale log into a set-aside file, which a site may still use.
         is_stale = not is_alone and status.st_nlink > 1 and ASIDE in entry.path.split("/")
-        is_snapshot = not is_stale and _is_database(source) and self._copy_snapshot(entry, target)
-        if not is_snapshot:
+        is_online_copy = not is_stale and _is_database(source) and self._copy_online(entry, target)
+        if not is_online_copy:
             if self._ahead:
                 return
             self._copy_at_rest(entry, source, target)
-        if is_alone and not any(os.path.lexists(target + end) for end in sqlite.BESIDE):
+        if is_alone and not any(os.path.lexists(target + end) for end in sqlite.SIDECAR_SUFFIXES):
             self.index.files[entry.path] = version, os.lstat(target).st_ino
-        self.index.databases[entry.path] = sqlite.digest(target), is_snapshot
+        self.index.databases[entry.path] = sqlite.digest(target), is_online_copy
         self._count(entry.directory, entry.name, status, None)
 
     def _copy_content(
@@ -203,18 +198,18 @@ class FileCopies:
         finally:
             os.close(copy)
 
-    def _is_sealed(self, status: os.stat_result) -> bool:
-        return self._sealed_for is not None and is_sealed_file(status, self._sealed_for)
+    def _is_read_only(self, status: os.stat_result) -> bool:
+        return self._read_only_for is not None and is_read_only_file(status, self._read_only_for)
 
-    def _share(self, entry: Entry, target: str) -> bool:
+    def _link_read_only(self, entry: OpenEntry, target: str) -> bool:
         """Hard-link a sealed file; return whether that was possible."""
-        if self._is_sealed(entry.status):
+        if self._is_read_only(entry.status):
             with suppress(OSError):  # another disk, or too many links
-                link_open(entry.fd, target)
+                link_open_file(entry.fd, target)
                 return True
         return False
 
-    def _move(self, entry: Entry, target: str) -> bool:
+    def _move(self, entry: OpenEntry, target: str) -> bool:
         """Move the original into the copy; return whether that was possible."""
         with suppress(OSError):  # it is on another disk
             os.link(entry.name, target, src_dir_fd=entry.directory, follow_symlinks=False)
@@ -222,7 +217,7 @@ class FileCopies:
             return True
         return False
 
-    def _copy_snapshot(self, entry: Entry, target: str) -> bool:
+    def _copy_online(self, entry: OpenEntry, target: str) -> bool:
         """Let SQLite copy a database while the site runs; return whether it could."""
         assert self._reader is not None, "only live files are copied as databases"
         if not self._reader.is_live:
@@ -233,7 +228,7 @@ class FileCopies:
         source = os.path.join(os.readlink(f"/proc/self/fd/{entry.directory}"), entry.name)
         self._files.check_space(os.path.dirname(target), entry.status.st_size)
         try:
-            sqlite.copy(source, target, user)
+            sqlite.copy_database(source, target, user)
         except (DamagedDatabaseError, UnreadableDatabaseError):
             with suppress(FileNotFoundError):
                 os.unlink(target)
@@ -242,29 +237,29 @@ class FileCopies:
         self._copy_metadata(target, entry.status)
         return True
 
-    def _copy_at_rest(self, entry: Entry, source: int, target: str) -> None:
+    def _copy_at_rest(self, entry: OpenEntry, source: int, target: str) -> None:
         """Copy a database with its sidecar files while the site is paused.
 
         This is for one that is locked, encrypted or damaged. The copy is what a crash would leave,
         from which SQLite recovers.
         """
-        ends = ("", *sqlite.BESIDE)
+        ends = ("", *sqlite.SIDECAR_SUFFIXES)
 
         def versions() -> list[tuple[int, int] | None]:
-            return [change_of(entry.directory, entry.name + end) for end in ends]
+            return [inode_and_ctime(entry.directory, entry.name + end) for end in ends]
 
-        with self._site_paused():
+        with self._app_paused():
             self._interrupt.wait(CHANGING_SECONDS)  # for the signal, and for the kernel's clock
             before = versions()
             self._copy_content(source, target, os.fstat(source))
-            for end in sqlite.BESIDE:
+            for end in sqlite.SIDECAR_SUFFIXES:
                 self._copy_sidecar(entry, end, target)
             is_replaced = before[0] is not None and before[0][0] != entry.status.st_ino
             if versions() != before or (is_replaced and any(before[1:])):
                 self._problem(entry.path, "a database that another program keeps changing")
 
-    def _copy_sidecar(self, database: Entry, end: str, target: str) -> None:
-        with held_entry(database.directory, database.name + end, database.path + end) as entry:
+    def _copy_sidecar(self, database: OpenEntry, end: str, target: str) -> None:
+        with open_entry(database.directory, database.name + end, database.path + end) as entry:
             if entry is not None and stat.S_ISREG(entry.status.st_mode):
                 self._file(entry, target + end)
 
@@ -272,7 +267,7 @@ class FileCopies:
         """Whether a file belongs to the site, which could therefore make it readable."""
         return self._reader is None or not self._root or status.st_uid in self._reader.owners
 
-    def _open(self, entry: Entry, flags: int) -> int | None:
+    def _open(self, entry: OpenEntry, flags: int) -> int | None:
         """Open an entry; return None if the site can't read it."""
         path = f"/proc/self/fd/{entry.fd}"
         try:
@@ -299,21 +294,21 @@ class FileCopies:
         os.utime(target, ns=times, follow_symlinks=is_open)
 
     def _record_owner(self, status: os.stat_result) -> None:
-        self.copied.users.add(status.st_uid)
-        self.copied.groups.add(status.st_gid)
+        self.summary.users.add(status.st_uid)
+        self.summary.groups.add(status.st_gid)
 
     def _problem(self, path: str, what: str) -> None:
-        self._problems.append(f"{printable(path)} is {what}")
+        self._problems.append(f"{printable_path(path)} is {what}")
 
     def _count(self, directory: int, name: str, status: os.stat_result, target: str | None) -> None:
         """Record a file that the copy now has.
 
         :param target: its copy, if the file's other names may be linked to that.
         """
-        copied = self.copied
-        copied.files += 1
-        copied.size += status.st_size
-        copied.has_programs = copied.has_programs or is_program(name, directory, status.st_mode)
+        summary = self.summary
+        summary.files += 1
+        summary.size += status.st_size
+        summary.has_programs = summary.has_programs or is_program(name, directory, status.st_mode)
         self._record_owner(status)
         self._advance(status)
         if status.st_nlink > 1 and target is not None:
@@ -331,21 +326,21 @@ class FileCopies:
         self._meter.bytes = self._metered + offset
 
     @contextmanager
-    def _site_paused(self) -> Iterator[None]:
+    def _app_paused(self) -> Iterator[None]:
         """Pause the site, unless it is paused already."""
         if self._reader is None or self._is_paused:
             yield
             return
         retries, self._files.retries, self._is_paused = self._files.retries, 0, True
         try:
-            with paused(self._reader.workers):
+            with suspend_processes(self._reader.workers):
                 yield
         finally:
             self._files.retries, self._is_paused = retries, False
 
 
 def _sidecars(name: str) -> list[str]:
-    return [name + end for end in sqlite.BESIDE]
+    return [name + end for end in sqlite.SIDECAR_SUFFIXES]
 
 
 def _is_database(file: int) -> bool:

@@ -19,12 +19,18 @@ from threading import Event
 
 import msgspec
 
-from ood.common.progress import Meter
+from ood.common.progress import ProgressMeter
 from ood.common.userfiles import DIRECTORY_FLAGS, FILE_FLAGS, remove_tree
 from ood.data.contents import sqlite
-from ood.data.contents.cloning import is_recent
+from ood.data.contents.cloning import is_recent_timestamp
 from ood.data.contents.copying import DEPTH_MAX, is_multifile_database
-from ood.data.contents.stored import SUFFIX, path_in, read_list, record_of, write_list
+from ood.data.contents.stored import (
+    SUFFIX,
+    file_record,
+    path_in_record,
+    read_file_list,
+    write_file_list,
+)
 from ood.errors import NotFoundError
 from ood.model.data.persistent_files import SQLITE_HEADER, STAGING
 from ood.system.elf import is_program
@@ -37,7 +43,7 @@ SKIPPED_MAX = 500
 
 
 @dataclass(frozen=True)
-class Source:
+class SourceTree:
     """:ivar directory: the open directory of a tree.
     :ivar owners: users all of whose files belong to the app.
     :ivar excluded: relative paths to leave out.
@@ -49,7 +55,7 @@ class Source:
 
 
 @dataclass
-class Listing:
+class InPlaceFiles:
     """The files that can be read in place. Paths are relative to the directory with the lists.
 
     :ivar targets: a path to each tree that follows none of the app's symlinks.
@@ -65,15 +71,17 @@ class Listing:
     digest: str = ""
 
 
-def list_files(sources: Mapping[str, Source], lists: Path, _: Event, meter: Meter) -> Listing:
+def list_files(
+    sources: Mapping[str, SourceTree], lists: Path, _: Event, meter: ProgressMeter
+) -> InPlaceFiles:
     """Write the list of each tree that can be read safely."""
-    listing, digest = Listing(), hashlib.sha256()
+    listing, digest = InPlaceFiles(), hashlib.sha256()
     for tree, source in sources.items():
         parent, name = os.path.split(os.readlink(f"/proc/self/fd/{source.directory}"))
         if name and _is_text(name) and link_to(parent, lists / tree):
             target = listing.targets[tree] = f"{tree}/{name}"
             listing.skipped += (f"{target}/{path}" for path in source.excluded)
-            write_list(lists, tree, _Scan(source, target, listing, meter).of(source.directory))
+            write_file_list(lists, tree, _Scan(source, target, listing, meter).of(source.directory))
             digest.update(f"{target}\0".encode() + (lists / f"{tree}{SUFFIX}").read_bytes())
     listing.digest = digest.hexdigest()
     return listing
@@ -81,17 +89,17 @@ def list_files(sources: Mapping[str, Source], lists: Path, _: Event, meter: Mete
 
 @dataclass(frozen=True)
 class _Scan:
-    source: Source
+    source: SourceTree
     target: str
-    listing: Listing
-    meter: Meter
+    listing: InPlaceFiles
+    meter: ProgressMeter
 
     def of(self, parent: int, name: str = ".", prefix: str = "") -> Iterator[str]:
         """Yield the records of a directory. Errors are left for the copy to report."""
         with suppress(OSError), _opened(name, DIRECTORY_FLAGS, parent) as directory:
             names = sorted(os.listdir(directory))
             is_database = is_multifile_database(names)
-            logs = [name for name in names if name.endswith(sqlite.BESIDE)]
+            logs = [name for name in names if name.endswith(sqlite.SIDECAR_SUFFIXES)]
             grouped = {*logs, *(log.rpartition("-")[0] for log in logs)}
             for entry in names:
                 path = prefix + entry
@@ -109,7 +117,7 @@ class _Scan:
                         self._skip(path)
                     else:
                         self._count(directory, entry, status)
-                        yield record_of(path, status)
+                        yield file_record(path, status)
 
     def _skip(self, path: str) -> None:
         if len(self.listing.skipped) < SKIPPED_MAX:
@@ -124,7 +132,7 @@ class _Scan:
 
 def _needs_copy(directory: int, name: str, status: os.stat_result) -> bool:
     """Whether a file is being written, is a database, or has capabilities that ood can't set."""
-    if is_recent(status.st_ctime):
+    if is_recent_timestamp(status.st_ctime):
         return True
     if status.st_size % PAGE_BYTES_MIN and not status.st_mode & 0o111:
         return False
@@ -154,7 +162,7 @@ class _Reported(msgspec.Struct):
     item: str = ""
 
 
-def keep_reported(listing: Listing, lists: Path, report: Path, *_: object) -> int:
+def drop_unsaved_files(listing: InPlaceFiles, lists: Path, report: Path, *_: object) -> int:
     """Drop the files from the lists that restic doesn't report as saved; return how many remain."""
     saved, decoder, count = set(), msgspec.json.Decoder(_Reported), 0  # noqa: TID251 - restic's words
     with report.open("rb") as lines:
@@ -164,15 +172,15 @@ def keep_reported(listing: Listing, lists: Path, report: Path, *_: object) -> in
                     saved.add(found.item)
     report.unlink()
     for tree, target in listing.targets.items():
-        listed = read_list(lists, tree)
-        kept = [record for record in listed if f"/{target}/{path_in(record)}" in saved]
-        write_list(lists, tree, kept)
+        listed = read_file_list(lists, tree)
+        kept = [record for record in listed if f"/{target}/{path_in_record(record)}" in saved]
+        write_file_list(lists, tree, kept)
         count += len(kept)
     return count
 
 
-def add_stored(
-    saved: Path, fetched: Path, only: Sequence[str], interrupt: Event, meter: Meter
+def merge_fetched_files(
+    saved: Path, fetched: Path, only: Sequence[str], interrupt: Event, meter: ProgressMeter
 ) -> None:
     """Move the files that a saved app refers to into it, and remove the rest of ``fetched``.
 
@@ -185,7 +193,7 @@ def add_stored(
     for file in sorted(saved.glob(f"*{SUFFIX}")):
         tree, directories = file.stem, defaultdict(list)
         top = next(fetched.glob(f"{tree}/*"), fetched / tree)
-        for path in map(path_in, read_list(saved, tree)):
+        for path in map(path_in_record, read_file_list(saved, tree)):
             if f"{tree}/{path}/".startswith(wanted):
                 directories[os.path.dirname(path)].append(path)
         for directory, files in directories.items():

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from twisted.internet.defer import CancelledError, Deferred
 
-from ood.system.child import interrupted
+from ood.system.child import interruption_error
 
 T = TypeVar("T")
 
@@ -44,4 +44,4 @@ class Interruption(Event):
                     raise
             finally:
                 self._running.discard(running)
-        raise interrupted()
+        raise interruption_error()

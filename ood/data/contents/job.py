@@ -7,19 +7,19 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from ood.common.background import to_the_end
+from ood.common.background import run_shielded
 from ood.data.contents.interruption import Interruption
-from ood.data.contents.saved import SavedDirectory
-from ood.model.copies import Gap
+from ood.data.contents.saved import SavedAppDirectory
+from ood.model.copies import DataGap
 
 
-class Job:
+class SnapshotJob:
     """:ivar saved: the directory that it writes.
     :ivar placeholder: the gap that the snapshot has on disk until the work has succeeded.
     :ivar is_ready: whether it has got far enough for the command that started it.
     """
 
-    def __init__(self, saved: SavedDirectory, placeholder: Gap | None = None) -> None:
+    def __init__(self, saved: SavedAppDirectory, placeholder: DataGap | None = None) -> None:
         self.placeholder = placeholder
         self.saved = saved
         self.interrupt = Interruption()
@@ -31,7 +31,7 @@ class Job:
     async def run(self, work: Coroutine[Any, Any, None]) -> None:
         """Do the work, which only ``interrupt`` cuts short: a thread can't be cancelled."""
         try:
-            await to_the_end(work)
+            await run_shielded(work)
         except Exception as error:
             self._error = error
             raise
@@ -59,7 +59,7 @@ class Job:
 
     async def stop(self) -> None:
         self.interrupt.set()
-        await to_the_end(self.ended())
+        await run_shielded(self.ended())
 
     def _change(self) -> Deferred[None]:
         self._waiting.append(Deferred())

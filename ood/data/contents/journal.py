@@ -23,22 +23,22 @@ CLEANING = "cleaning"
 ABANDONED = "abandoned"
 """A database was overwritten and the undo has failed, too. The site stays stopped."""
 
-Place = tuple[str, str]
+TreePath = tuple[str, str]
 """One of an app's directories, and a path in it."""
 
 
-class Carried(NamedTuple):
+class PreservedPath(NamedTuple):
     """A live file or directory that the switch moves into the new content.
 
     :ivar inode: tells it from whatever has its name when the switch is repeated; 0 if missing.
     """
 
-    source: Place
-    target: Place
+    source: TreePath
+    target: TreePath
     inode: int
 
 
-class Replacement(msgspec.Struct, frozen=True, kw_only=True):
+class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar before: the site's previous settings; None if it didn't exist.
     :ivar after: its new settings.
     :ivar directories: directories that are replaced.
@@ -68,7 +68,7 @@ class Replacement(msgspec.Struct, frozen=True, kw_only=True):
     copy: str = ""
     trees: Mapping[str, str] | None = None
     retained: Mapping[str, str] = {}
-    carried: tuple[Carried, ...] = ()
+    carried: tuple[PreservedPath, ...] = ()
     records: Mapping[str, str] = {}
     staged: tuple[str, ...] = ()
     undumped: tuple[str, ...] = ()
@@ -77,7 +77,7 @@ class Replacement(msgspec.Struct, frozen=True, kw_only=True):
     occasion: str = ""
 
 
-class Journals:
+class JournalStore:
     """One file for each site.
 
     :param directory: directory of the files.
@@ -94,23 +94,23 @@ class Journals:
     def names(self) -> list[str]:
         return [path.stem for path in self._directory.glob(f"[!.]*{self._suffix}")]
 
-    def read(self, name: str) -> Replacement | None:
+    def read(self, name: str) -> RestoreJournal | None:
         path = self.path(name)
         try:
-            return msgspec.json.decode(path.read_bytes(), type=Replacement)  # noqa: TID251 - ood's own record
+            return msgspec.json.decode(path.read_bytes(), type=RestoreJournal)  # noqa: TID251 - ood's own record
         except FileNotFoundError:
             return None
         except (OSError, msgspec.DecodeError) as error:
             self.log.error("{path} can't be read: {error}", path=path, error=error)
             return None
 
-    def write(self, name: str, replacement: Replacement) -> None:
+    def write(self, name: str, journal: RestoreJournal) -> None:
         """Store the progress of a replacement durably."""
         for directory in (self._directory.parent, self._directory):
             directory.mkdir(exist_ok=True, mode=0o700)
-        replace_file(self.path(name), msgspec.json.encode(replacement))
+        replace_file(self.path(name), msgspec.json.encode(journal))
 
-    def move(self, name: str, other: Journals) -> None:
+    def move(self, name: str, other: JournalStore) -> None:
         """Hand a journal to ``other`` in the same directory; this works on a full disk."""
         self.path(name).rename(other.path(name))
         sync_directory(self._directory)

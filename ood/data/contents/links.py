@@ -6,7 +6,7 @@ import os
 import stat
 from collections.abc import Collection
 
-from ood.common.userfiles import Identity, acting_as
+from ood.common.userfiles import UserIdentity, acting_as
 
 SYSTEM_DIRECTORIES = (
     *(f"{top}/{name}" for top in ("", "/usr", "/usr/local") for name in ("bin", "sbin", "lib")),
@@ -17,7 +17,9 @@ SYSTEM_DIRECTORIES = (
 """Places whose files come with the system if root owns them, so that links to them lose nothing."""
 
 
-def outside_target(directory: int, name: str, user: Identity, roots: Collection[str]) -> str | None:
+def outside_link_target(
+    directory: int, name: str, user: UserIdentity, roots: Collection[str]
+) -> str | None:
     """Return the real path of a link's target, if that has content and is in none of ``roots``.
 
     :param user: the site's user, with whose rights the link is followed.

@@ -8,24 +8,24 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from shlex import quote
 
-from ood.common.progress import metered
-from ood.data.clients import IProbingEngine, NotLoadableError, server_of
+from ood.common.progress import track_progress
+from ood.data.clients import IPrivilegeCheckEngine, NotLoadableError, server_identity
 from ood.data.contents.checking import scratch_database
 from ood.data.contents.dumping import database_bytes
-from ood.data.contents.journal import Replacement
+from ood.data.contents.journal import RestoreJournal
 from ood.data.contents.saved import SavedDatabase
 from ood.data.core.external_data import LOCAL_HOSTS
-from ood.data.logins import includes, is_same
+from ood.data.logins import includes_database, is_same_database
 from ood.errors import ConflictError, MissingPackagesError, NotFoundError, OodError, Remedy
 from ood.interfaces.data import IDatabases, IRetainingEngine, IStagingEngine
-from ood.model.copies import Gap, split_remarks
+from ood.model.copies import DataGap, split_remarks
 from ood.model.logins import Login
 
 UNLOADED = ("redis",)
 """Engines whose external servers take no dumps."""
 
 
-def takes_dumps(login: Login) -> bool:
+def can_load_dumps(login: Login) -> bool:
     return not (login.external and login.engine in UNLOADED)
 
 
@@ -35,7 +35,7 @@ def is_remote(login: Login) -> bool:
 
 
 @dataclass
-class Load:
+class DatabaseLoad:
     """A dump, and the database that it goes into.
 
     :ivar login: None until the site has that database.
@@ -57,7 +57,7 @@ class Load:
 
 
 @dataclass
-class Loads:
+class DatabaseLoads:
     """The loads of one site.
 
     :ivar moving: whether the dumps are of the databases that the site has used until now.
@@ -69,11 +69,11 @@ class Loads:
     databases: IDatabases
     name: str
     moving: bool = False
-    loads: list[Load] = field(default_factory=list)
+    loads: list[DatabaseLoad] = field(default_factory=list)
     risks: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     sharers: dict[str, Sequence[str]] = field(default_factory=dict)
-    _omitted: list[Gap] = field(default_factory=list)
+    _omitted: list[DataGap] = field(default_factory=list)
     _namesakes: set[str] = field(default_factory=set)
 
     def login(self, engine: str) -> Login | None:
@@ -87,8 +87,8 @@ class Loads:
         :raises OodError: its server is missing, or doesn't run.
         """
         login, external = self.login(database.engine), database.external
-        if external is not None and database.server and self.stays(external):
-            server = await server_of(self.databases.engine(database.engine), external)
+        if external is not None and database.server and self.stays_after_move(external):
+            server = await server_identity(self.databases.engine(database.engine), external)
             if server not in {"", database.server}:
                 self._namesakes.add(database.engine)
         if login is not None:
@@ -98,7 +98,9 @@ class Loads:
             return
         await self.databases.engine(database.engine).login(self.name)
         self.loads.append(
-            Load(database.engine, dump, None, is_new=True, lost=external, saved_name=database.name)
+            DatabaseLoad(
+                database.engine, dump, None, is_new=True, lost=external, saved_name=database.name
+            )
         )
 
     async def _add_present(self, login: Login, external: Login | None, dump: Path) -> None:
@@ -106,7 +108,7 @@ class Loads:
 
         :param external: the saved database, if it was given by its URL.
         """
-        if self.moving and not (external is not None and is_same(login, external)):
+        if self.moving and not (external is not None and is_same_database(login, external)):
             if login.external:
                 command = f"ood database remove {quote(self.name)} {quote(login.engine)}"
                 raise ConflictError(
@@ -120,12 +122,14 @@ class Loads:
                     f"{_described(external)}"
                 )
         await self._check_reachable(login)
-        load = Load(login.engine, dump, login)
-        if self.stays(login) and (not takes_dumps(login) or not await self.is_empty(login)):
+        load = DatabaseLoad(login.engine, dump, login)
+        if self.stays_after_move(login) and (
+            not can_load_dumps(login) or not await self.is_empty(login)
+        ):
             self._go_on_using(load, login)
         self.loads.append(load)
 
-    def _go_on_using(self, load: Load, login: Login) -> None:
+    def _go_on_using(self, load: DatabaseLoad, login: Login) -> None:
         """Leave a database alone: others may have written to it since the dump."""
         load.dump, load.arrived = None, login.engine not in self._namesakes
         if load.arrived:
@@ -157,13 +161,13 @@ class Loads:
             )
             return False
         # Its content may be newer than the dump, and others may use it.
-        load = Load(login.engine, None if has_content else dump, login, is_new=True)
-        if has_content and self.stays(login):
+        load = DatabaseLoad(login.engine, None if has_content else dump, login, is_new=True)
+        if has_content and self.stays_after_move(login):
             self._go_on_using(load, login)
         self.loads.append(load)
         return True
 
-    def stays(self, login: Login) -> bool:
+    def stays_after_move(self, login: Login) -> bool:
         """Whether a moving site's database is at an address that other machines can share."""
         return self.moving and is_remote(login)
 
@@ -174,7 +178,7 @@ class Loads:
         """
         for load in self.loads:
             login = load.login
-            if login is None or load.dump is not None or not takes_dumps(login):
+            if login is None or load.dump is not None or not can_load_dumps(login):
                 continue
             if not is_remote(login) or login.engine in self._namesakes:
                 command = f"ood database remove {quote(self.name)} {quote(login.engine)}"
@@ -209,9 +213,9 @@ class Loads:
     def replaced(self) -> list[Login]:
         """Return the existing databases that get other content."""
         logins = (load.login for load in self.loads if load.dump is not None)
-        return [login for login in logins if login is not None and takes_dumps(login)]
+        return [login for login in logins if login is not None and can_load_dumps(login)]
 
-    def spare(self, restored: Mapping[Login, str]) -> None:
+    def skip_restored(self, restored: Mapping[Login, str]) -> None:
         """Leave the databases alone that a command has already restored.
 
         A second copy would have the restored content, and its undo would overwrite the first one's.
@@ -220,7 +224,11 @@ class Loads:
         """
         for load in self.loads:
             for login, app in restored.items():
-                if load.dump is not None and load.login is not None and includes(login, load.login):
+                if (
+                    load.dump is not None
+                    and load.login is not None
+                    and includes_database(login, load.login)
+                ):
                     load.dump, load.arrived = None, True
                     self.notes.append(
                         f"{_described(login)} was restored with {app}, which shares it"
@@ -238,7 +246,7 @@ class Loads:
                 )
         return risks
 
-    async def prove(self) -> None:
+    async def test_risky_dumps(self) -> None:
         """Try the dumps on this machine whose failure would damage their database."""
         for load in self.loads:
             login, dump = load.login, load.dump
@@ -247,8 +255,8 @@ class Loads:
             if self.is_staged(login) or self.is_atomic(login):
                 continue
             engine = self.databases.engine(load.engine)
-            if IProbingEngine.providedBy(engine):
-                await IProbingEngine(engine).check_privileges(login)
+            if IPrivilegeCheckEngine.providedBy(engine):
+                await IPrivilegeCheckEngine(engine).check_privileges(login)
             try:
                 await engine.login(self.name)
             except OodError:
@@ -258,7 +266,7 @@ class Loads:
                 )
                 continue
             async with scratch_database(self.databases, load.engine) as scratch:
-                with metered("testing the dump"):
+                with track_progress("testing the dump"):
                     await engine.load(scratch, dump)
 
     async def stage(self, clone_of: str | None) -> None:
@@ -273,7 +281,7 @@ class Loads:
                 await self.databases.keep(self.name, load.login)
             engine = self._staging(load.login)
             if engine is not None and load.dump is not None:
-                with metered(f"loading {engine.title}"):
+                with track_progress(f"loading {engine.title}"):
                     self._note_arrival(load.engine, await engine.stage(load.login, load.dump))
 
     async def staged_bytes(self) -> int:
@@ -319,7 +327,7 @@ class Loads:
         """Load a dump in place; return False if the server never takes one."""
         engine = self.databases.engine_of(login)
         try:
-            with metered(f"loading {engine.title}"):
+            with track_progress(f"loading {engine.title}"):
                 remarks = await engine.load(login, dump)
         except NotLoadableError:
             return False
@@ -336,7 +344,7 @@ class Loads:
         for load in self.loads:
             load.arrived |= load.engine == engine
 
-    def gaps(self) -> Iterator[Gap]:
+    def gaps(self) -> Iterator[DataGap]:
         """Yield what the databases lack of their dumps."""
         yield from self._omitted
         for load in self.loads:
@@ -344,15 +352,15 @@ class Loads:
                 assert load.login is not None, "staging has created it"
                 yield self._unloaded(load.login)
 
-    def _unloaded(self, login: Login) -> Gap:
+    def _unloaded(self, login: Login) -> DataGap:
         quoted = f"{quote(self.name)} {quote(login.engine)}"
-        if takes_dumps(login):
+        if can_load_dumps(login):
             text = (
                 f"{_described(login)} already has tables, which were kept instead of the saved ones"
             )
-            return Gap(app=self.name, text=text, hint="to replace them, restore the app again")
+            return DataGap(app=self.name, text=text, hint="to replace them, restore the app again")
         title = self.databases.engine(login.engine).title
-        return Gap(
+        return DataGap(
             app=self.name,
             text=f"the keys for {title} on {login.host}, port {login.port}: ood can't load a dump "
             "into an external server",
@@ -362,7 +370,7 @@ class Loads:
 
     # -- steps that need only the journal
 
-    async def switch(self, work: Replacement) -> None:
+    async def switch(self, work: RestoreJournal) -> None:
         """Switch to the staged content. Previous content that no dump has stays in the server."""
         for login in filter(None, map(self.login, work.staged)):
             engine, is_retained = self._staging(login), login.engine in work.retained

@@ -8,17 +8,22 @@ from __future__ import annotations
 from collections.abc import Collection
 from shlex import quote
 
-from ood.data.contents.loads import Loads
-from ood.data.contents.saved import SavedSite
-from ood.data.contents.saving import Saver
-from ood.data.core.external_data import uses
-from ood.data.inventory import has_login, variables
-from ood.model.copies import Gap
+from ood.data.contents.loads import DatabaseLoads
+from ood.data.contents.saved import SavedAppInfo
+from ood.data.contents.saving import AppSaver
+from ood.data.core.external_data import uses_database
+from ood.data.inventory import has_login, read_app_variables
+from ood.model.copies import DataGap
 
 
-async def lockouts(
-    saver: Saver, loads: Loads, saved: SavedSite, restored: Collection[str], *, is_new: bool
-) -> list[Gap]:
+async def find_locked_out_apps(
+    saver: AppSaver,
+    loads: DatabaseLoads,
+    saved: SavedAppInfo,
+    restored: Collection[str],
+    *,
+    is_new: bool,
+) -> list[DataGap]:
     """Name the apps that can't reach a restored site's databases, and those that it can't reach.
 
     :param restored: the apps of the same command; some may come back only later.
@@ -28,19 +33,19 @@ async def lockouts(
     locked_out: set[tuple[str, str]] = set()
     for load in loads.loads:
         if load.is_new and load.login is not None and not load.login.external:
-            sharers = (*saved.sharers, *await saver.sharing(name, load.login))
+            sharers = (*saved.sharers, *await saver.apps_using(name, load.login))
             locked_out |= {(app, name) for app in sharers if app in apps}
     lenders = [app for app in saved.lenders if app in restored or app in apps]
     if lenders and name in apps:
-        env = await saver.in_thread(variables, saver.apps, name, apps[name])
+        env = await saver.in_thread(read_app_variables, saver.apps, name, apps[name])
         locked_out |= {
             (name, lender)
             for lender in lenders
             if not any(has_login(env, login) for login in saver.databases.of(lender))
-            if is_new or any(uses(env, login) for login in saver.databases.of(lender))
+            if is_new or any(uses_database(env, login) for login in saver.databases.of(lender))
         }
     return [
-        Gap(
+        DataGap(
             app=app,
             text=f"its access to the database of {owner}, which has a new password",
             hint=f"give the app the new URL; to show it: ood run {quote(owner)} -- env",

@@ -11,37 +11,37 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.atomic import remedy
-from ood.common.background import Background, InThread, TaskService, to_the_end
+from ood.common.atomic import write_error_remedy
+from ood.common.background import Background, InThread, TaskService, run_shielded
 from ood.data.contents import treejobs
 from ood.data.contents.checking import TEMPORARY
-from ood.data.contents.claims import Claims
+from ood.data.contents.claims import DirectoryOwnership
 from ood.data.contents.interruption import Interruption
-from ood.data.contents.journal import Journals
-from ood.data.contents.loads import Loads
-from ood.data.contents.plan import Adopted, Merged, Planner
-from ood.data.contents.recovery import Recovery
-from ood.data.contents.replacing import Replacer
-from ood.data.contents.restoring import Restoration
-from ood.data.contents.saved import SavedDirectory
-from ood.data.contents.saving import Saver
-from ood.data.contents.snapshot_store import Copies
-from ood.data.contents.targets import Target, Tools
+from ood.data.contents.journal import JournalStore
+from ood.data.contents.loads import DatabaseLoads
+from ood.data.contents.plan import AdoptApp, MergeRelease, RestorePlanner
+from ood.data.contents.recovery import RestoreRecovery
+from ood.data.contents.replacing import DataReplacer
+from ood.data.contents.restoring import RestoreTransaction
+from ood.data.contents.saved import SavedAppDirectory
+from ood.data.contents.saving import AppSaver
+from ood.data.contents.snapshot_store import SnapshotStore
+from ood.data.contents.targets import RestoreDependencies, RestoreTarget
 from ood.data.contents.undo import UndoSnapshots
-from ood.data.secrets import SiteSecrets
+from ood.data.secrets import AppSecrets
 from ood.detect.facts import Facts
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import (
     IAppData,
     IApps,
-    ICertificateCopies,
-    ICommands,
+    ICertificateExports,
     INodeVersions,
     IReleases,
+    IRunningCommands,
     IStore,
 )
 from ood.interfaces.data import IDatabases
-from ood.model.copies import REPLACED, Occasion, Replaced
+from ood.model.copies import REPLACED, ReplacementResult, SnapshotOccasion
 from ood.model.document import App
 
 T = TypeVar("T")
@@ -54,7 +54,7 @@ JOURNALS, LOADED = ".replacing", ".loaded"
 """Directories for journals, beside the copies of sites; site names never begin with a dot."""
 
 
-def operation(
+def shielded(
     method: Callable[Concatenate[S, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, T]]:
     """Shield a method from cancellation and service shutdown, and translate its disk errors."""
@@ -62,10 +62,10 @@ def operation(
     @wraps(method)
     async def run(self: S, /, *args: P.args, **kwargs: P.kwargs) -> T:
         try:
-            return await self.tracked(lambda: to_the_end(method(self, *args, **kwargs)))
+            return await self.tracked(lambda: run_shielded(method(self, *args, **kwargs)))
         except OSError as error:
             where = f"{error.filename}: " if error.filename else ""
-            hint = remedy(error, "check its owner")
+            hint = write_error_remedy(error, "check its owner")
             raise UnavailableError(
                 f"can't copy the app's data: {where}{error.strerror}", hint, 0
             ) from None
@@ -73,7 +73,7 @@ def operation(
     return run
 
 
-class DataService(TaskService):
+class SnapshotServiceBase(TaskService):
     """Runs one operation at a time on each app's data, and recovers from interrupted ones.
 
     :param directory: directory for copies of sites on this machine, in ood's home.
@@ -94,12 +94,12 @@ class DataService(TaskService):
         releases: IReleases,
         nodes: INodeVersions,
         databases: IDatabases,
-        certificates: ICertificateCopies,
-        secrets: SiteSecrets,
-        merged: Merged,
-        adopted: Adopted,
+        certificates: ICertificateExports,
+        secrets: AppSecrets,
+        merged: MergeRelease,
+        adopted: AdoptApp,
         workers: Callable[[str], tuple[int, ...]],
-        commands: ICommands,
+        commands: IRunningCommands,
         facts: Callable[[str, App], Awaitable[Facts]],
         alert: Callable[[str, str], object],
         clock: IReactorTime,
@@ -110,17 +110,19 @@ class DataService(TaskService):
         self._databases, self._releases = databases, releases
         interrupt = self._interrupt = Interruption()
         self._background, self._alert = Background(), alert
-        copies = self._copies = Copies(directory, store, interrupt, in_thread, self._background)
-        self._saver = Saver(
+        snapshots = self._snapshots = SnapshotStore(
+            directory, store, interrupt, in_thread, self._background
+        )
+        self._saver = AppSaver(
             files, store, databases, certificates, secrets, workers, clock, in_thread, facts
         )
-        self._planner = Planner(
+        self._planner = RestorePlanner(
             files, store, data, releases, nodes, merged, in_thread, interrupt, adopted
         )
-        journals, loaded = Journals(directory / JOURNALS), Journals(directory / LOADED)
-        pending = Journals(directory / JOURNALS, ".undo")
-        self._undos = UndoSnapshots(self._saver, copies, pending, interrupt)
-        self._replacer = Replacer(
+        journals, loaded = JournalStore(directory / JOURNALS), JournalStore(directory / LOADED)
+        pending = JournalStore(directory / JOURNALS, ".undo")
+        self._undos = UndoSnapshots(self._saver, snapshots, pending, interrupt)
+        self._replacer = DataReplacer(
             store,
             apps,
             data,
@@ -132,12 +134,12 @@ class DataService(TaskService):
             interrupt,
             commands,
         )
-        self._recovery = Recovery(self._replacer, clock, alert)
-        self._tools = Tools(
+        self._recovery = RestoreRecovery(self._replacer, clock, alert)
+        self._deps = RestoreDependencies(
             planner=self._planner,
-            claims=Claims(directory.parent, files, store, copies, loaded),
+            ownership=DirectoryOwnership(directory.parent, files, store, snapshots, loaded),
             saver=self._saver,
-            copies=copies,
+            snapshots=snapshots,
             replacer=self._replacer,
             recovery=self._recovery,
             loaded=loaded,
@@ -149,14 +151,14 @@ class DataService(TaskService):
     def startService(self) -> None:
         """Finish or undo interrupted replacements."""
         super().startService()  # type: ignore[no-untyped-call]
-        for name in {*self._copies.apps()} - {*self._replacer.journals.names()}:
+        for name in {*self._snapshots.apps()} - {*self._replacer.journals.names()}:
             with suppress(OSError):
-                self._copies.discard_remains(name)
+                self._snapshots.discard_remains(name)
         self._recovery.start()
         for name, app in self._store.document.apps.items():
             if app.release is not None:
                 self._background.run(f"gathering the files of {name}", self._gather(name))
-        remains = list(self._copies.directory.glob(f"{TEMPORARY}*"))
+        remains = list(self._snapshots.directory.glob(f"{TEMPORARY}*"))
         if remains:
             self._background.run("removing temporary copies", self._remove(remains))
 
@@ -175,7 +177,7 @@ class DataService(TaskService):
 
     def stopService(self) -> Deferred[None]:
         """Stop copying; return a Deferred that fires when it has stopped."""
-        jobs = (*self._copies.drafts.values(), *self._copies.dumps.values())
+        jobs = (*self._snapshots.drafts.values(), *self._snapshots.dumps.values())
         for event in (self._interrupt, *self._saving.values(), *(job.interrupt for job in jobs)):
             event.set()
         stopped, recovered = super().stopService(), self._recovery.stop()
@@ -190,15 +192,21 @@ class DataService(TaskService):
         """
         with ExitStack() as stack:
             for name in sorted(set(names)):
-                await self._copies.dumped(name, dumps_max)  # an update needs the lock to conclude
+                await self._snapshots.wait_for_dumps(
+                    name, dumps_max
+                )  # an update needs the lock to conclude
                 await self._locks[name].acquire()
                 stack.callback(self._locks[name].release)
-                await self._copies.dumped(name, dumps_max)
+                await self._snapshots.wait_for_dumps(name, dumps_max)
                 await self._recovery.settle(name)
             yield
 
-    def occasion(self, reason: str, *, apps: Sequence[str] = (), kind: str = REPLACED) -> Occasion:
-        return Occasion(name=self._copies.next_name(), reason=reason, kind=kind, apps=tuple(apps))
+    def occasion(
+        self, reason: str, *, apps: Sequence[str] = (), kind: str = REPLACED
+    ) -> SnapshotOccasion:
+        return SnapshotOccasion(
+            name=self._snapshots.next_name(), reason=reason, kind=kind, apps=tuple(apps)
+        )
 
     def trouble(self, app: str) -> tuple[str, ...]:
         return self._recovery.trouble(app)
@@ -208,15 +216,21 @@ class DataService(TaskService):
 
     def _target(
         self, name: str, directory: Path, *, spent: bool = False, moving: bool = False
-    ) -> Target:
-        return Target(name, Loads(self._databases, name, moving), SavedDirectory(directory), spent)
+    ) -> RestoreTarget:
+        return RestoreTarget(
+            name, DatabaseLoads(self._databases, name, moving), SavedAppDirectory(directory), spent
+        )
 
     async def _replace(
-        self, targets: Callable[[], list[Target]], occasion: Occasion, *, overwrite: bool
-    ) -> Replaced:
+        self,
+        targets: Callable[[], list[RestoreTarget]],
+        occasion: SnapshotOccasion,
+        *,
+        overwrite: bool,
+    ) -> ReplacementResult:
         """:param targets: called again once nothing else works on them."""
         sources = {target.name: target.saved.path for target in targets() if target.saved}
-        with self._copies.using(*sources.values()):
+        with self._snapshots.using(*sources.values()):
             for name in sources:
                 self._interrupt_backup(name)
                 async with self._locked(name):  # completes a source that is in progress or pending
@@ -224,21 +238,25 @@ class DataService(TaskService):
             return await self._restore(targets, occasion, overwrite=overwrite)
 
     async def _restore(
-        self, targets: Callable[[], list[Target]], occasion: Occasion, *, overwrite: bool
-    ) -> Replaced:
-        planned = Restoration(self._tools, first := targets(), occasion, overwrite=overwrite)
-        await planned.claim()
+        self,
+        targets: Callable[[], list[RestoreTarget]],
+        occasion: SnapshotOccasion,
+        *,
+        overwrite: bool,
+    ) -> ReplacementResult:
+        planned = RestoreTransaction(self._deps, first := targets(), occasion, overwrite=overwrite)
+        await planned.find_neighbours()
         names = {*(target.name for target in first), *planned.neighbours}
         for name in names:
             self._interrupt_backup(name)
         async with self._locked(*names):
-            restoration = Restoration(self._tools, targets(), occasion, overwrite=overwrite)
+            restoration = RestoreTransaction(self._deps, targets(), occasion, overwrite=overwrite)
             try:
                 return await restoration.run()
             finally:
                 for target in first:
                     with suppress(OSError):  # the next one removes the rest
-                        self._copies.prune(target.name)
+                        self._snapshots.prune(target.name)
 
     def _interrupt_backup(self, name: str) -> None:
         """Abort a site's running backup while visitors wait; the backup can be redone."""

@@ -14,12 +14,12 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from threading import Event
 
-from ood.common.atomic import room_bytes
-from ood.common.progress import Meter
-from ood.common.userfiles import DIRECTORY_FLAGS, PATH_FLAGS, Identity, acting_as
+from ood.common.atomic import unreserved_bytes
+from ood.common.progress import ProgressMeter
+from ood.common.userfiles import DIRECTORY_FLAGS, PATH_FLAGS, UserIdentity, acting_as
 from ood.data.contents import sqlite
 from ood.data.contents.cloning import NEW_FILE_FLAGS
-from ood.system.cloning import clone, sync_disk
+from ood.system.cloning import copy_content, sync_disk
 from ood.system.usertree import PUBLIC_MODE, exchange
 
 NEW = ".new"
@@ -38,14 +38,14 @@ class PathSwap:
     source: str
     target: str
     aside: str
-    user: Identity
+    user: UserIdentity
     spared: Sequence[str] = ()
 
     @property
     def _name(self) -> str:
         return os.path.basename(self.target)
 
-    def prepare(self, _: Event, meter: Meter) -> int:
+    def prepare(self, _: Event, meter: ProgressMeter) -> int:
         """Write the content beside the live one; return its inode."""
         copy = _Copy(self.user, meter)
         with ExitStack() as stack:
@@ -98,7 +98,7 @@ class PathSwap:
     @staticmethod
     def _sidecars(path: str, directory: int | None = None) -> list[str]:
         """Return the suffixes of the SQLite logs beside a path."""
-        ends = () if stat.S_ISDIR(_mode(path, directory)) else sqlite.BESIDE
+        ends = () if stat.S_ISDIR(_mode(path, directory)) else sqlite.SIDECAR_SUFFIXES
         return [end for end in ends if stat.S_ISREG(_mode(path + end, directory))]
 
     def _spare(self, path: str) -> None:
@@ -115,8 +115,8 @@ class PathSwap:
 class _Copy:
     """Reads with ood's rights, and writes with the user's."""
 
-    user: Identity
-    meter: Meter
+    user: UserIdentity
+    meter: ProgressMeter
 
     def entry(self, source: str, directory: int, name: str) -> None:
         status = os.lstat(source)
@@ -130,10 +130,10 @@ class _Copy:
                 for inner in os.listdir(source):
                     self.entry(f"{source}/{inner}", copy, inner)
             else:
-                if room_bytes(os.statvfs(copy)) < status.st_size:
+                if unreserved_bytes(os.statvfs(copy)) < status.st_size:
                     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
                 with open(source, "rb", buffering=0) as file:
-                    clone(file.fileno(), copy, status.st_size)
+                    copy_content(file.fileno(), copy, status.st_size)
                 self.meter.files += 1
                 self.meter.bytes += status.st_size
             with acting_as(self.user):

@@ -15,7 +15,7 @@ _RESUME = 'read -r _; kill -CONT "$@"'
 
 
 @contextmanager
-def paused(workers: Sequence[int]) -> Iterator[None]:
+def suspend_processes(workers: Sequence[int]) -> Iterator[None]:
     """Suspend processes and their descendants during the block.
 
     They are resumed even if ood is killed meanwhile.

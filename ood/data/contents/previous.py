@@ -10,47 +10,51 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from ood.data.appdata.release import below, keep_manifest
+from ood.data.appdata.release import ensure_manifest, path_below
 from ood.data.contents.claims import has_content
-from ood.data.contents.excluded import Layout, carried_paths
-from ood.data.contents.journal import Replacement
+from ood.data.contents.excluded import TreeLayout, paths_to_preserve
+from ood.data.contents.journal import RestoreJournal
 from ood.data.contents.plan import (
     is_new_here,
 )
-from ood.data.contents.saved import SavedDirectory
+from ood.data.contents.saved import SavedAppDirectory
 from ood.data.contents.snapshot_store import is_disk_full
-from ood.data.contents.targets import Target, Tools
-from ood.data.contents.undo import DUMPING, PENDING, undumped_gap
+from ood.data.contents.targets import RestoreDependencies, RestoreTarget
+from ood.data.contents.undo import DUMP_OPTIONS, PENDING, failed_dump_gap
 from ood.data.inventory import CWD, DATA, RELEASE, Inventory
-from ood.data.logins import includes
-from ood.errors import OodError, UnsafeError
-from ood.model.copies import Gap, Occasion
+from ood.data.logins import includes_database
+from ood.errors import DataLossRiskError, OodError
+from ood.model.copies import DataGap, SnapshotOccasion
 from ood.model.data.persistent_files import ASIDE as SET_ASIDE
 from ood.model.document import App
 from ood.model.logins import Login
 
 
-def former_settings(tools: Tools, target: Target) -> App:
+def former_settings(deps: RestoreDependencies, target: RestoreTarget) -> App:
     """Return the settings that describe an app's present files."""
     assert target.plan is not None, "it is prepared first"
     name, app = target.name, target.before
     if app is None or is_new_here(app):
-        return tools.planner.left_over(name, tools.copies.former(name), target.plan.app)
+        return deps.planner.leftover_settings(
+            name, deps.snapshots.former_settings(name), target.plan.app
+        )
     return app
 
 
 class PreviousData:
     """The present data of a prepared target."""
 
-    def __init__(self, tools: Tools, target: Target, occasion: Occasion) -> None:
+    def __init__(
+        self, deps: RestoreDependencies, target: RestoreTarget, occasion: SnapshotOccasion
+    ) -> None:
         assert target.plan is not None, "it is prepared first"
-        self._tools, self._saver, self._occasion = tools, tools.saver, occasion
+        self._deps, self._saver, self._occasion = deps, deps.saver, occasion
         self._target, self._name, self._plan = target, target.name, target.plan
-        self._app = former_settings(tools, target)
+        self._app = former_settings(deps, target)
         self._inventory = Inventory(trees={}, databases=())
 
     @property
-    def _work(self) -> Replacement:
+    def _work(self) -> RestoreJournal:
         assert self._target.work is not None, "it is prepared first"
         return self._target.work
 
@@ -59,13 +63,13 @@ class PreviousData:
 
         :param restored: databases whose previous content is in the snapshot of another app.
         """
-        tools, name, app = self._tools, self._name, self._app
+        deps, name, app = self._deps, self._name, self._app
         inventory = self._inventory = await self._replaced(restored)
         is_new = is_new_here(self._target.before)
         if not inventory.databases and not _has_data(inventory.trees, is_new):
             return
-        copy = tools.copies.new(name, self._occasion)
-        self._target.record(tools.replacer.journals, copy=str(copy.path), trees=inventory.trees)
+        snapshot = deps.snapshots.new(name, self._occasion)
+        self._target.record(deps.replacer.journals, copy=str(snapshot.path), trees=inventory.trees)
         if not inventory.trees:
             return
         await self._find_excluded()
@@ -74,16 +78,16 @@ class PreviousData:
                 name,
                 app,
                 self._inventory,
-                copy,
-                earlier=tools.copies.newest_files(name),
-                interrupt=tools.interrupt,
+                snapshot,
+                earlier=deps.snapshots.newest_files(name),
+                interrupt=deps.interrupt,
                 ahead=True,
             )
         except (OodError, OSError) as error:
             if not is_disk_full(error):  # old snapshots give way after the switch
                 raise
         if app.release is not None:
-            await self._saver.in_thread(keep_manifest, self._saver.apps / name, app.release)
+            await self._saver.in_thread(ensure_manifest, self._saver.apps / name, app.release)
 
     async def _replaced(self, restored: Collection[Login]) -> Inventory:
         """Return the part of the app's inventory that is replaced."""
@@ -94,8 +98,8 @@ class PreviousData:
             for login in inventory.databases
             if login.engine not in work.created
             # Undoing a move must not take back what is written there meanwhile.
-            if login.engine in work.staged or not target.loads.stays(login)
-            if not any(includes(other, login) for other in restored)
+            if login.engine in work.staged or not target.loads.stays_after_move(login)
+            if not any(includes_database(other, login) for other in restored)
         ]
         becomes_proxy = is_new_here(plan.app) and not is_new_here(target.before)
         if not plan.trees and not becomes_proxy:  # only a whole copy brings a site's kind back
@@ -111,18 +115,18 @@ class PreviousData:
         saved, trees = self._target.saved, self._inventory.trees
         if saved is None or not self._plan.trees:
             return
-        live = Layout(trees, self._app.directory)
-        restored = Layout(self._plan.trees, self._plan.app.directory)
-        moves = await self._saver.in_thread(carried_paths, saved, live, restored)
+        live = TreeLayout(trees, self._app.directory)
+        restored = TreeLayout(self._plan.trees, self._plan.app.directory)
+        moves = await self._saver.in_thread(paths_to_preserve, saved, live, restored)
         self._target.work = replace(self._work, carried=tuple(move for move in moves if move.inode))
         excluded = {}
         for tree, top in trees.items():
             paths = [move.source[1] for move in moves if move.source[0] == top]
             spared = self._work.spared if top in self._work.directories else ()
-            paths += filter(None, (below(path, os.path.realpath(top)) for path in spared))
+            paths += filter(None, (path_below(path, os.path.realpath(top)) for path in spared))
             if paths:
                 excluded[tree] = tuple(sorted({*paths}))
-        exclusions = saved.site().exclusions
+        exclusions = saved.read_info().exclusions
         self._inventory = changed(self._inventory, excluded=excluded, exclusions=exclusions)
 
     async def begin_snapshot(self, *, overwrite: bool) -> None:
@@ -134,39 +138,47 @@ class PreviousData:
         if not self._work.copy:
             return
         saver, target, name, inventory = self._saver, self._target, self._name, self._inventory
-        copy = SavedDirectory(Path(self._work.copy))
+        snapshot = SavedAppDirectory(Path(self._work.copy))
         retained = await target.loads.retained_names(inventory.databases)
         target.work = replace(self._work, retained=retained)
-        gaps = await saver.write_extras(name, self._app, inventory, copy)
+        gaps = await saver.write_extras(name, self._app, inventory, snapshot)
         # Links are judged from the files that were copied ahead: set aside, they lead elsewhere.
         ahead = {
-            t: path for t, path in inventory.trees.items() if (copy.path / f"{t}.json").exists()
+            t: path for t, path in inventory.trees.items() if (snapshot.path / f"{t}.json").exists()
         }
-        site = await saver.described(name, self._app, changed(inventory, trees=ahead), copy, gaps)
+        saved_app = await saver.describe(
+            name, self._app, changed(inventory, trees=ahead), snapshot, gaps
+        )
         dump = partial(
             saver.with_dump,
-            interrupt=self._tools.interrupt,
+            interrupt=self._deps.interrupt,
             undumped=partial(self._undumped, overwrite),
-            options=DUMPING,
+            options=DUMP_OPTIONS,
         )
         for login in inventory.databases:
             if login.engine not in retained:
-                site = await self._tools.copies.with_room(partial(dump, site, login, copy))
-        self._tools.copies.label(copy.path, self._occasion)
-        pending = replace(site, partial=True, gaps=(*site.gaps, Gap(app=name, text=PENDING)))
-        await saver.complete(copy, pending, self._app)
-        for database in site.databases:
+                saved_app = await self._deps.snapshots.with_room(
+                    partial(dump, saved_app, login, snapshot)
+                )
+        self._deps.snapshots.label(snapshot.path, self._occasion)
+        pending = replace(
+            saved_app, partial=True, gaps=(*saved_app.gaps, DataGap(app=name, text=PENDING))
+        )
+        await saver.complete(snapshot, pending, self._app)
+        for database in saved_app.databases:
             target.notes += database.remarks() if database.engine in self._work.staged else ()
         if DATA in inventory.trees:  # what was set aside there is about to be in the copy alone
-            live, kept = (f"{top}/{SET_ASIDE}" for top in (inventory.trees[DATA], copy.tree(DATA)))
+            live, kept = (
+                f"{top}/{SET_ASIDE}" for top in (inventory.trees[DATA], snapshot.tree(DATA))
+            )
             target.notes = [note.replace(live, kept) for note in target.notes]
 
-    def _undumped(self, overwrite: bool, login: Login, error: OodError) -> Gap:
+    def _undumped(self, overwrite: bool, login: Login, error: OodError) -> DataGap:
         """Go on without a dump of a damaged database, if its content can stay in the server."""
-        target, gap = self._target, undumped_gap(self._name, login, error)
+        target, gap = self._target, failed_dump_gap(self._name, login, error)
         if login.engine in self._work.staged and not target.loads.is_staged(login):
             if not overwrite:
-                raise UnsafeError(f"{gap.text}; its current contents would be lost") from None
+                raise DataLossRiskError(f"{gap.text}; its current contents would be lost") from None
             target.notes.append(f"{gap.text}; an undo won't restore its contents")
         target.work = replace(self._work, undumped=(*self._work.undumped, login.engine))
         return gap

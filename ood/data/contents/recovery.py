@@ -18,9 +18,9 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.common.background import Background, to_the_end
-from ood.data.contents.journal import ABANDONED, CLEANING, COMMITTED, REPLACING, Replacement
-from ood.data.contents.replacing import Replacer
+from ood.common.background import Background, run_shielded
+from ood.data.contents.journal import ABANDONED, CLEANING, COMMITTED, REPLACING, RestoreJournal
+from ood.data.contents.replacing import DataReplacer
 from ood.data.core.external_data import is_within
 from ood.errors import ConflictError, OodError, Remedy
 from ood.model.copies import rollback_command
@@ -31,7 +31,7 @@ PENDING_SECONDS = 3600.0
 """Delay between further attempts at a pending snapshot, each of which may fill the disk."""
 
 
-class Recovery:
+class RestoreRecovery:
     """:param alert: tells the administrator of a site that needs help.
     :ivar locks: exclude other work on each site's data.
     """
@@ -39,7 +39,7 @@ class Recovery:
     log = Logger()
 
     def __init__(
-        self, replacer: Replacer, clock: IReactorTime, alert: Callable[[str, str], object]
+        self, replacer: DataReplacer, clock: IReactorTime, alert: Callable[[str, str], object]
     ) -> None:
         self._replacer = replacer
         self._journals = replacer.journals
@@ -108,7 +108,7 @@ class Recovery:
         work, notes = self._undos.pending.read(name), []
         if work is not None:
             try:
-                notes = await to_the_end(self._undos.complete(name, work))
+                notes = await run_shielded(self._undos.complete(name, work))
             except (OodError, OSError) as error:
                 self._incomplete[name] = _incomplete(work, error)
                 if name not in self._completing and not self._undos.interrupt.is_set():
@@ -197,14 +197,14 @@ class Recovery:
             self._journals.remove(name)
 
 
-def _incomplete(work: Replacement, error: Exception) -> str:
+def _incomplete(work: RestoreJournal, error: Exception) -> str:
     return (
         f"the undo snapshot {Path(work.copy).name} is pending: {error}. The replaced data is set "
         "aside, and ood tries again every hour and before each snapshot, backup or restore"
     )
 
 
-def _abandoned(name: str, work: Replacement) -> str:
+def _abandoned(name: str, work: RestoreJournal) -> str:
     again = rollback_command(name, Path(work.copy).name) if work.copy else "repeat the command"
     return (
         "the app is stopped and its database may be incomplete: a load failed, and the previous "

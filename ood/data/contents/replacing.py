@@ -20,7 +20,7 @@ from twisted.logger import Logger
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.background import InThread
-from ood.common.reporting import logged
+from ood.common.reporting import log_on_error
 from ood.data.clients import IEmptyingEngine
 from ood.data.contents.directories import ReplaceableDirectory, discard_staging
 from ood.data.contents.journal import (
@@ -29,14 +29,14 @@ from ood.data.contents.journal import (
     COMMITTED,
     PREPARING,
     REPLACING,
-    Journals,
-    Replacement,
+    JournalStore,
+    RestoreJournal,
 )
-from ood.data.contents.loads import Loads
-from ood.data.contents.saved import SavedDirectory
+from ood.data.contents.loads import DatabaseLoads
+from ood.data.contents.saved import SavedAppDirectory
 from ood.data.contents.undo import UndoSnapshots
 from ood.errors import InvalidError, OodError, WorkerError
-from ood.interfaces import IAppData, IApps, ICommands, IReleases, IStore
+from ood.interfaces import IAppData, IApps, IReleases, IRunningCommands, IStore
 from ood.interfaces.data import IDatabases
 from ood.model.apps.types import PROXY
 from ood.model.document import App, Document, to_plain
@@ -46,11 +46,11 @@ from ood.model.settings.key import keys_where, names_by_key
 
 HELD = Maintenance(hold=HOLD_MS_MAX)
 """Maintenance mode that holds visitors' requests."""
-GUARDS = keys_where(App, lambda key: key.guard)
+ACCESS_RULE_KEYS = keys_where(App, lambda key: key.restricts_visitors)
 """Keys for which a user's change during a replacement wins over the restored release."""
 
 
-def settings_of(name: str, plain: Mapping[str, Any]) -> App:
+def parse_app_settings(name: str, plain: Mapping[str, Any]) -> App:
     return parse_document({"apps": {name: plain}}).app(name)
 
 
@@ -65,15 +65,15 @@ def _with_changes(name: str, wanted: App, before: App, present: App) -> App:
     }
     for app in (replace(wanted, **changes), wanted):
         with suppress(InvalidError):  # they don't suit the restored release
-            return settings_of(name, to_plain(_with_guards(app, before, present)))
+            return parse_app_settings(name, to_plain(_with_access_rules(app, before, present)))
     return wanted
 
 
-def _with_guards(app: App, before: App, present: App) -> App:
+def _with_access_rules(app: App, before: App, present: App) -> App:
     """Add the guards that were changed since ``before``, with their origins."""
     changes: dict[str, Any] = {}
     changed: list[str] = []
-    for key in GUARDS:
+    for key in ACCESS_RULE_KEYS:
         field = names_by_key(App)[key]
         old, new = getattr(before, field), getattr(present, field)
         if isinstance(new, Mapping):
@@ -95,7 +95,7 @@ def _with_entries(
 
 
 @dataclass(frozen=True)
-class Replacer:
+class DataReplacer:
     """:ivar in_thread: runs functions that block on the disk.
     :ivar interrupt: set when ood stops.
     """
@@ -105,21 +105,21 @@ class Replacer:
     data: IAppData
     releases: IReleases
     databases: IDatabases
-    journals: Journals
+    journals: JournalStore
     undos: UndoSnapshots
     in_thread: InThread
     interrupt: Event
-    commands: ICommands
+    commands: IRunningCommands
 
     log = Logger()
 
-    def with_present_state(self, name: str, work: Replacement) -> Replacement:
+    def with_present_state(self, name: str, work: RestoreJournal) -> RestoreJournal:
         """Record whether commands have started or stopped a site, which pausing it would hide."""
         present = self.store.document.apps.get(name)
         if work.before is None or present is None:
             return work
         state: dict[str, Any] = {"running": present.running, "maintenance": present.maintenance}
-        before, after = settings_of(name, work.before), settings_of(name, work.after)
+        before, after = parse_app_settings(name, work.before), parse_app_settings(name, work.after)
         if before.type != PROXY or after.type == PROXY:  # else it only stood in for the site
             after = replace(after, **state)
         return replace(work, before=to_plain(replace(before, **state)), after=to_plain(after))
@@ -136,10 +136,10 @@ class Replacer:
         await self.commands.end(name, f"the data of {name} is being replaced or moved")
         await self.apps.find(name).settled()
 
-    async def resume(self, name: str, work: Replacement) -> list[str]:
+    async def resume(self, name: str, work: RestoreJournal) -> list[str]:
         """Finish or undo a replacement; return what the user has to know."""
         if work.state == COMMITTED:
-            await self.switch(name, work, loads := Loads(self.databases, name))
+            await self.switch(name, work, loads := DatabaseLoads(self.databases, name))
             return [*loads.notes, *await self.restart(name, work)]
         if work.state in {PREPARING, REPLACING}:
             await self._undo(name, work)
@@ -147,7 +147,7 @@ class Replacer:
             await self._clean(name, work)
         return []
 
-    async def switch(self, name: str, work: Replacement, loads: Loads) -> None:
+    async def switch(self, name: str, work: RestoreJournal, loads: DatabaseLoads) -> None:
         """Move the new content into place."""
         present = self.store.document.apps.get(name)
         if (work.directories or work.staged) and present is not None and present.running:
@@ -159,26 +159,26 @@ class Replacer:
                 raise
         await loads.switch(work)
 
-    async def restart(self, name: str, work: Replacement) -> list[str]:
+    async def restart(self, name: str, work: RestoreJournal) -> list[str]:
         """Run the site on its new content; return why it doesn't start, if so."""
         notes: list[str] = []
         try:  # the site may have been confined when it was saved and not now, or the reverse
-            await self.data.seal(name, settings_of(name, work.after))
+            await self.data.seal(name, parse_app_settings(name, work.after))
             if work.directories:
-                await self.releases.repair(name, settings_of(name, work.after))
+                await self.releases.repair(name, parse_app_settings(name, work.after))
         except OodError as error:
             notes += (error.message, *map(str, error.remedies))
-        notes += await self._resume_site(name, work, work.after)
+        notes += await self._resume_app(name, work, work.after)
         if work.trees is None:
             await self._clean(name, replace(work, staged=(), made=()))
         else:
             self.journals.move(name, self.undos.pending)
         return notes
 
-    def _exchange(self, work: Replacement) -> None:
+    def _exchange(self, work: RestoreJournal) -> None:
         for move in work.carried:
             with ReplaceableDirectory(move.target[0]) as directory:
-                directory.carry(move)
+                directory.preserve(move)
         for path in work.directories:
             with ReplaceableDirectory(path) as directory:
                 directory.replace(work.spared)
@@ -186,7 +186,7 @@ class Replacer:
             Path(path).parent.mkdir(exist_ok=True, mode=0o700)
             replace_file(Path(path), content.encode())
 
-    async def _undo(self, name: str, work: Replacement) -> None:
+    async def _undo(self, name: str, work: RestoreJournal) -> None:
         if work.state == REPLACING:
             if work.copy:
                 await self._load_back(name, work)
@@ -194,27 +194,27 @@ class Replacer:
             work = replace(work, state=PREPARING)
             self.journals.write(name, work)
         for engine in work.created:
-            with logged(f"can't remove the empty {engine} database of {name}"):
+            with log_on_error(f"can't remove the empty {engine} database of {name}"):
                 await self.databases.remove(name, engine)
         if work.before is None:
             await self.set_app(name, None)
         else:
-            await self._resume_site(name, work, work.before)
+            await self._resume_app(name, work, work.before)
         await self._cancel_snapshot(name, work)
         await self._clean(name, work)
 
-    async def _cancel_snapshot(self, name: str, work: Replacement) -> None:
-        with logged(f"can't discard the unfinished snapshot of {name}", OSError):
+    async def _cancel_snapshot(self, name: str, work: RestoreJournal) -> None:
+        with log_on_error(f"can't discard the unfinished snapshot of {name}", OSError):
             await self.undos.cancel(name, work)
 
-    async def _load_back(self, name: str, work: Replacement) -> None:
-        saved, loads = SavedDirectory(Path(work.copy)), Loads(self.databases, name)
-        for number, database in enumerate(saved.site().databases):
+    async def _load_back(self, name: str, work: RestoreJournal) -> None:
+        saved, loads = SavedAppDirectory(Path(work.copy)), DatabaseLoads(self.databases, name)
+        for number, database in enumerate(saved.read_info().databases):
             login = loads.login(database.engine)
             if login and (work.overwritten is None or login.engine in work.overwritten):
                 await loads.overwrite(login, saved.dump(number))
 
-    async def empty_again(self, name: str, work: Replacement) -> None:
+    async def empty_again(self, name: str, work: RestoreJournal) -> None:
         """Undo the loads into external databases that had no tables, and so have no copy.
 
         The next attempt would take the tables for the site's data, and keep them. A database
@@ -226,34 +226,34 @@ class Replacer:
                 if IEmptyingEngine.providedBy(engine) and await engine.counts(login):
                     await IEmptyingEngine(engine).empty(login)
 
-    async def abandon(self, name: str, work: Replacement) -> None:
+    async def abandon(self, name: str, work: RestoreJournal) -> None:
         """Give up undoing a load in place; visitors needn't wait any more."""
         self.journals.write(name, replace(work, state=ABANDONED))
         if work.before is not None and name in self.store.document.apps:
-            await self.pause(name, settings_of(name, work.before).maintenance)
+            await self.pause(name, parse_app_settings(name, work.before).maintenance)
         await self._cancel_snapshot(name, work)
         await self.in_thread(self._discard, work)
 
-    async def _clean(self, name: str, work: Replacement) -> None:
+    async def _clean(self, name: str, work: RestoreJournal) -> None:
         """Remove unused content. If that is interrupted, the next run of ood goes on with it."""
         try:
             self.journals.write(name, replace(work, state=CLEANING))
         except OSError:  # the disk is full, and an earlier state must not be resumed
             self.journals.remove(name)
         is_clean = await self.in_thread(self._discard, work)
-        await Loads(self.databases, name).unstage(work.staged)
+        await DatabaseLoads(self.databases, name).unstage(work.staged)
         if is_clean:
             self.journals.remove(name)
 
-    def _discard(self, work: Replacement) -> bool:
+    def _discard(self, work: RestoreJournal) -> bool:
         """Remove temporary files; return False if ood stops first."""
         if not discard_staging(work.directories, self.interrupt):
             return False
-        remove_empty(work.made)
+        remove_empty_directories(work.made)
         return True
 
-    async def _resume_site(
-        self, name: str, work: Replacement, wanted: Mapping[str, Any]
+    async def _resume_app(
+        self, name: str, work: RestoreJournal, wanted: Mapping[str, Any]
     ) -> list[str]:
         """Start a site if it should run, then admit its visitors; return why it doesn't start.
 
@@ -261,9 +261,9 @@ class Replacer:
         """
         if self._is_deleted(name, work):
             return []
-        app, present = settings_of(name, wanted), self.store.document.apps.get(name)
+        app, present = parse_app_settings(name, wanted), self.store.document.apps.get(name)
         if work.before is not None and present is not None:
-            app = _with_changes(name, app, settings_of(name, work.before), present)
+            app = _with_changes(name, app, parse_app_settings(name, work.before), present)
         if app == present:  # it wasn't paused yet
             return []
         if not app.running:
@@ -285,7 +285,7 @@ class Replacer:
         await self.store.update(admit)
         return notes
 
-    def _is_deleted(self, name: str, work: Replacement) -> bool:
+    def _is_deleted(self, name: str, work: RestoreJournal) -> bool:
         return work.before is not None and name not in self.store.document.apps
 
     async def set_app(self, name: str, app: App | None) -> None:
@@ -295,8 +295,8 @@ class Replacer:
         await self.store.update(change)
 
 
-def remove_empty(directories: Iterable[str]) -> None:
+def remove_empty_directories(directories: Iterable[str]) -> None:
     """Remove directories that have no content, the last one first."""
     for path in reversed([*directories]):
-        with suppress(OSError), userfiles.entry(path, follow=False) as (parent, name):
+        with suppress(OSError), userfiles.open_parent(path, follow=False) as (parent, name):
             os.rmdir(name, dir_fd=parent)

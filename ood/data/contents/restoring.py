@@ -19,37 +19,37 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from ood.common import userfiles
-from ood.common.background import to_the_end
-from ood.common.progress import metered
-from ood.common.rights import check_rights
+from ood.common.background import run_shielded
+from ood.common.progress import track_progress
+from ood.common.rights import check_locks_held
 from ood.data import namedfiles
-from ood.data.appdata.store import rescue
-from ood.data.clients import UncertainError
+from ood.data.appdata.store import rescue_written_files
+from ood.data.clients import InterruptedLoadError
 from ood.data.contents.claims import has_content
-from ood.data.contents.directories import ReplaceableDirectory, has_closed_parent
-from ood.data.contents.guard.restored import StartWatch
-from ood.data.contents.journal import COMMITTED, PREPARING, REPLACING, Replacement
-from ood.data.contents.loads import Loads, takes_dumps
-from ood.data.contents.lockouts import lockouts
+from ood.data.contents.directories import ReplaceableDirectory, has_private_parent
+from ood.data.contents.guard.restored import StartupLossWatch
+from ood.data.contents.journal import COMMITTED, PREPARING, REPLACING, RestoreJournal
+from ood.data.contents.loads import DatabaseLoads, can_load_dumps
+from ood.data.contents.lockouts import find_locked_out_apps
 from ood.data.contents.plan import (
-    Planned,
+    AppRestorePlan,
     is_new_here,
     unrestored_settings,
-    unwritable,
-    with_databases_of,
+    unwritable_directory_gaps,
+    with_database_variables,
 )
 from ood.data.contents.previous import PreviousData, former_settings
-from ood.data.contents.replacing import settings_of
-from ood.data.contents.saved import Owners, SavedDirectory
-from ood.data.contents.targets import Target, Tools
+from ood.data.contents.replacing import parse_app_settings
+from ood.data.contents.saved import OwnerMap, SavedAppDirectory
+from ood.data.contents.targets import RestoreDependencies, RestoreTarget
 from ood.data.core.external_data import is_within
-from ood.data.inventory import CWD, RELEASE, borrowed_gaps
-from ood.data.logins import includes
-from ood.errors import OodError, UnavailableError, UnsafeError
-from ood.model.copies import Gap, Occasion, Replaced, rollback_command
+from ood.data.inventory import CWD, RELEASE, borrowed_database_gaps
+from ood.data.logins import includes_database
+from ood.errors import DataLossRiskError, OodError, UnavailableError
+from ood.model.copies import DataGap, ReplacementResult, SnapshotOccasion, rollback_command
 from ood.model.document import App, to_plain
 from ood.model.logins import Login
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 
 ASIDE = "restored-files"
 """Directory of ood's home for named files that can't be put back in their place."""
@@ -57,7 +57,7 @@ LOAD_SPACE_FACTOR = 2
 """Free space to aim for, in sizes of the loaded databases: their servers also write a log."""
 
 
-class Restoration:
+class RestoreTransaction:
     """The replacement of data that one command performs.
 
     :param overwrite: whether the user has accepted its risks.
@@ -65,11 +65,16 @@ class Restoration:
     """
 
     def __init__(
-        self, tools: Tools, targets: Sequence[Target], occasion: Occasion, *, overwrite: bool
+        self,
+        deps: RestoreDependencies,
+        targets: Sequence[RestoreTarget],
+        occasion: SnapshotOccasion,
+        *,
+        overwrite: bool,
     ) -> None:
-        self._tools = tools
-        self._replacer, self._saver = tools.replacer, tools.saver
-        self._journals = tools.replacer.journals
+        self._deps = deps
+        self._replacer, self._saver = deps.replacer, deps.saver
+        self._journals = deps.replacer.journals
         self._targets = list(targets)
         self._occasion = occasion
         self._overwrite = overwrite
@@ -81,12 +86,12 @@ class Restoration:
             self._claim_directory(target)
             self._claim_data(target)
 
-    def _claim_data(self, target: Target) -> None:
+    def _claim_data(self, target: RestoreTarget) -> None:
         """Find the programs that run in its data directory, and would write to replaced files."""
-        if target.saved is None or target.saved.site().partial:
+        if target.saved is None or target.saved.read_info().partial:
             return
         apps = self._replacer.store.document.apps
-        tenants = self._tools.claims.tenants(target.name)
+        tenants = self._deps.ownership.tenants(target.name)
         programs = {name for name in tenants if apps[name].is_program and not apps[name].release}
         programs -= {other.name for other in self._targets}
         self.neighbours |= programs
@@ -95,19 +100,23 @@ class Restoration:
             for name in sorted(programs - self._replaced)
         )
 
-    async def claim(self) -> None:
+    async def find_neighbours(self) -> None:
         """Add the neighbours whose writes after the copy would be lost."""
         for target in self._targets:
             await self._claim_files(target)
             await self._claim_databases(target)
 
-    async def _claim_files(self, target: Target) -> None:
+    async def _claim_files(self, target: RestoreTarget) -> None:
         """Find the programs that run elsewhere, and would go on writing to replaced files."""
-        if target.saved is None or target.saved.site().partial:
+        if target.saved is None or target.saved.read_info().partial:
             return
-        claims = self._tools.claims
+        claims = self._deps.ownership
         users = await self._saver.in_thread(claims.users, target.name, target.directory)
-        spared = claims.spared(target.directory, self._occasion.done) if target.directory else ()
+        spared = (
+            claims.inner_app_directories(target.directory, self._occasion.done)
+            if target.directory
+            else ()
+        )
         for name, path in users.items():
             if name in self._names or any(is_within(path, inner) for inner in spared):
                 continue
@@ -117,47 +126,53 @@ class Restoration:
                 )
             self.neighbours.add(name)
 
-    async def _claim_databases(self, target: Target) -> None:
-        saved = () if target.saved is None else target.saved.site().databases
+    async def _claim_databases(self, target: RestoreTarget) -> None:
+        saved = () if target.saved is None else target.saved.read_info().databases
         engines = [*(load.engine for load in target.loads.loads), *(db.engine for db in saved)]
         restored = self._restored_databases(target)
         for login in filter(None, map(target.loads.login, engines)):
-            if target.loads.stays(login):
+            if target.loads.stays_after_move(login):
                 continue
-            if takes_dumps(login) and not any(includes(other, login) for other in restored):
+            if can_load_dumps(login) and not any(
+                includes_database(other, login) for other in restored
+            ):
                 sharing = await self._sharers(target, login)
                 self.neighbours |= {*sharing} - {other.name for other in self._targets}
 
-    async def _sharers(self, target: Target, login: Login) -> Sequence[str]:
+    async def _sharers(self, target: RestoreTarget, login: Login) -> Sequence[str]:
         known = target.loads.sharers
         if login.engine not in known:
-            known[login.engine] = await self._saver.sharing(target.name, login)
+            known[login.engine] = await self._saver.apps_using(target.name, login)
         return known[login.engine]
 
-    def _restored_databases(self, target: Target) -> dict[Login, str]:
+    def _restored_databases(self, target: RestoreTarget) -> dict[Login, str]:
         """Return the databases that this command has restored with other apps, and these apps."""
         others = (app for app in self._occasion.apps if app != target.name)
         return {
             login: app
             for app in others
-            if (work := self._tools.loaded.read(app)) and self._occasion.includes(work.occasion)
+            if (work := self._deps.loaded.read(app)) and self._occasion.includes(work.occasion)
             for login in self._replacer.databases.of(app)
-            if login.engine in work.staged and takes_dumps(login)
+            if login.engine in work.staged and can_load_dumps(login)
         }
 
-    def _claim_directory(self, target: Target) -> None:
-        tools = self._tools
-        path = "" if target.saved is None else tools.planner.directory(target.name, target.saved)
+    def _claim_directory(self, target: RestoreTarget) -> None:
+        deps = self._deps
+        path = "" if target.saved is None else deps.planner.directory(target.name, target.saved)
         if not path:
             return
         others = [other.directory for other in self._targets if other.directory]
-        if tools.claims.is_replaced(path, self._occasion, others):
+        if deps.ownership.is_replaced(path, self._occasion, others):
             return
         target.directory = path
-        neighbours = tools.claims.neighbours(target.name, path)
+        neighbours = deps.ownership.neighbours(target.name, path)
         self.neighbours |= {*neighbours} - self._names
-        inner = {name for name in self._occasion.done if tools.claims.spared(path, [name])}
-        self._risks += tools.claims.risks(target.name, path, self._replaced | inner)
+        inner = {
+            name
+            for name in self._occasion.done
+            if deps.ownership.inner_app_directories(path, [name])
+        }
+        self._risks += deps.ownership.risks(target.name, path, self._replaced | inner)
 
     async def survey(self) -> None:
         """Decide where each dump goes, without changing anything.
@@ -166,8 +181,8 @@ class Restoration:
         """
         for target in self._targets:
             own = filter(None, (target.directory, str(self._saver.apps / target.name)))
-            self._tools.recovery.require_complete(target.name, own)
-        await self.claim()
+            self._deps.recovery.require_complete(target.name, own)
+        await self.find_neighbours()
         for target in self._targets:
             if target.saved is not None:
                 if target.spent and (directory := _lacking_directory(target.saved)):
@@ -177,51 +192,54 @@ class Restoration:
                     )
                 if target.spent:
                     self._survey_proxy(target, target.saved)
-                for number, database in enumerate(target.saved.site().databases):
+                for number, database in enumerate(target.saved.read_info().databases):
                     await target.loads.add(database, target.saved.dump(number))
-            target.loads.spare(self._restored_databases(target))
-            await target.loads.prove()
+            target.loads.skip_restored(self._restored_databases(target))
+            await target.loads.test_risky_dumps()
             for login in target.loads.replaced():  # also one that the site gets only now
                 await self._sharers(target, login)
             shared = target.loads.sharing_risks(self._replaced)
             self._risks += (*target.loads.risks, *shared)
         if self._risks and not self._overwrite:
-            raise UnsafeError("; ".join(self._risks))
+            raise DataLossRiskError("; ".join(self._risks))
 
-    def _survey_proxy(self, target: Target, saved: SavedDirectory) -> None:
+    def _survey_proxy(self, target: RestoreTarget, saved: SavedAppDirectory) -> None:
         """After a move, the old machine's backups have only a proxy, which leads to the new one."""
         name = target.name
-        if not is_new_here(saved.app(saved.site().name)):
+        if not is_new_here(saved.read_settings(saved.read_info().name)):
             return
         text = "contains only a proxy, as left by a move, and no files or databases"
         if not is_new_here(self._replacer.store.document.apps.get(name)):
             self._risks.append(
                 f"this backup of {name} {text}; the app on this server would become that proxy"
             )
-        elif self._tools.copies.former(name) is not None:
+        elif self._deps.snapshots.former_settings(name) is not None:
             target.notes.append(f"this backup {text}; an earlier one (--at) may have them")
 
-    async def run(self) -> Replaced:
+    async def run(self) -> ReplacementResult:
         """:raises OodError: it failed; the message says so if anything has changed."""
         await self.survey()
         databases = self._replacer.databases
-        targets = [*self._targets, *(Target(n, Loads(databases, n)) for n in self.neighbours)]
+        targets = [
+            *self._targets,
+            *(RestoreTarget(n, DatabaseLoads(databases, n)) for n in self.neighbours),
+        ]
         try:
             for target in targets:
                 await self._prepare(target)
             previous = [await self._previous(target) for target in self._targets]
-            with metered("pausing the app"):
+            with track_progress("pausing the app"):
                 for target in targets:
                     await self._pause(target)
                 for data in previous:
                     await data.begin_snapshot(overwrite=self._overwrite)
             for target in self._targets:
-                check_rights()
+                check_locks_held()
                 await self._overwrite_databases(target)
-            check_rights()
+            check_locks_held()
             self._commit(targets)
         except BaseException as error:
-            left = await to_the_end(self._undo(targets))
+            left = await run_shielded(self._undo(targets))
             if left and isinstance(error, OodError):
                 raise UnavailableError(f"{error.message}; {left}", "", 0) from None
             raise
@@ -230,7 +248,7 @@ class Restoration:
             await self._inspect()
         finally:
             for target in self._targets:
-                target.notes += await self._tools.recovery.complete(target.name)
+                target.notes += await self._deps.recovery.complete(target.name)
         return self._result()
 
     async def _inspect(self) -> None:
@@ -240,33 +258,37 @@ class Restoration:
             target.notes += notes
             target.gaps += gaps
             if target.saved is not None:
-                target.gaps += await lockouts(
+                target.gaps += await find_locked_out_apps(
                     self._saver,
                     target.loads,
-                    target.saved.site(),
+                    target.saved.read_info(),
                     self._occasion.apps,
                     is_new=is_new_here(target.before),
                 )
 
     # -- beside the live data
 
-    async def _prepare(self, target: Target) -> None:
-        name, saved, tools = target.name, target.saved, self._tools
+    async def _prepare(self, target: RestoreTarget) -> None:
+        name, saved, deps = target.name, target.saved, self._deps
         before = target.before = self._replacer.store.document.apps.get(name)
-        if saved is None or saved.site().partial:
-            plan = Planned(app=self._replacer.store.document.app(name), trees={}, records={})
+        if saved is None or saved.read_info().partial:
+            plan = AppRestorePlan(app=self._replacer.store.document.app(name), trees={}, records={})
         else:
-            await tools.planner.make_owners(saved, self._occasion.apps)
-            plan = await tools.planner.plan(name, saved, target.directory, target.notes)
+            await deps.planner.make_owners(saved, self._occasion.apps)
+            plan = await deps.planner.plan(name, saved, target.directory, target.notes)
         if saved is not None:
-            plan = replace(plan, app=with_databases_of(plan.app, saved, target.loads))
+            plan = replace(plan, app=with_database_variables(plan.app, saved, target.loads))
             if target.spent and not is_new_here(before):
                 target.notes += unrestored_settings(name, plan.app, saved)
         target.plan, loads = plan, target.loads.loads
         own = [target.directory] if target.directory else []
-        spared = tools.claims.spared(target.directory, self._occasion.apps) if own else ()
-        spared += self._inner_directories(plan) + tools.claims.backup_location()
-        target.work = Replacement(
+        spared = (
+            deps.ownership.inner_app_directories(target.directory, self._occasion.apps)
+            if own
+            else ()
+        )
+        spared += self._inner_directories(plan) + deps.ownership.backup_location()
+        target.work = RestoreJournal(
             state=PREPARING,
             before=None if before is None else to_plain(before),
             after=to_plain(plan.app),
@@ -280,55 +302,61 @@ class Restoration:
             created=tuple(load.engine for load in loads if load.is_new),
             occasion=self._occasion.name,
         )
-        tools.recovery.dismiss(name)
+        deps.recovery.dismiss(name)
         target.record(self._journals)
         if saved is not None and plan.trees:
             await self._rescue(target, saved, plan)
             await self._prepare_files(target, saved, plan)
             await self._saver.certificates.restore(saved.certificates())
         if size := await target.loads.staged_bytes():
-            await tools.copies.make_room(LOAD_SPACE_FACTOR * size)
+            await deps.snapshots.make_room(LOAD_SPACE_FACTOR * size)
         await target.loads.stage(plan.app.clone_of)
         if plan.app.running and plan.app.is_program and not target.loads.moving:
             target.counted = await target.loads.staged_counts()
 
-    async def _previous(self, target: Target) -> PreviousData:
-        data = PreviousData(self._tools, target, self._occasion)
+    async def _previous(self, target: RestoreTarget) -> PreviousData:
+        data = PreviousData(self._deps, target, self._occasion)
         await data.copy_ahead(self._restored_databases(target))
         return data
 
-    def _inner_directories(self, plan: Planned) -> tuple[str, ...]:
+    def _inner_directories(self, plan: AppRestorePlan) -> tuple[str, ...]:
         """Return the real paths of the other targets' directories inside those of a plan."""
         tops = [os.path.realpath(path) for path in plan.trees.values()]
         paths = (os.path.realpath(target.directory) for target in self._targets if target.directory)
         return tuple(path for path in paths for top in tops if path != top and is_within(path, top))
 
-    async def _rescue(self, target: Target, saved: SavedDirectory, plan: Planned) -> None:
+    async def _rescue(
+        self, target: RestoreTarget, saved: SavedAppDirectory, plan: AppRestorePlan
+    ) -> None:
         """Keep what only the restored release has; the copy contains just the current one."""
         release = plan.app.release
         if (
             RELEASE in plan.trees
             and release
-            and release != former_settings(self._tools, target).release
+            and release != former_settings(self._deps, target).release
         ):
-            apps = self._tools.planner.apps
-            await self._saver.in_thread(rescue, apps, target.name, release, saved.tree(RELEASE))
+            apps = self._deps.planner.apps
+            await self._saver.in_thread(
+                rescue_written_files, apps, target.name, release, saved.tree(RELEASE)
+            )
 
-    async def _prepare_files(self, target: Target, saved: SavedDirectory, plan: Planned) -> None:
-        copies, in_thread = self._tools.copies, self._saver.in_thread
-        account, site = find(plan.app.user, plan.app.group), saved.site()
-        owners = Owners(site, (account.uid, account.gid))
+    async def _prepare_files(
+        self, target: RestoreTarget, saved: SavedAppDirectory, plan: AppRestorePlan
+    ) -> None:
+        snapshots, in_thread = self._deps.snapshots, self._saver.in_thread
+        account, saved_app = find_account(plan.app.user, plan.app.group), saved.read_info()
+        owners = OwnerMap(saved_app, (account.uid, account.gid))
         if target.directory:
-            await in_thread(self._tools.claims.create, target.directory)
+            await in_thread(self._deps.ownership.create, target.directory)
 
         def prepare(tree: str, path: str) -> None:
-            copy = saved.tree(tree) if saved.tree(tree).is_dir() else None
+            saved_tree = saved.tree(tree) if saved.tree(tree).is_dir() else None
             closed = tree == CWD and self._has_to_close(target, saved, plan.app)
             with ReplaceableDirectory(path) as directory:
                 directory.prepare(
-                    copy,
+                    saved_tree,
                     owners,
-                    self._tools.interrupt,
+                    self._deps.interrupt,
                     spent=target.spent,
                     closed=closed,
                     meter=meter,
@@ -338,51 +366,65 @@ class Restoration:
                     f"{path} isn't accessible to other users, like its original parent directory"
                 )
 
-        size = max(site.size - saved.dump_bytes(), 0)
-        with metered("restoring files", total_bytes=size, total_files=site.files) as meter:
+        size = max(saved_app.size - saved.dump_bytes(), 0)
+        with track_progress(
+            "restoring files", total_bytes=size, total_files=saved_app.files
+        ) as meter:
             for tree, path in plan.trees.items():
                 work = partial(in_thread, prepare, tree, path)
                 # Spent files take no more space, and their owners must not be mapped twice.
-                is_home = userfiles.status(path).st_dev == copies.directory.stat().st_dev
-                await (copies.with_room(work) if is_home and not target.spent else work())
+                is_home = userfiles.status(path).st_dev == snapshots.directory.stat().st_dev
+                await (snapshots.with_room(work) if is_home and not target.spent else work())
         await in_thread(self._restore_extras, target, saved, plan, owners)
-        if site.exclusions:
-            paths = ", ".join(site.exclusions)
+        if saved_app.exclusions:
+            paths = ", ".join(saved_app.exclusions)
             target.notes.append(f"not restored, because backupExclude left them out: {paths}")
 
     def _restore_extras(
-        self, target: Target, saved: SavedDirectory, plan: Planned, owners: Owners
+        self,
+        target: RestoreTarget,
+        saved: SavedAppDirectory,
+        plan: AppRestorePlan,
+        owners: OwnerMap,
     ) -> None:
-        aside = self._tools.copies.directory.with_name(ASIDE)
-        if saved.path.parent.parent != self._tools.copies.directory:  # not for a rollback
+        aside = self._deps.snapshots.directory.with_name(ASIDE)
+        if saved.path.parent.parent != self._deps.snapshots.directory:  # not for a rollback
             unplaced = namedfiles.restore(saved.path, aside, owners)
-            target.gaps += (Gap(app=target.name, text=text) for text in unplaced)
+            target.gaps += (DataGap(app=target.name, text=text) for text in unplaced)
         if is_new_here(target.before):
             target.notes += self._saver.secrets.restore(target.name, plan.app, saved.path)
         if is_new_here(target.before) and target.directory:
-            inner = self._tools.claims.spared(target.directory, self._occasion.apps)
-            target.gaps += unwritable(target.name, plan.app, saved, target.directory, inner)
+            inner = self._deps.ownership.inner_app_directories(
+                target.directory, self._occasion.apps
+            )
+            target.gaps += unwritable_directory_gaps(
+                target.name, plan.app, saved, target.directory, inner
+            )
 
-    def _has_to_close(self, target: Target, saved: SavedDirectory, app: App) -> bool:
+    def _has_to_close(self, target: RestoreTarget, saved: SavedAppDirectory, app: App) -> bool:
         """Whether a new site's directory lacks the private parent that protected its files."""
         path, apps = target.directory, self._replacer.store.document.apps
-        if not is_new_here(target.before) or not saved.site().closed or has_closed_parent(path):
+        if (
+            not is_new_here(target.before)
+            or not saved.read_info().closed
+            or has_private_parent(path)
+        ):
             return False
-        neighbours = self._tools.claims.neighbours(target.name, path)
+        neighbours = self._deps.ownership.neighbours(target.name, path)
         return all(apps[other].user in {None, app.user} for other in neighbours)
 
-    async def _pause(self, target: Target) -> None:
+    async def _pause(self, target: RestoreTarget) -> None:
         if target.before is not None and target.work is not None:
             target.work = self._replacer.with_present_state(target.name, target.work)
             target.record(self._journals)
             target.is_paused = True
             await self._replacer.pause(target.name)
             if target.work.directories:  # or a later update would bring newer files back
-                target.notes += await self._tools.planner.data.gather(target.name, target.before)
+                target.notes += await self._deps.planner.data.gather(target.name, target.before)
 
     # -- changing the live data
 
-    async def _overwrite_databases(self, target: Target) -> None:
+    async def _overwrite_databases(self, target: RestoreTarget) -> None:
         for login, dump in target.loads.in_place():
             assert target.work is not None, "it is prepared first"
             before = target.work
@@ -391,7 +433,7 @@ class Restoration:
             try:
                 is_loaded = await target.loads.overwrite(login, dump)
             except OodError as error:
-                if target.loads.is_atomic(login) and not isinstance(error, UncertainError):
+                if target.loads.is_atomic(login) and not isinstance(error, InterruptedLoadError):
                     target.work = before
                 raise
             if not is_loaded and target.saved is None:
@@ -403,15 +445,15 @@ class Restoration:
                     self._journals, overwritten=before.overwritten
                 )  # later tables are the site's
 
-    def _commit(self, targets: Sequence[Target]) -> None:
+    def _commit(self, targets: Sequence[RestoreTarget]) -> None:
         """Decide for the new content; if a journal can't be written, for none of them."""
         for target in targets:
             assert target.work is not None, "it is prepared first"
             if target.saved is not None:
-                self._tools.loaded.write(target.name, target.work)
+                self._deps.loaded.write(target.name, target.work)
             self._journals.write(target.name, replace(target.work, state=COMMITTED))
 
-    async def _undo(self, targets: Sequence[Target]) -> str:
+    async def _undo(self, targets: Sequence[RestoreTarget]) -> str:
         """Resume the apps on their previous data; return the state of those that can't be."""
         left = []
         for target in targets:
@@ -422,15 +464,15 @@ class Restoration:
                 work = self._replacer.with_present_state(name, work)
             with suppress(OSError):
                 self._journals.write(name, work)
-            self._tools.loaded.remove(name)
+            self._deps.loaded.remove(name)
             try:
                 await self._replacer.resume(name, work)
             except (OodError, OSError) as error:
-                fault = self._tools.recovery.retry_later(name, error)
+                fault = self._deps.recovery.retry_later(name, error)
                 left += [f"{name}: {fault}"] if fault else []
         return "; ".join(left)
 
-    async def _finish(self, targets: Sequence[Target]) -> None:
+    async def _finish(self, targets: Sequence[RestoreTarget]) -> None:
         """Switch all apps before any of them runs again."""
         faults: dict[str, str] = {}
         for step in (self._switch, self._restart):
@@ -440,58 +482,60 @@ class Restoration:
                     if target.name not in faults:
                         await step(target, replace(target.work, state=COMMITTED))
                 except (OodError, OSError) as error:
-                    faults[target.name] = self._tools.recovery.retry_later(target.name, error)
+                    faults[target.name] = self._deps.recovery.retry_later(target.name, error)
         if any(faults.values()):
             text = "; ".join(f"{name}: {fault}" for name, fault in faults.items() if fault)
             undo = self._result().undo
             raise UnavailableError(text, undo and f"afterwards, to undo it: {undo}", 0)
 
-    async def _switch(self, target: Target, work: Replacement) -> None:
-        with metered("switching the data"):
+    async def _switch(self, target: RestoreTarget, work: RestoreJournal) -> None:
+        with track_progress("switching the data"):
             await self._replacer.switch(target.name, work, target.loads)
 
-    async def _restart(self, target: Target, work: Replacement) -> None:
+    async def _restart(self, target: RestoreTarget, work: RestoreJournal) -> None:
         if not target.loads.moving:
-            target.watch = StartWatch(self._saver, target.name)
-            await target.watch.begin(settings_of(target.name, work.after), target.counted)
-        with metered("starting the app"):
+            target.watch = StartupLossWatch(self._saver, target.name)
+            await target.watch.begin(parse_app_settings(target.name, work.after), target.counted)
+        with track_progress("starting the app"):
             target.notes += await self._replacer.restart(target.name, work)
         if target.saved is not None and work.directories:
             # Certificates that came as files are only stored for existing sites.
             await self._saver.certificates.restore(target.saved.certificates())
 
-    def _result(self) -> Replaced:
+    def _result(self) -> ReplacementResult:
         notes = tuple(
             f"{target.name}: {note}"
             for target in self._targets
             for note in (*target.loads.notes, *target.notes)
         )
         gaps = tuple(gap for target in self._targets for gap in self._gaps(target))
-        copies = [Path(t.work.copy) for t in self._targets if t.work is not None and t.work.copy]
-        if not copies:
-            return Replaced(notes=notes, gaps=gaps)
-        site = self._occasion.apps[0] if len(self._targets) > 1 else self._targets[0].name
-        undo = rollback_command(site, copies[0].name) + (" --overwrite" if self.neighbours else "")
-        return Replaced(copy=copies[0].name, undo=undo, notes=notes, gaps=gaps)
+        snapshots = [Path(t.work.copy) for t in self._targets if t.work is not None and t.work.copy]
+        if not snapshots:
+            return ReplacementResult(notes=notes, gaps=gaps)
+        name = self._occasion.apps[0] if len(self._targets) > 1 else self._targets[0].name
+        undo = rollback_command(name, snapshots[0].name) + (
+            " --overwrite" if self.neighbours else ""
+        )
+        return ReplacementResult(copy=snapshots[0].name, undo=undo, notes=notes, gaps=gaps)
 
-    def _gaps(self, target: Target) -> list[Gap]:
+    def _gaps(self, target: RestoreTarget) -> list[DataGap]:
         """Return all that an app didn't get: what wasn't saved, and what wasn't put back."""
-        unsaved = () if target.saved is None else target.saved.site().gaps
+        unsaved = () if target.saved is None else target.saved.read_info().gaps
         unloaded = (  # an engine repeats what its dump lacks
             gap
             for gap in target.loads.gaps()
             if not any(known.text.endswith(gap.text) for known in unsaved)
         )
-        unchanged = (Gap(app=target.name, text=text) for text in self._unchanged(target))
+        unchanged = (DataGap(app=target.name, text=text) for text in self._unchanged(target))
         return [*unsaved, *unloaded, *unchanged, *self._borrowed(target), *target.gaps]
 
-    def _borrowed(self, target: Target) -> list[Gap]:
+    def _borrowed(self, target: RestoreTarget) -> list[DataGap]:
         """Name the databases that a site uses, but that belong to apps that aren't restored."""
         names = {*self._occasion.apps, *(other.name for other in self._targets)}
-        borrowed = {} if target.saved is None else target.saved.site().borrowed
-        return borrowed_gaps(target.name, borrowed, names)
+        borrowed = {} if target.saved is None else target.saved.read_info().borrowed
+        return borrowed_database_gaps(target.name, borrowed, names)
 
-    def _unchanged(self, target: Target) -> list[str]:
+    def _unchanged(self, target: RestoreTarget) -> list[str]:
         """Name the databases that a whole saved site doesn't contain."""
         if target.plan is None or not target.plan.trees:
             return []
@@ -501,11 +545,12 @@ class Restoration:
             f"the database {login.database} wasn't in the saved data, and keeps its current "
             "contents"
             for login in self._replacer.databases.of(target.name)
-            if login.engine not in loaded and not any(includes(other, login) for other in shared)
+            if login.engine not in loaded
+            and not any(includes_database(other, login) for other in shared)
         ]
 
 
-def _lacking_directory(saved: SavedDirectory) -> str:
+def _lacking_directory(saved: SavedAppDirectory) -> str:
     """Return a saved site's own directory if it was missing, which an earlier ood accepted."""
-    app = saved.app(saved.site().name)
+    app = saved.read_settings(saved.read_info().name)
     return "" if app.release is not None or saved.tree(CWD).is_dir() else app.cwd

@@ -16,15 +16,15 @@ from pathlib import Path
 from urllib.parse import unquote_to_bytes
 
 from ood.common.atomic import replace_file
-from ood.data.contents.cloning import is_recent
-from ood.system.cloning import have_same_content, link_open
+from ood.data.contents.cloning import is_recent_timestamp
+from ood.system.cloning import have_same_content, link_open_file
 
 INDEX = ".index"
 """Suffix of the file beside the copy of a tree that holds its index."""
 
 Version = list[int]
 """Inode, device, size and ctime of an original. Only the inode if no later status may match it."""
-Record = tuple[Version, int]
+IndexRecord = tuple[Version, int]
 """The version of an original, and the inode of its copy."""
 
 
@@ -32,24 +32,24 @@ def version_of(status: os.stat_result) -> Version:
     return [status.st_ino, status.st_dev, status.st_size, status.st_ctime_ns]
 
 
-def settled_version(status: os.stat_result) -> Version:
+def version_to_record(status: os.stat_result) -> Version:
     """Return the version to record for a file that is about to be read."""
-    return [status.st_ino] if is_recent(status.st_ctime) else version_of(status)
+    return [status.st_ino] if is_recent_timestamp(status.st_ctime) else version_of(status)
 
 
 @dataclass
-class Index:
+class FileIndex:
     """The originals of the files in the copy of a tree. Losing it only costs time and space.
 
     :ivar files: by path. It omits sealed files, and all but one name of a hard-linked file.
     :ivar databases: by path, the checksum of a database, and whether SQLite has made the copy.
     """
 
-    files: dict[str, Record] = field(default_factory=dict)
+    files: dict[str, IndexRecord] = field(default_factory=dict)
     databases: dict[str, tuple[str, bool]] = field(default_factory=dict)
 
     @classmethod
-    def read(cls, copy: str) -> Index:
+    def read(cls, copy: str) -> FileIndex:
         # Unlike msgspec, json preserves names that aren't UTF-8.
         with suppress(OSError, ValueError):
             return cls(*json.loads(Path(copy + INDEX).read_bytes()))  # noqa: TID251 - our record
@@ -64,7 +64,7 @@ class Index:
         replace_file(Path(copy + INDEX), text.encode(), durable=False)
 
 
-class EarlierFiles:
+class ReusableFiles:
     """The files of an earlier snapshot, which may be removed at any time.
 
     :param trees: the copies of its trees.
@@ -77,8 +77,8 @@ class EarlierFiles:
         self._pass = 0
 
     @cached_property
-    def _indexes(self) -> dict[str, Index]:
-        return {tree: Index.read(tree) for tree in self._trees}
+    def _indexes(self) -> dict[str, FileIndex]:
+        return {tree: FileIndex.read(tree) for tree in self._trees}
 
     @cached_property
     def _by_inode(self) -> dict[int, tuple[str, str]]:
@@ -102,7 +102,7 @@ class EarlierFiles:
         self._claims[copy] = original, self._pass
         return True
 
-    def link_unchanged(self, status: os.stat_result, target: str) -> tuple[Index, str] | None:
+    def link_unchanged(self, status: os.stat_result, target: str) -> tuple[FileIndex, str] | None:
         """Hard-link the copy of an unchanged file; return the index that lists it, and its path."""
         if (found := self._by_inode.get(status.st_ino)) is None:
             return None
@@ -129,16 +129,16 @@ class EarlierFiles:
             with suppress(OSError), open("/".join(found), "rb", buffering=0) as file:
                 copy = os.fstat(file.fileno())
                 if (
-                    metadata(copy) == metadata(status)
+                    comparable_metadata(copy) == comparable_metadata(status)
                     and copy.st_size == status.st_size
                     and have_same_content(source, file.fileno())
                     and os.fstat(source).st_ctime_ns == status.st_ctime_ns
                     and self.claim(copy.st_ino, status.st_ino)
                 ):
-                    link_open(file.fileno(), target)
+                    link_open_file(file.fileno(), target)
                     return copy.st_ino
         return None
 
 
-def metadata(status: os.stat_result) -> tuple[int, ...]:
+def comparable_metadata(status: os.stat_result) -> tuple[int, ...]:
     return status.st_mode, status.st_uid, status.st_gid, status.st_mtime_ns

@@ -28,9 +28,9 @@ from typing import Any, TypeVar
 import msgspec
 
 from ood.common.atomic import replace_file
-from ood.data.contents.copying import Copied, Owner
+from ood.data.contents.copying import Owner, TreeSummary
 from ood.errors import ConflictError, NotFoundError
-from ood.model.copies import Gap
+from ood.model.copies import DataGap
 from ood.model.document import App, Document
 from ood.model.logins import Login
 from ood.model.schema.checks import parse_document
@@ -72,7 +72,7 @@ class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return [f"an undo won't restore everything: {text}" for text in self.omitted]
 
 
-class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class SavedAppInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar time: time of the copy, as RFC 3339 in UTC.
     :ivar release: its release; empty if it ran its own directory.
     :ivar platform: platform of its programs; empty for any.
@@ -112,17 +112,17 @@ class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     borrowed: Mapping[str, tuple[str, ...]] = {}
     lenders: tuple[str, ...] = ()
     sharers: tuple[str, ...] = ()
-    gaps: tuple[Gap, ...] = ()
-    failures: tuple[Gap, ...] = ()
+    gaps: tuple[DataGap, ...] = ()
+    failures: tuple[DataGap, ...] = ()
     excluded: Mapping[str, tuple[str, ...]] = {}
     exclusions: tuple[str, ...] = ()
     format: int = PLAIN_FORMAT
 
-    def with_failure(self, gap: Gap) -> SavedSite:
+    def with_failure(self, gap: DataGap) -> SavedAppInfo:
         return msgspec.structs.replace(self, gaps=(*self.gaps, gap), failures=(*self.failures, gap))
 
 
-class SavedDirectory:
+class SavedAppDirectory:
     """Reads and writes a saved site's records.
 
     :ivar path: its directory.
@@ -145,9 +145,9 @@ class SavedDirectory:
                 total += path.lstat().st_size
         return total
 
-    def copied(self, tree: str) -> Copied:
+    def tree_summary(self, tree: str) -> TreeSummary:
         """Return the record of what the copy of a tree contains."""
-        return self._read(f"{tree}.json", Copied)
+        return self._read(f"{tree}.json", TreeSummary)
 
     def write_certificates(self, copied: Mapping[str, bytes]) -> None:
         """Store certificates with their keys."""
@@ -159,12 +159,12 @@ class SavedDirectory:
     def certificates(self) -> Mapping[str, bytes]:
         return {path.name: path.read_bytes() for path in (self.path / CERTIFICATES).glob("*")}
 
-    def write(self, site: SavedSite, app: App) -> None:
-        document = encode(Document(apps={site.name: app}))
+    def write(self, saved_app: SavedAppInfo, app: App) -> None:
+        document = encode(Document(apps={saved_app.name: app}))
         replace_file(self.path / "config.json", document)
-        replace_file(self.path / "site.json", msgspec.json.encode(site) + b"\n")
+        replace_file(self.path / "site.json", msgspec.json.encode(saved_app) + b"\n")
 
-    def site(self) -> SavedSite:
+    def read_info(self) -> SavedAppInfo:
         """Return the description of the saved site.
 
         :raises OodError: there is none, or it needs a newer ood.
@@ -174,9 +174,9 @@ class SavedDirectory:
             raise ConflictError(
                 f"{self.path} was written by a newer version of ood", "upgrade ood first"
             )
-        return self._read("site.json", SavedSite)
+        return self._read("site.json", SavedAppInfo)
 
-    def app(self, name: str) -> App:
+    def read_settings(self, name: str) -> App:
         """Return the site's settings, which may route to apps that aren't in this document."""
         return parse_document(parse_json((self.path / "config.json").read_bytes())).app(name)
 
@@ -189,7 +189,7 @@ class SavedDirectory:
             ) from None
 
 
-class Owners:
+class OwnerMap:
     """Maps the owners of a saved site's files to this machine's users.
 
     Files of an unknown owner become root's, because the site's other users must not be able to read
@@ -198,19 +198,26 @@ class Owners:
     :param owner: ids of the site's user and group on this machine.
     """
 
-    def __init__(self, site: SavedSite, owner: Owner) -> None:
-        self._users = {0: 0, **known(site.users, lambda uid: pwd.getpwnam(site.users[uid]).pw_uid)}
+    def __init__(self, saved_app: SavedAppInfo, owner: Owner) -> None:
+        self._users = {
+            0: 0,
+            **look_up_existing(
+                saved_app.users, lambda uid: pwd.getpwnam(saved_app.users[uid]).pw_uid
+            ),
+        }
         self._groups = {
             0: 0,
-            **known(site.groups, lambda gid: grp.getgrnam(site.groups[gid]).gr_gid),
+            **look_up_existing(
+                saved_app.groups, lambda gid: grp.getgrnam(saved_app.groups[gid]).gr_gid
+            ),
         }
-        self._users[site.owner[0]], self._groups[site.owner[1]] = owner
+        self._users[saved_app.owner[0]], self._groups[saved_app.owner[1]] = owner
 
     def __call__(self, uid: int, gid: int) -> Owner:
         return self._users.get(uid, 0), self._groups.get(gid, 0)
 
 
-def known(keys: Iterable[K], find: Callable[[K], T]) -> dict[K, T]:
+def look_up_existing(keys: Iterable[K], find: Callable[[K], T]) -> dict[K, T]:
     """Look up users or groups; skip those that this machine doesn't have."""
     found = {}
     for key in keys:
@@ -219,7 +226,7 @@ def known(keys: Iterable[K], find: Callable[[K], T]) -> dict[K, T]:
     return found
 
 
-def records(apps: Path, name: str, release: str) -> dict[str, Path]:
+def release_record_paths(apps: Path, name: str, release: str) -> dict[str, Path]:
     """Return the files with ood's records about a release, by their names in a copy."""
     return {
         "release.json": apps / name / "releases" / f"{release}.json",

@@ -19,64 +19,64 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common import userfiles
 from ood.common.background import InThread
-from ood.common.clock import stamp, wall_time
-from ood.common.progress import metered
+from ood.common.clock import to_rfc3339, wall_time
+from ood.common.progress import track_progress
 from ood.data import namedfiles
 from ood.data.appdata import parking
-from ood.data.appdata.release import keep_manifest
-from ood.data.contents.copying import NoRoomError, Reader, SkippedError
-from ood.data.contents.directories import has_closed_parent, opened
-from ood.data.contents.dumping import Dumper
+from ood.data.appdata.release import ensure_manifest
+from ood.data.contents.copying import NoRoomError, ReadAccess, SkippedFilesError
+from ood.data.contents.directories import has_private_parent, open_app_directory
+from ood.data.contents.dumping import DatabaseDumper
 from ood.data.contents.interruption import Interruption
 from ood.data.contents.reuse import INDEX
 from ood.data.contents.saved import (
     FORMAT,
     PLAIN_FORMAT,
     RECORDS,
-    SavedDirectory,
-    SavedSite,
-    known,
-    records,
+    SavedAppDirectory,
+    SavedAppInfo,
+    look_up_existing,
+    release_record_paths,
 )
-from ood.data.contents.treejobs import LiveTree, SaveTrees
-from ood.data.core.external_data import uses
+from ood.data.contents.treejobs import LiveTree, SaveTreesJob
+from ood.data.core.external_data import uses_database
 from ood.data.inventory import (
     CWD,
     RELEASE,
     TREES,
     Inventory,
+    app_trees,
     excluded_paths,
-    path_gap,
-    site_trees,
+    outside_path_gap,
+    read_app_variables,
     take_inventory,
-    variables,
 )
-from ood.data.secrets import SiteSecrets
+from ood.data.secrets import AppSecrets
 from ood.deploy.releases.archive import platform
 from ood.detect.facts import Facts
 from ood.errors import ConflictError, NotFoundError, OodError
-from ood.interfaces import ICertificateCopies, IStore
+from ood.interfaces import ICertificateExports, IStore
 from ood.interfaces.data import IDatabases
-from ood.model.copies import Gap
+from ood.model.copies import DataGap
 from ood.model.data.dumps import COMPRESSED, DumpOptions
 from ood.model.deployment.release import cache_directory, data_directory
 from ood.model.document import App
 from ood.model.logins import Login
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.child import check_interrupted
-from ood.system.cloning import Unsynced
+from ood.system.cloning import SyncBatch
 
-Undumped = Callable[[Login, OodError], Gap]
+OnDumpError = Callable[[Login, OodError], DataGap]
 """Decides about a database that can't be dumped: returns the gap, or raises."""
-Skipped = Callable[[OodError], Gap]
+OnCopyError = Callable[[OodError], DataGap]
 """Decides likewise about files that can't be copied."""
 
 
-def _refuse(_login: Login, error: OodError) -> Gap:
+def _refuse(_login: Login, error: OodError) -> DataGap:
     raise error
 
 
-def _refuse_files(error: OodError) -> Gap:
+def _refuse_files(error: OodError) -> DataGap:
     raise error
 
 
@@ -91,7 +91,7 @@ def _login_in(placeholders: Mapping[str, str], engine: str) -> Login:
 
 
 @dataclass(frozen=True)
-class Saver:
+class AppSaver:
     """:ivar apps: directory with all apps' files.
     :ivar workers: returns the processes of a site, which may be suspended.
     """
@@ -99,8 +99,8 @@ class Saver:
     apps: Path
     store: IStore
     databases: IDatabases
-    certificates: ICertificateCopies
-    secrets: SiteSecrets
+    certificates: ICertificateExports
+    secrets: AppSecrets
     workers: Callable[[str], tuple[int, ...]]
     clock: IReactorTime
     in_thread: InThread
@@ -110,7 +110,7 @@ class Saver:
         """Return just the part of the inventory that :meth:`write_trees` needs."""
         find_paths = partial(excluded_paths, self.apps, name, app, excluding)
         return Inventory(
-            trees=site_trees(self.apps, name, app),
+            trees=app_trees(self.apps, name, app),
             databases=(),
             excluded=await self.in_thread(find_paths) if excluding else {},
             exclusions=tuple(excluding),
@@ -119,11 +119,14 @@ class Saver:
     async def inventory(self, name: str, app: App, *, excluding: Sequence[str] = ()) -> Inventory:
         """:param excluding: entries of ``backupExclude``."""
         databases, apps = self.databases, self.store.document.apps
-        own, site = databases.of(name), app.part_of or name
+        own, parent = databases.of(name), app.part_of or name
         others = [
             (other, login) for other in apps if other != name for login in databases.of(other)
         ]
-        saved = [*own, *(login for other, login in others if site in {other, apps[other].part_of})]
+        saved = [
+            *own,
+            *(login for other, login in others if parent in {other, apps[other].part_of}),
+        ]
         elsewhere = {*databases.engines(name)} - {login.engine for login in own}
         saved += [_login_in(databases.placeholders(name), engine) for engine in elsewhere]
         facts = await self.facts(name, app) if app.is_program else Facts()
@@ -138,14 +141,16 @@ class Saver:
         files = await self.files(name, app, excluding=excluding)
         return changed(found, excluded=files.excluded, exclusions=files.exclusions)
 
-    async def sharing(self, app: str, login: Login) -> list[str]:
+    async def apps_using(self, app: str, login: Login) -> list[str]:
         """Return the other apps that have a database by its URL, in variables or in ``.env``."""
         apps = self.store.document.apps
 
         def by_variables() -> set[str]:
             programs = (name for name in apps if name != app and apps[name].is_program)
             return {
-                name for name in programs if uses(variables(self.apps, name, apps[name]), login)
+                name
+                for name in programs
+                if uses_database(read_app_variables(self.apps, name, apps[name]), login)
             }
 
         found: set[str] = await self.in_thread(by_variables)
@@ -156,41 +161,41 @@ class Saver:
         name: str,
         app: App,
         inventory: Inventory,
-        target: SavedDirectory,
+        target: SavedAppDirectory,
         *,
-        earlier: SavedDirectory | None,
+        earlier: SavedAppDirectory | None,
         interrupt: Event,
         ahead: bool = False,
         aside: Mapping[str, int] | None = None,
         stored: Path | None = None,
-        skipped: Skipped = _refuse_files,
-    ) -> list[Gap]:
+        skipped: OnCopyError = _refuse_files,
+    ) -> list[DataGap]:
         """Bring the copies of a site's directory trees up to date; return what they lack.
 
         :param earlier: a snapshot whose unchanged files are shared.
         :param aside: open directories with the former content of trees, which the site no longer
             uses. They are read instead.
-        :param stored: see :class:`SaveTrees`, as for ``ahead``.
+        :param stored: see :class:`SaveTreesJob`, as for ``ahead``.
         """
-        account = find(app.user, app.group)
+        account = find_account(app.user, app.group)
         workers = self.workers(name) if aside is None else ()
         # Older releases link to their package manager, which a restore downloads again.
         managers = f"{cache_directory(str(self.apps), name, account.uid)}/managers"
         shared = [str(earlier.tree(tree)) for tree in TREES] if earlier else []
 
-        def work() -> list[SkippedError]:
+        def work() -> list[SkippedFilesError]:
             for directory in reversed((target.path, *target.path.parents[:2])):
                 directory.mkdir(parents=True, exist_ok=True, mode=0o700)
             target.path.chmod(0o700)
-            reader = Reader(account.identity, frozenset({account.uid}), (managers,), workers)
-            with parking.locked(self.apps / name), ExitStack() as stack:
+            reader = ReadAccess(account.identity, frozenset({account.uid}), (managers,), workers)
+            with parking.lock_parked_files(self.apps / name), ExitStack() as stack:
                 trees = _open_trees(stack, name, inventory, reader, aside or {})
-                job = SaveTrees(
+                job = SaveTreesJob(
                     trees=trees, target=target.path, earlier=shared, ahead=ahead, stored=stored
                 )
                 return job.run(interrupt, meter) if trees else []
 
-        with metered("copying files") as meter:
+        with track_progress("copying files") as meter:
             return [skipped(error) for error in await self.in_thread(work)]
 
     async def write(
@@ -198,15 +203,15 @@ class Saver:
         name: str,
         app: App,
         inventory: Inventory,
-        target: SavedDirectory,
+        target: SavedAppDirectory,
         *,
-        earlier: SavedDirectory | None,
+        earlier: SavedAppDirectory | None,
         interrupt: Interruption,
-        undumped: Undumped = _refuse,
-        skipped: Skipped = _refuse_files,
+        undumped: OnDumpError = _refuse,
+        skipped: OnCopyError = _refuse_files,
         stored: Path | None = None,
         options: DumpOptions | None = None,
-    ) -> SavedSite:
+    ) -> SavedAppInfo:
         """Save a site, and return its description, which :meth:`complete` writes.
 
         :param target: empty, except for trees that were copied ahead.
@@ -226,48 +231,51 @@ class Saver:
             stored=stored,
         )
         gaps = await self.write_extras(name, app, inventory, target)
-        site = await self.described(name, app, inventory, target, [*failures, *gaps])
-        site = msgspec.structs.replace(site, failures=tuple(failures))
+        saved_app = await self.describe(name, app, inventory, target, [*failures, *gaps])
+        saved_app = msgspec.structs.replace(saved_app, failures=tuple(failures))
         for login in inventory.databases:
-            site = await self.with_dump(
-                site, login, target, interrupt=interrupt, undumped=undumped, options=options
+            saved_app = await self.with_dump(
+                saved_app, login, target, interrupt=interrupt, undumped=undumped, options=options
             )
-        return site
+        return saved_app
 
     async def with_dump(
         self,
-        site: SavedSite,
+        saved_app: SavedAppInfo,
         login: Login,
-        target: SavedDirectory,
+        target: SavedAppDirectory,
         *,
         interrupt: Interruption,
-        undumped: Undumped = _refuse,
+        undumped: OnDumpError = _refuse,
         options: DumpOptions | None = None,
-    ) -> SavedSite:
+    ) -> SavedAppInfo:
         """Add a dump to a saved site; return its new description."""
-        directory, before = target.dump(len(site.databases)), target.dump_bytes()
+        directory, before = target.dump(len(saved_app.databases)), target.dump_bytes()
         try:
-            dumper = Dumper(self.databases, self.clock)
+            dumper = DatabaseDumper(self.databases, self.clock)
             database = await dumper.dump(login, directory, interrupt, options)
         except (OodError, OSError) as error:
             await self.in_thread(partial(shutil.rmtree, directory, ignore_errors=True))
             if isinstance(error, NoRoomError | OSError):
                 raise
             check_interrupted(interrupt)
-            return site.with_failure(undumped(login, error))
+            return saved_app.with_failure(undumped(login, error))
         return msgspec.structs.replace(
-            site,
-            databases=(*site.databases, database),
-            gaps=(*site.gaps, *(Gap(app=site.name, text=text) for text in database.omitted)),
-            size=site.size + target.dump_bytes() - before,
-            format=FORMAT if any(directory.glob(f"*{COMPRESSED}")) else site.format,
+            saved_app,
+            databases=(*saved_app.databases, database),
+            gaps=(
+                *saved_app.gaps,
+                *(DataGap(app=saved_app.name, text=text) for text in database.omitted),
+            ),
+            size=saved_app.size + target.dump_bytes() - before,
+            format=FORMAT if any(directory.glob(f"*{COMPRESSED}")) else saved_app.format,
         )
 
-    async def complete(self, target: SavedDirectory, site: SavedSite, app: App) -> None:
+    async def complete(self, target: SavedAppDirectory, saved_app: SavedAppInfo, app: App) -> None:
         """Mark a snapshot as complete, once all of it is on disk. Its trees are already."""
 
         def work() -> None:
-            unsynced = Unsynced(target.path)
+            unsynced = SyncBatch(target.path)
             for top in target.path.iterdir():
                 if top.name not in TREES and top.suffix != INDEX:
                     for path in (top, *top.rglob("*")):
@@ -275,72 +283,76 @@ class Saver:
             for parent in target.path.parents[:3]:
                 unsynced.add(parent)
             unsynced.sync()
-            target.write(site, app)
+            target.write(saved_app, app)
 
         await self.in_thread(work)
 
     async def write_extras(
-        self, name: str, app: App, inventory: Inventory, target: SavedDirectory
-    ) -> list[Gap]:
+        self, name: str, app: App, inventory: Inventory, target: SavedAppDirectory
+    ) -> list[DataGap]:
         """Save certificates, secrets, records and named files; return those that can't be."""
         hosts = app.hosts(name) if inventory.trees else ()
-        target.write_certificates(self.certificates.copies(hosts))
+        target.write_certificates(self.certificates.export(hosts))
         if not inventory.trees:
             return []
         return list(await self.in_thread(self._write_extras, name, app, inventory, target))
 
     def _write_extras(
-        self, name: str, app: App, inventory: Inventory, target: SavedDirectory
-    ) -> list[Gap]:
+        self, name: str, app: App, inventory: Inventory, target: SavedAppDirectory
+    ) -> list[DataGap]:
         self.secrets.save(name, app, target.path)
         if app.release is not None:
-            keep_manifest(self.apps / name, app.release)
+            ensure_manifest(self.apps / name, app.release)
             (target.path / RECORDS).mkdir()
-            for kept, file in records(self.apps, name, app.release).items():
+            for kept, file in release_record_paths(self.apps, name, app.release).items():
                 with suppress(FileNotFoundError):
                     shutil.copyfile(file, target.path / RECORDS / kept)
         return list(namedfiles.save(name, inventory.files, target.path))
 
-    async def described(
+    async def describe(
         self,
         name: str,
         app: App,
         inventory: Inventory,
-        target: SavedDirectory,
-        gaps: Sequence[Gap] = (),
-    ) -> SavedSite:
+        target: SavedAppDirectory,
+        gaps: Sequence[DataGap] = (),
+    ) -> SavedAppInfo:
         """Describe a saved site, without its databases.
 
         :param gaps: what it lacks besides the inventory's gaps and the targets of its links.
         """
-        site: SavedSite = await self.in_thread(self._described, name, app, inventory, target)
+        saved_app: SavedAppInfo = await self.in_thread(self._describe, name, app, inventory, target)
         data = data_directory(str(self.apps), name)
-        links = (path_gap(name, "a symlink points to", path, data) for path in site.outside)
-        return msgspec.structs.replace(site, gaps=(*inventory.gaps, *gaps, *links))
+        links = (
+            outside_path_gap(name, "a symlink points to", path, data) for path in saved_app.outside
+        )
+        return msgspec.structs.replace(saved_app, gaps=(*inventory.gaps, *gaps, *links))
 
     @staticmethod
-    def _described(name: str, app: App, inventory: Inventory, target: SavedDirectory) -> SavedSite:
+    def _describe(
+        name: str, app: App, inventory: Inventory, target: SavedAppDirectory
+    ) -> SavedAppInfo:
         trees = inventory.trees
         present = [tree for tree in trees if target.tree(tree).is_dir()]
-        copies = [target.copied(tree) for tree in present]
-        account = find(app.user, app.group)
-        programs = any(copy.has_programs for copy in copies)
-        users = {uid for copy in copies for uid in copy.users}
-        groups = {gid for copy in copies for gid in copy.groups}
-        return SavedSite(
+        summaries = [target.tree_summary(tree) for tree in present]
+        account = find_account(app.user, app.group)
+        programs = any(summary.has_programs for summary in summaries)
+        users = {uid for summary in summaries for uid in summary.users}
+        groups = {gid for summary in summaries for gid in summary.groups}
+        return SavedAppInfo(
             name=name,
-            time=stamp(wall_time()),
+            time=to_rfc3339(wall_time()),
             release=app.release or "",
             platform=platform() if programs else "",
             owner=(account.uid, account.gid),
-            users=known(users, lambda uid: pwd.getpwuid(uid).pw_name),
-            groups=known(groups, lambda gid: grp.getgrgid(gid).gr_name),
-            files=sum(copy.files for copy in copies),
-            size=sum(copy.size for copy in copies) + target.dump_bytes(),
-            outside=tuple(sorted({path for copy in copies for path in copy.outside})),
+            users=look_up_existing(users, lambda uid: pwd.getpwuid(uid).pw_name),
+            groups=look_up_existing(groups, lambda gid: grp.getgrgid(gid).gr_name),
+            files=sum(summary.files for summary in summaries),
+            size=sum(summary.size for summary in summaries) + target.dump_bytes(),
+            outside=tuple(sorted({path for summary in summaries for path in summary.outside})),
             directory=trees[CWD] if CWD in present else "",
             real_directory=_elsewhere(trees[CWD]) if CWD in present else "",
-            closed=CWD in present and has_closed_parent(trees[CWD]),
+            closed=CWD in present and has_private_parent(trees[CWD]),
             partial=not trees,
             borrowed=inventory.borrowed,
             lenders=inventory.lenders,
@@ -352,7 +364,7 @@ class Saver:
 
 
 def _open_trees(
-    stack: ExitStack, name: str, inventory: Inventory, reader: Reader, aside: Mapping[str, int]
+    stack: ExitStack, name: str, inventory: Inventory, reader: ReadAccess, aside: Mapping[str, int]
 ) -> list[LiveTree]:
     """Open those of a site's trees that exist."""
     former = (f"/proc/self/fd/{directory}" for directory in aside.values())
@@ -363,7 +375,9 @@ def _open_trees(
             owners = reader.owners | {userfiles.owner_of(path)}
             found = LiveTree(
                 name=tree,
-                source=aside[tree] if tree in aside else stack.enter_context(opened(path)),
+                source=aside[tree]
+                if tree in aside
+                else stack.enter_context(open_app_directory(path)),
                 shown=path,
                 reader=changed(reader, owners=owners, roots=roots, is_live=tree not in aside),
                 excluded=frozenset(inventory.excluded.get(tree, ())),

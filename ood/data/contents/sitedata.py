@@ -10,32 +10,32 @@ from pathlib import Path
 from msgspec.structs import replace
 from zope.interface import implementer
 
-from ood.common.atomic import room_bytes
-from ood.common.reporting import added_to
+from ood.common.atomic import unreserved_bytes
+from ood.common.reporting import append_error_to
 from ood.data import namedfiles
-from ood.data.contents.checking import check_database, check_files
+from ood.data.contents.checking import check_saved_database, check_saved_files
 from ood.data.contents.directories import ReplaceableDirectory
-from ood.data.contents.dumping import Dumper, database_bytes
-from ood.data.contents.journal import Replacement
-from ood.data.contents.loads import Loads, is_remote
-from ood.data.contents.onepath import OnePath
-from ood.data.contents.operations import operation
-from ood.data.contents.replacing import remove_empty, settings_of
-from ood.data.contents.restoring import ASIDE, LOAD_SPACE_FACTOR, Restoration
-from ood.data.contents.saved import SavedDirectory
-from ood.data.inventory import service_files, variables
-from ood.errors import ConflictError, UnsafeError
-from ood.interfaces.data import ISiteData, IStagingEngine
+from ood.data.contents.dumping import DatabaseDumper, database_bytes
+from ood.data.contents.journal import RestoreJournal
+from ood.data.contents.loads import DatabaseLoads, is_remote
+from ood.data.contents.onepath import PathRestorer
+from ood.data.contents.operations import shielded
+from ood.data.contents.replacing import parse_app_settings, remove_empty_directories
+from ood.data.contents.restoring import ASIDE, LOAD_SPACE_FACTOR, RestoreTransaction
+from ood.data.contents.saved import SavedAppDirectory
+from ood.data.inventory import read_app_variables, service_files
+from ood.errors import ConflictError, DataLossRiskError
+from ood.interfaces.data import IAppArchives, IStagingEngine
 from ood.model.apps.types import PROXY
-from ood.model.copies import Adaptation, Gap, Occasion, Replaced
+from ood.model.copies import AdaptationRemark, DataGap, ReplacementResult, SnapshotOccasion
 from ood.model.logins import Login
 
 
-@implementer(ISiteData)
-class SiteData(OnePath):
+@implementer(IAppArchives)
+class AppArchives(PathRestorer):
     # -- saving
 
-    async def gaps(self, app: str) -> Sequence[Gap]:
+    async def gaps(self, app: str) -> Sequence[DataGap]:
         return (await self._saver.inventory(app, self._store.document.app(app))).gaps
 
     async def variables(self) -> Mapping[str, Mapping[str, str]]:
@@ -43,12 +43,14 @@ class SiteData(OnePath):
         apps, root = self._store.document.apps, self._saver.apps
         found: Mapping[str, Mapping[str, str]] = await self._in_thread(
             lambda: {
-                name: variables(root, name, app) for name, app in apps.items() if app.is_program
+                name: read_app_variables(root, name, app)
+                for name, app in apps.items()
+                if app.is_program
             }
         )
         return found
 
-    async def cohabitants(self, app: str) -> Mapping[str, str]:
+    async def apps_sharing_data(self, app: str) -> Mapping[str, str]:
         shared = await self._sharing_files(app)
         for login in self._databases.of(app):
             if not is_remote(login):
@@ -56,30 +58,32 @@ class SiteData(OnePath):
         apps = self._store.document.apps
         return {name: shared[name] for name in apps if name in shared and apps[name].type != PROXY}
 
-    @operation
-    async def save_service_files(self, directory: Path) -> Sequence[Gap]:
+    @shielded
+    async def save_service_files(self, directory: Path) -> Sequence[DataGap]:
         settings = self._store.document.settings
-        gaps: list[Gap] = await self._in_thread(
+        gaps: list[DataGap] = await self._in_thread(
             lambda: list(namedfiles.save("", service_files(settings), directory))
         )
         return gaps
 
-    @operation
+    @shielded
     async def restore_service_files(self, directory: Path) -> Sequence[str]:
-        aside = self._copies.directory.with_name(ASIDE)
+        aside = self._snapshots.directory.with_name(ASIDE)
         notes: list[str] = await self._in_thread(
             lambda: list(namedfiles.restore(directory, aside, lambda *_: (0, 0)))
         )
         return notes
 
-    @operation
+    @shielded
     async def check(self, directory: Path) -> None:
-        await self._check(SavedDirectory(directory))
+        await self._check(SavedAppDirectory(directory))
 
-    async def _check(self, saved: SavedDirectory) -> None:
-        await self._in_thread(check_files, saved, self._copies.directory, self._interrupt)
-        for number, database in enumerate(saved.site().databases):
-            await self._interrupt.run(check_database, self._databases, database, saved.dump(number))
+    async def _check(self, saved: SavedAppDirectory) -> None:
+        await self._in_thread(check_saved_files, saved, self._snapshots.directory, self._interrupt)
+        for number, database in enumerate(saved.read_info().databases):
+            await self._interrupt.run(
+                check_saved_database, self._databases, database, saved.dump(number)
+            )
 
     async def copy_database(self, source: Login, target: Login, directory: Path) -> None:
         """Copy a paused app's database to another server, through a dump in a new directory.
@@ -88,16 +92,16 @@ class SiteData(OnePath):
         """
         engine, dumper = (
             self._databases.engine_of(target),
-            Dumper(self._databases, self._saver.clock),
+            DatabaseDumper(self._databases, self._saver.clock),
         )
         dumped = await dumper.dump(source, directory, self._interrupt)
         size = await database_bytes(self._databases.engine_of(source), source)
-        if room_bytes(os.statvfs(directory)) < LOAD_SPACE_FACTOR * size:
+        if unreserved_bytes(os.statvfs(directory)) < LOAD_SPACE_FACTOR * size:
             raise ConflictError(f"there isn't enough disk space for a copy of {source.database}")
         remarks = await engine.load(target, directory) or ()
         if lost := [
             *dumped.omitted,
-            *(text for text in remarks if not isinstance(text, Adaptation)),
+            *(text for text in remarks if not isinstance(text, AdaptationRemark)),
         ]:
             raise ConflictError(f"a copy of {source.database} would be incomplete: {lost[0]}")
         await IStagingEngine(engine).compare(target, directory)
@@ -105,34 +109,36 @@ class SiteData(OnePath):
     # -- restoring
 
     async def require_servers(self, name: str, directory: Path) -> None:
-        loads, saved = Loads(self._databases, name), SavedDirectory(directory)
-        for number, database in enumerate(saved.site().databases):
+        loads, saved = DatabaseLoads(self._databases, name), SavedAppDirectory(directory)
+        for number, database in enumerate(saved.read_info().databases):
             await loads.add(database, saved.dump(number))
 
-    @operation
+    @shielded
     async def rehearse(self, name: str, directory: Path) -> None:
-        saved, target = SavedDirectory(directory), self._target(name, directory, moving=True)
+        saved, target = SavedAppDirectory(directory), self._target(name, directory, moving=True)
         await self._planner.check(name, saved)
         try:
-            await Restoration(self._tools, [target], self.occasion(""), overwrite=False).survey()
-        except UnsafeError as error:
+            await RestoreTransaction(
+                self._deps, [target], self.occasion(""), overwrite=False
+            ).survey()
+        except DataLossRiskError as error:
             raise ConflictError(error.message, "a move never overwrites data") from None
         target.loads.refuse_namesakes()
         await self._check(saved)
-        if self._planner.builds(saved):
+        if self._planner.needs_rebuild(saved):
             await self._planner.plan(name, saved, target.directory, [])
 
-    @operation
+    @shielded
     async def load(
         self,
         name: str,
         directory: Path,
         *,
         spent: bool = False,
-        occasion: Occasion | None = None,
+        occasion: SnapshotOccasion | None = None,
         overwrite: bool = False,
         moving: bool = False,
-    ) -> Replaced:
+    ) -> ReplacementResult:
         is_new = name not in self._store.document.apps and not self.has_traces(name)
         try:
             return await self._replace(
@@ -143,47 +149,47 @@ class SiteData(OnePath):
         except BaseException as error:
             is_gone = name not in self._store.document.apps and not self._recovery.is_pending(name)
             if is_new and is_gone:
-                with added_to(error, f"can't remove the partly restored app {name}"):
+                with append_error_to(error, f"can't remove the partly restored app {name}"):
                     await self._remove_new(name)
             raise
 
-    @operation
+    @shielded
     async def unload(self, name: str, occasion: str) -> None:
         await self.settled(name)
-        work = self._tools.loaded.read(name)
+        work = self._deps.loaded.read(name)
         if work is None or work.occasion != occasion:
             return
         if name in self._store.document.apps:
             await self._replacer.pause(name)
             if work.copy and Path(work.copy).exists():
                 undoing = self.occasion("the failed move")
-                copy = Path(work.copy)
-                await self._replace(lambda: [self._target(name, copy)], undoing, overwrite=True)
-                self._tools.loaded.write(name, replace(work, copy=""))
-                for path in (copy, copy.with_name(undoing.name)):
-                    await self._in_thread(self._copies.remove, path)
+                snapshot = Path(work.copy)
+                await self._replace(lambda: [self._target(name, snapshot)], undoing, overwrite=True)
+                self._deps.loaded.write(name, replace(work, copy=""))
+                for path in (snapshot, snapshot.with_name(undoing.name)):
+                    await self._in_thread(self._snapshots.remove, path)
         await self._replacer.empty_again(name, work)
         for engine in work.created:
             await self._databases.remove(name, engine)
         await self._in_thread(self._empty, work)
-        before = None if work.before is None else settings_of(name, work.before)
+        before = None if work.before is None else parse_app_settings(name, work.before)
         await self._replacer.set_app(name, before)
-        self._tools.loaded.remove(name)
+        self._deps.loaded.remove(name)
 
-    def _empty(self, work: Replacement) -> None:
+    def _empty(self, work: RestoreJournal) -> None:
         for path in work.filled:
             with suppress(FileNotFoundError), ReplaceableDirectory(path) as directory:
                 directory.empty(self._interrupt)
-        remove_empty(work.made)
+        remove_empty_directories(work.made)
 
     async def settled(self, app: str) -> None:
         async with self._locked(app):
             pass
 
-    @operation
+    @shielded
     async def discard(self, name: str) -> None:
         async with self._locks[name]:
-            await self._in_thread(self._copies.purge, name)
+            await self._in_thread(self._snapshots.purge, name)
             await self._remove_new(name)
 
     async def _remove_new(self, name: str) -> None:

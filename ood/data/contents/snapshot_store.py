@@ -23,24 +23,24 @@ import msgspec
 from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 
-from ood.common.atomic import FULL_ERRORS, replace_file, room_bytes, sync_directory
-from ood.common.background import Background, InThread, completed
-from ood.common.clock import name_after, wall_time
-from ood.common.progress import metered
+from ood.common.atomic import FULL_ERRORS, replace_file, sync_directory, unreserved_bytes
+from ood.common.background import Background, InThread, wait_shielded
+from ood.common.clock import next_timestamped_name, wall_time
+from ood.common.progress import track_progress
 from ood.data.contents import treejobs
 from ood.data.contents.copying import NoRoomError
-from ood.data.contents.job import Job
+from ood.data.contents.job import SnapshotJob
 from ood.data.contents.reuse import INDEX
-from ood.data.contents.saved import SavedDirectory
-from ood.data.core.snapshot_retention import retained
+from ood.data.contents.saved import SavedAppDirectory
+from ood.data.core.snapshot_retention import snapshots_to_keep
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
-from ood.model.copies import MANUAL, UPDATE, KeptCopy, Occasion
+from ood.model.copies import MANUAL, UPDATE, Snapshot, SnapshotOccasion
 from ood.model.document import App, to_plain
 from ood.model.schema.checks import parse_document
 from ood.text.jsontext import parse_json
 
-LABEL, DRAFT, FORMER, UNCOPIED = "copy.json", ".draft", ".former.json", ".uncopied"
+LABEL, DRAFT, FORMER, DOUBTFUL_MARK = "copy.json", ".draft", ".former.json", ".uncopied"
 ROOM_STEP_BYTES = 64 << 20
 """Least space to free for another attempt, so that there are few of them."""
 
@@ -48,7 +48,7 @@ T = TypeVar("T")
 
 
 class _Label(msgspec.Struct, frozen=True):
-    """See :class:`KeptCopy`. The first release with copies wrote no labels."""
+    """See :class:`Snapshot`. The first release with copies wrote no labels."""
 
     order: str
     reason: str = ""
@@ -56,7 +56,7 @@ class _Label(msgspec.Struct, frozen=True):
     has_losses: bool = False
 
 
-class Copies:
+class SnapshotStore:
     """:ivar directory: contains the copies by site and name.
     :ivar drafts: the files that are copied ahead for updates, by app.
     :ivar dumps: the dumps that run in the background, by snapshot, oldest first.
@@ -74,8 +74,8 @@ class Copies:
         in_thread: InThread,
         background: Background,
     ) -> None:
-        self.drafts: dict[str, Job] = {}
-        self.dumps: dict[Path, Job] = {}
+        self.drafts: dict[str, SnapshotJob] = {}
+        self.dumps: dict[Path, SnapshotJob] = {}
         self._store, self._in_thread, self._background = store, in_thread, background
         self._used: list[Path] = []
         self._discarded: dict[Path, bool] = {}  # whether each was a complete snapshot
@@ -88,39 +88,39 @@ class Copies:
     def next_name(self) -> str:
         """Return a name that sorts after those of all copies of all sites."""
         names = (self._last_name, *(path.name for path in self.directory.glob("[!.]*/[!.]*")))
-        self._last_name = name_after(names, wall_time(), "%Y%m%d-%H%M%S-%f")
+        self._last_name = next_timestamped_name(names, wall_time(), "%Y%m%d-%H%M%S-%f")
         return self._last_name
 
-    def listed(self, app: str) -> list[KeptCopy]:
+    def list_snapshots(self, app: str) -> list[Snapshot]:
         """Return the complete copies of a site, newest first."""
         found = []
         for path in self._paths(app):
             with suppress(OodError):
-                found.append(self.described(path))
-        return sorted(found, key=lambda copy: copy.order, reverse=True)
+                found.append(self.describe(path))
+        return sorted(found, key=lambda snapshot: snapshot.order, reverse=True)
 
-    def described(self, path: Path) -> KeptCopy:
+    def describe(self, path: Path) -> Snapshot:
         """:raises OodError: the copy is incomplete."""
-        site, label = SavedDirectory(path).site(), _label(path)
+        saved_app, label = SavedAppDirectory(path).read_info(), _label(path)
         job = self.dumps.get(path)
         placeholder = None if job is None else job.placeholder
-        return KeptCopy(
+        return Snapshot(
             name=path.name,
-            time=site.time,
-            release=site.release,
-            size=site.size,
-            outside=site.outside,
+            time=saved_app.time,
+            release=saved_app.release,
+            size=saved_app.size,
+            outside=saved_app.outside,
             reason=label.reason,
             kind=label.kind,
             order=label.order,
             apps=(path.parent.name,),
-            partial=site.partial,
-            gaps=tuple(gap for gap in site.gaps if gap != placeholder),
-            failures=tuple(gap for gap in site.failures if gap != placeholder),
+            partial=saved_app.partial,
+            gaps=tuple(gap for gap in saved_app.gaps if gap != placeholder),
+            failures=tuple(gap for gap in saved_app.failures if gap != placeholder),
             in_progress=job is not None,
-            excluded=site.exclusions,
+            excluded=saved_app.exclusions,
             has_losses=label.has_losses,
-            doubtful=(path / UNCOPIED).exists(),
+            doubtful=(path / DOUBTFUL_MARK).exists(),
         )
 
     def find(self, app: str, name: str) -> Path:
@@ -128,7 +128,7 @@ class Copies:
 
         :raises NotFoundError: there is none with that name.
         """
-        if name not in {copy.name for copy in self.listed(app)}:
+        if name not in {snapshot.name for snapshot in self.list_snapshots(app)}:
             hint = f"to list its snapshots: ood snapshots {quote(app)}"
             raise NotFoundError(f"{app} has no snapshot {name}", hint)
         return self.directory / app / name
@@ -141,40 +141,40 @@ class Copies:
         (self.directory / app).mkdir(exist_ok=True, mode=0o700)
         return self.directory / app
 
-    def new(self, app: str, occasion: Occasion) -> SavedDirectory:
+    def new(self, app: str, occasion: SnapshotOccasion) -> SavedAppDirectory:
         """Create the directory for another copy."""
         path = self._of(app) / occasion.name
         if path.exists() or path in self._discarded:  # a move makes two
             path = path.with_name(self.next_name())
         path.mkdir(mode=0o700)
-        return SavedDirectory(path)
+        return SavedAppDirectory(path)
 
-    def label(self, path: Path, occasion: Occasion) -> None:
+    def label(self, path: Path, occasion: SnapshotOccasion) -> None:
         """Record why a copy was made, or how that command has ended."""
         is_new = not (path / LABEL).exists()
         order = self.next_name() if is_new else _label(path).order
         label = _Label(order, occasion.reason, occasion.kind, occasion.has_losses)
         replace_file(path / LABEL, msgspec.json.encode(label))
-        if is_new and (path.parent / UNCOPIED).exists():
-            (path.parent / UNCOPIED).rename(path / UNCOPIED)
+        if is_new and (path.parent / DOUBTFUL_MARK).exists():
+            (path.parent / DOUBTFUL_MARK).rename(path / DOUBTFUL_MARK)
             if occasion.kind == MANUAL:
-                self.doubt_next(path.parent.name)
+                self.mark_next_doubtful(path.parent.name)
 
-    def doubt_next(self, app: str) -> None:
+    def mark_next_doubtful(self, app: str) -> None:
         """Mark a site's next copy as doubtful, with an empty file, since the disk may be full."""
-        (self._of(app) / UNCOPIED).touch()
+        (self._of(app) / DOUBTFUL_MARK).touch()
 
-    def draft(self, app: str) -> SavedDirectory:
+    def draft(self, app: str) -> SavedAppDirectory:
         """Return a new place for files that are copied ahead."""
-        return SavedDirectory(self.directory / app / f"{DRAFT}-{self.next_name()}")
+        return SavedAppDirectory(self.directory / app / f"{DRAFT}-{self.next_name()}")
 
     @staticmethod
-    def adopt(draft: SavedDirectory, copy: SavedDirectory, trees: Iterable[str]) -> None:
+    def adopt(draft: SavedAppDirectory, snapshot: SavedAppDirectory, trees: Iterable[str]) -> None:
         """Move trees from a draft into a snapshot, where they have to be brought up to date."""
         for tree in trees:
             if (draft.path / f"{tree}{INDEX}").exists():
                 for name in (tree, f"{tree}.json", f"{tree}{INDEX}"):
-                    (draft.path / name).rename(copy.path / name)
+                    (draft.path / name).rename(snapshot.path / name)
 
     @contextmanager
     def using(self, *paths: Path) -> Iterator[None]:
@@ -189,24 +189,24 @@ class Copies:
     def is_used(self, path: Path) -> bool:
         return path in self._used
 
-    async def dumped(self, app: str, running_max: int = 0) -> None:
+    async def wait_for_dumps(self, app: str, running_max: int = 0) -> None:
         """Wait until at most ``running_max`` of an app's snapshots are in progress."""
         while len(jobs := self._dumps_of(app)) > running_max:
-            with metered("waiting for a dump", poll=jobs[0].saved.dump_bytes):
+            with track_progress("waiting for a dump", poll=jobs[0].saved.dump_bytes):
                 await jobs[0].ended()
 
-    def _dumps_of(self, app: str) -> list[Job]:
+    def _dumps_of(self, app: str) -> list[SnapshotJob]:
         return [job for path, job in self.dumps.items() if path.parent.name == app]
 
     async def stop_jobs(self, app: str) -> None:
         for job in filter(None, (self.drafts.get(app), *self._dumps_of(app))):
             await job.stop()
 
-    def newest_files(self, app: str) -> SavedDirectory | None:
+    def newest_files(self, app: str) -> SavedAppDirectory | None:
         """Return the newest copy whose unchanged files another one can share."""
-        whole = (copy.name for copy in self.listed(app) if not copy.partial)
+        whole = (snapshot.name for snapshot in self.list_snapshots(app) if not snapshot.partial)
         name = next(whole, None)
-        return None if name is None else SavedDirectory(self.directory / app / name)
+        return None if name is None else SavedAppDirectory(self.directory / app / name)
 
     def apps(self) -> list[str]:
         return [path.name for path in self.directory.glob("[!.]*")]
@@ -223,16 +223,20 @@ class Copies:
             if not os.path.lexists(path / "site.json") and not self.is_used(path):
                 self.discard(path)
 
-    def _expendable(self, name: str, *, disk_is_full: bool) -> dict[Path, KeptCopy]:
+    def _expendable(self, name: str, *, disk_is_full: bool) -> dict[Path, Snapshot]:
         """Return the snapshots of an app that may be removed."""
-        copies, app = self.listed(name), self._store.document.apps.get(name)
-        updates = len(copies) if app is None else app.snapshots_kept
-        kept = retained(copies, updates=updates, disk_is_full=disk_is_full)
-        old = {self.directory / name / copy.name: copy for copy in copies if copy.name not in kept}
-        return {path: copy for path, copy in old.items() if not self.is_used(path)}
+        snapshots, app = self.list_snapshots(name), self._store.document.apps.get(name)
+        updates = len(snapshots) if app is None else app.snapshots_kept
+        kept = snapshots_to_keep(snapshots, updates=updates, disk_is_full=disk_is_full)
+        old = {
+            self.directory / name / snapshot.name: snapshot
+            for snapshot in snapshots
+            if snapshot.name not in kept
+        }
+        return {path: snapshot for path, snapshot in old.items() if not self.is_used(path)}
 
     async def make_room(self, size: int = 0, apps: Sequence[str] = ()) -> bool:
-        """See :meth:`IOccasions.make_room`.
+        """See :meth:`ISnapshotBase.make_room`.
 
         :param apps: the apps whose snapshots give way; by default, all.
         """
@@ -245,27 +249,27 @@ class Copies:
                 old = self._giving_way(apps or self.apps())
                 if not old or (size and not self._can_fit(size)):
                     break
-                _, path = min((copy.order, path) for path, copy in old.items())
+                _, path = min((snapshot.order, path) for path, snapshot in old.items())
                 self.log.warn("removing the snapshot {path} to free disk space", path=str(path))
                 self.discard(path)
                 removed = True
             removed |= any(self._discarded.values())
-            with metered("removing snapshots"):
+            with track_progress("removing snapshots"):
                 async with self._sweeping:
                     pass
         return removed
 
-    def _giving_way(self, apps: Iterable[str]) -> dict[Path, KeptCopy]:
+    def _giving_way(self, apps: Iterable[str]) -> dict[Path, Snapshot]:
         by_app = (self._expendable(app, disk_is_full=True) for app in apps)
-        return {path: copy for found in by_app for path, copy in found.items()}
+        return {path: snapshot for found in by_app for path, snapshot in found.items()}
 
     def _can_fit(self, size: int) -> bool:
         """Whether removing all old snapshots might make room for ``size`` bytes."""
         old = self._giving_way(self.apps()).values()
-        return size <= self._room() + sum(copy.size for copy in old)
+        return size <= self._room() + sum(snapshot.size for snapshot in old)
 
     def _room(self) -> float:
-        return room_bytes(os.statvfs(self.directory))
+        return unreserved_bytes(os.statvfs(self.directory))
 
     async def with_room(self, work: Callable[[], Awaitable[T]], app: str = "") -> T:
         """Repeat work that fails for lack of space, for as long as old snapshots can give way.
@@ -293,7 +297,7 @@ class Copies:
     async def _sweep(self, path: Path) -> None:
         async with self._sweeping:
             try:
-                await completed(self._in_thread(self.remove, path))
+                await wait_shielded(self._in_thread(self.remove, path))
             except OSError as error:  # the next pruning tries again
                 self.log.error("can't remove {path}: {error}", path=str(path), error=str(error))
             finally:
@@ -318,18 +322,18 @@ class Copies:
                 sync_directory(path)
                 treejobs.remove(path, self._interrupt)
 
-    def remember(self, name: str, app: App) -> None:
+    def record_settings(self, name: str, app: App) -> None:
         """Record the settings of a site that goes while its data stays."""
         replace_file(self._of(name) / FORMER, msgspec.json.encode(to_plain(app)))
 
-    def former(self, name: str) -> App | None:
+    def former_settings(self, name: str) -> App | None:
         """Return the last known settings of a site that was deleted or has moved away."""
         with suppress(OSError, ValueError, OodError):
             plain = parse_json((self.directory / name / FORMER).read_bytes())
             return parse_document({"apps": {name: plain}}).app(name)
         newest = self.newest_files(name)
         with suppress(OSError, OodError):
-            return None if newest is None else newest.app(newest.site().name)
+            return None if newest is None else newest.read_settings(newest.read_info().name)
         return None
 
 

@@ -19,16 +19,16 @@ from shlex import quote
 from msgspec.structs import replace
 from twisted.logger import Logger
 
-from ood.common.atomic import room_bytes
+from ood.common.atomic import unreserved_bytes
 from ood.common.userfiles import is_directory
-from ood.data.contents.job import Job
-from ood.data.contents.operations import DataService, operation
-from ood.data.contents.saved import SavedDirectory, SavedSite
+from ood.data.contents.job import SnapshotJob
+from ood.data.contents.operations import SnapshotServiceBase, shielded
+from ood.data.contents.saved import SavedAppDirectory, SavedAppInfo
 from ood.data.contents.snapshot_store import is_disk_full
-from ood.data.contents.undo import as_listed
-from ood.data.inventory import Inventory, borrowed_gaps
+from ood.data.contents.undo import describe_pending
+from ood.data.inventory import Inventory, borrowed_database_gaps
 from ood.errors import ConflictError, OodError
-from ood.model.copies import Gap, KeptCopy, Occasion
+from ood.model.copies import DataGap, Snapshot, SnapshotOccasion
 from ood.model.data.dumps import DumpOptions
 from ood.model.data.engines import POSTGRES
 from ood.model.document import App, Document
@@ -40,28 +40,30 @@ DUMP_GROWTH_MAX = 2
 """Free space that a background dump needs, relative to the previous dump. It can't be repeated."""
 
 
-class Snapshots(DataService):
+class SnapshotTaker(SnapshotServiceBase):
     log = Logger()
 
-    def copies(self, app: str) -> list[KeptCopy]:
+    def list_snapshots(self, app: str) -> list[Snapshot]:
         work = self._undos.pending.read(app) or self._replacer.journals.read(app)
-        return [as_listed(copy, work) for copy in self._copies.listed(app)]
+        return [
+            describe_pending(snapshot, work) for snapshot in self._snapshots.list_snapshots(app)
+        ]
 
     async def make_room(self, size: int = 0) -> bool:
-        return await self._copies.make_room(size)
+        return await self._snapshots.make_room(size)
 
-    async def dumped(self, app: str) -> None:
-        await self._copies.dumped(app)
+    async def wait_for_dumps(self, app: str) -> None:
+        await self._snapshots.wait_for_dumps(app)
 
     @asynccontextmanager
     async def copying_ahead(self, name: str) -> AsyncIterator[None]:
-        drafts = self._copies.drafts
+        drafts = self._snapshots.drafts
         if name in drafts or not self.running:
             yield
             return
-        job = drafts[name] = Job(self._copies.draft(name))
+        job = drafts[name] = SnapshotJob(self._snapshots.draft(name))
         try:
-            with self._copies.using(job.saved.path):
+            with self._snapshots.using(job.saved.path):
                 self._background.run(f"copying {name}", job.run(self._copy_ahead(name, job)))
                 yield
         finally:
@@ -69,9 +71,9 @@ class Snapshots(DataService):
                 await job.stop()
             finally:
                 del drafts[name]
-                self._copies.discard(job.saved.path)
+                self._snapshots.discard(job.saved.path)
 
-    async def _copy_ahead(self, name: str, job: Job) -> None:
+    async def _copy_ahead(self, name: str, job: SnapshotJob) -> None:
         try:
             app = self._store.document.app(name)
             await self._saver.write_trees(
@@ -79,138 +81,147 @@ class Snapshots(DataService):
                 app,
                 await self._saver.files(name, app, excluding=app.backup_exclude),
                 job.saved,
-                earlier=self._copies.newest_files(name),
+                earlier=self._snapshots.newest_files(name),
                 interrupt=job.interrupt,
                 ahead=True,
                 skipped=partial(_gap, name, False),
             )
             job.set_ready()
         except (OodError, OSError):  # if the cause lasts, the snapshot reports it
-            await self._in_thread(self._copies.remove, job.saved.path)
+            await self._in_thread(self._snapshots.remove, job.saved.path)
 
-    @operation
-    async def keep(
+    @shielded
+    async def take(
         self,
         name: str,
-        occasion: Occasion,
+        occasion: SnapshotOccasion,
         deleted: App | None = None,
         *,
         whole: bool = True,
         wait: bool = True,
-    ) -> KeptCopy:
-        if name in self._copies.drafts:
-            await self._copies.drafts[name].ended()
+    ) -> Snapshot:
+        if name in self._snapshots.drafts:
+            await self._snapshots.drafts[name].ended()
         wait = wait or bool((deleted or self._store.document.app(name)).wait_for_dump)
         self._interrupt_backup(name)
         async with self._locked(name, dumps_max=0 if wait else BACKGROUND_DUMPS_MAX - 1):
             app = deleted or self._store.document.app(name)
             excluding = () if whole else app.backup_exclude
             inventory = await self._saver.inventory(name, app, excluding=excluding)
-            copy = await self._keep(name, app, inventory, occasion, whole=whole, wait=wait)
-            lacking = borrowed_gaps(name, inventory.borrowed, occasion.apps)
-            return replace(copy, gaps=(*copy.gaps, *lacking))
+            snapshot = await self._take(name, app, inventory, occasion, whole=whole, wait=wait)
+            lacking = borrowed_database_gaps(name, inventory.borrowed, occasion.apps)
+            return replace(snapshot, gaps=(*snapshot.gaps, *lacking))
 
-    async def _keep(
+    async def _take(
         self,
         name: str,
         app: App,
         inventory: Inventory,
-        occasion: Occasion,
+        occasion: SnapshotOccasion,
         *,
         whole: bool = True,
         wait: bool = True,
-    ) -> KeptCopy:
+    ) -> Snapshot:
         """Take a snapshot. Older ones expire only once it is known what kind it is."""
         late = None if wait or whole else self._late_database(name, inventory)
         early = changed(inventory, databases=[db for db in inventory.databases if db is not late])
 
-        async def attempt() -> KeptCopy:
-            earlier, copy = self._copies.newest_files(name), self._copies.new(name, occasion)
+        async def attempt() -> Snapshot:
+            earlier, snapshot = (
+                self._snapshots.newest_files(name),
+                self._snapshots.new(name, occasion),
+            )
             try:
-                self._use_draft(name, inventory, copy)
-                site = await self._saver.write(
+                self._use_draft(name, inventory, snapshot)
+                saved_app = await self._saver.write(
                     name,
                     app,
                     early,
-                    copy,
+                    snapshot,
                     earlier=earlier,
                     interrupt=self._interrupt,
                     undumped=partial(_dump_gap, name, whole),
                     skipped=partial(_gap, name, whole),
                     options=DumpOptions(compressed=not whole),  # a move may go to an older ood
                 )
-                self._copies.label(copy.path, occasion)
+                self._snapshots.label(snapshot.path, occasion)
                 if late is None:
-                    await self._saver.complete(copy, site, app)
+                    await self._saver.complete(snapshot, saved_app, app)
                 else:
-                    await self._begin_dump(copy, site, app, late)
+                    await self._begin_dump(snapshot, saved_app, app, late)
             except BaseException:
-                await self._in_thread(self._copies.remove, copy.path)
+                await self._in_thread(self._snapshots.remove, snapshot.path)
                 raise
-            return self._copies.described(copy.path)
+            return self._snapshots.describe(snapshot.path)
 
-        return await self._copies.with_room(attempt, name)
+        return await self._snapshots.with_room(attempt, name)
 
-    def _use_draft(self, name: str, inventory: Inventory, copy: SavedDirectory) -> None:
-        job = self._copies.drafts.get(name)
+    def _use_draft(self, name: str, inventory: Inventory, snapshot: SavedAppDirectory) -> None:
+        job = self._snapshots.drafts.get(name)
         if job is not None and job.is_ready:
             trees = [tree for tree, path in inventory.trees.items() if is_directory(path)]
-            self._copies.adopt(job.saved, copy, trees)
+            self._snapshots.adopt(job.saved, snapshot, trees)
 
     def _late_database(self, name: str, inventory: Inventory) -> Login | None:
         """Return the database to dump in the background; only PostgreSQL allows that."""
         login = next((db for db in inventory.databases if db.engine == POSTGRES), None)
-        for copy in self._copies.listed(name) if login else ():
-            saved = SavedDirectory(self._copies.directory / name / copy.name)
-            if saved.dump_bytes() * DUMP_GROWTH_MAX > room_bytes(os.statvfs(saved.path)):
+        for snapshot in self._snapshots.list_snapshots(name) if login else ():
+            saved = SavedAppDirectory(self._snapshots.directory / name / snapshot.name)
+            if saved.dump_bytes() * DUMP_GROWTH_MAX > unreserved_bytes(os.statvfs(saved.path)):
                 return None
         return login
 
     async def _begin_dump(
-        self, copy: SavedDirectory, site: SavedSite, app: App, login: Login
+        self, snapshot: SavedAppDirectory, saved_app: SavedAppInfo, app: App, login: Login
     ) -> None:
         """Complete a snapshot but for one dump, and wait until its point in time is fixed."""
-        name = site.name
-        gap = Gap(app=name, text=f"the dump of the database {login.database} didn't finish")
-        job = self._copies.dumps[copy.path] = Job(copy, gap)
+        name = saved_app.name
+        gap = DataGap(app=name, text=f"the dump of the database {login.database} didn't finish")
+        job = self._snapshots.dumps[snapshot.path] = SnapshotJob(snapshot, gap)
         try:
-            await self._saver.complete(copy, site.with_failure(gap), app)
+            await self._saver.complete(snapshot, saved_app.with_failure(gap), app)
         except BaseException:
-            del self._copies.dumps[copy.path]
+            del self._snapshots.dumps[snapshot.path]
             job.end()
             raise
         # It outlives the command, and so must not inherit its progress display or cluster lock.
-        Context().run(self._background.run, f"dumping {name}", self._finish(job, site, app, login))
+        Context().run(
+            self._background.run, f"dumping {name}", self._finish(job, saved_app, app, login)
+        )
         await job.ready()
 
-    async def _finish(self, job: Job, site: SavedSite, app: App, login: Login) -> None:
+    async def _finish(
+        self, job: SnapshotJob, saved_app: SavedAppInfo, app: App, login: Login
+    ) -> None:
         try:
-            await job.run(self._dump(job, site, app, login))
+            await job.run(self._dump(job, saved_app, app, login))
         except (OodError, OSError) as error:
             if not job.interrupt.is_set():
-                self._report_gap(job, site.name, str(error))
+                self._report_gap(job, saved_app.name, str(error))
             if job.is_ready and is_disk_full(error):  # for the next snapshot
-                await self._copies.make_room()
+                await self._snapshots.make_room()
 
-    async def _dump(self, job: Job, site: SavedSite, app: App, login: Login) -> None:
-        name, saved = site.name, job.saved
+    async def _dump(
+        self, job: SnapshotJob, saved_app: SavedAppInfo, app: App, login: Login
+    ) -> None:
+        name, saved = saved_app.name, job.saved
         options = DumpOptions(
             compressed=True, fixed=job.set_ready, blocking=partial(self._blocked, name)
         )
 
-        def undumped(login: Login, error: OodError) -> Gap:
+        def undumped(login: Login, error: OodError) -> DataGap:
             self._report_gap(job, name, error.message)
             return _dump_gap(name, False, login, error)
 
         try:
-            site = await self._saver.with_dump(
-                site, login, saved, interrupt=job.interrupt, undumped=undumped, options=options
+            saved_app = await self._saver.with_dump(
+                saved_app, login, saved, interrupt=job.interrupt, undumped=undumped, options=options
             )
-            await self._saver.complete(saved, site, app)
+            await self._saver.complete(saved, saved_app, app)
         finally:
-            del self._copies.dumps[saved.path]
+            del self._snapshots.dumps[saved.path]
 
-    def _report_gap(self, job: Job, name: str, reason: str) -> None:
+    def _report_gap(self, job: SnapshotJob, name: str, reason: str) -> None:
         if job.is_ready:  # otherwise the command still waits, and reports it
             self._alert(
                 name,
@@ -233,43 +244,43 @@ class Snapshots(DataService):
         self.log.warn("{name}: a dump has blocked a query; see the setting waitForDump", name=name)
         self._background.run(f"setting waitForDump of {name}", remember())
 
-    @operation
-    async def conclude(self, name: str, occasion: Occasion) -> None:
+    @shielded
+    async def conclude(self, name: str, occasion: SnapshotOccasion) -> None:
         async with self._locks[name]:
-            self._copies.label(self._copies.find(name, occasion.name), occasion)
-            self._copies.prune(name)
+            self._snapshots.label(self._snapshots.find(name, occasion.name), occasion)
+            self._snapshots.prune(name)
 
-    def doubt_next(self, app: str) -> None:
+    def mark_next_doubtful(self, app: str) -> None:
         with suppress(OSError):
-            self._copies.doubt_next(app)
+            self._snapshots.mark_next_doubtful(app)
 
-    async def forget(self, app: str, copy: str) -> None:
-        path = self._copies.find(app, copy)
+    async def forget(self, app: str, snapshot: str) -> None:
+        path = self._snapshots.find(app, snapshot)
         self._require_unused(app, path)
-        if path in self._copies.dumps:
-            await self._copies.dumps[path].stop()
+        if path in self._snapshots.dumps:
+            await self._snapshots.dumps[path].stop()
             self._require_unused(app, path)
-        self._copies.invalidate(path)
-        await self._in_thread(self._copies.remove, path)
+        self._snapshots.invalidate(path)
+        await self._in_thread(self._snapshots.remove, path)
         if (work := self._undos.pending.read(app)) and work.copy == str(path):
             async with self._locks[app]:
                 await self._recovery.complete(app)  # removes what is set aside
 
     def _require_unused(self, app: str, path: Path) -> None:
         work = self._replacer.journals.read(app)
-        if self._copies.is_used(path) or (work is not None and work.copy == str(path)):
+        if self._snapshots.is_used(path) or (work is not None and work.copy == str(path)):
             raise ConflictError(
                 f"the snapshot {path.name} of {app} is in use by a rollback or restore",
                 "try again when that has finished",
             )
 
 
-def _gap(name: str, is_fatal: bool, error: OodError) -> Gap:
+def _gap(name: str, is_fatal: bool, error: OodError) -> DataGap:
     if is_fatal:
         raise error
-    return Gap(app=name, text=error.message, hint=error.hint)
+    return DataGap(app=name, text=error.message, hint=error.hint)
 
 
-def _dump_gap(name: str, is_fatal: bool, login: Login, error: OodError) -> Gap:
+def _dump_gap(name: str, is_fatal: bool, login: Login, error: OodError) -> DataGap:
     text = f"the database {login.database} couldn't be dumped: {error.message}"
     return replace(_gap(name, is_fatal, error), text=text)

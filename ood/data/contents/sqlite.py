@@ -10,14 +10,14 @@ import hashlib
 import os
 from collections.abc import Mapping
 
-from ood.common.userfiles import NOBODY, Identity
+from ood.common.userfiles import NOBODY, UserIdentity
 from ood.data.contents.sqliteprogram import DAMAGED, FULL, PROGRAM, SqliteRequest
 from ood.errors import OodError
 from ood.system.accounts import SystemUser
 from ood.system.program_protocol import HelperProgramError
 from ood.system.subprograms import call_blocking
 
-BESIDE = ("-wal", "-shm", "-journal")
+SIDECAR_SUFFIXES = ("-wal", "-shm", "-journal")
 """Suffixes of a database's sidecar files."""
 LOCKED_TRIES_MAX = 100
 """Attempts at a locked database, 10 s in total, before the lock counts as permanent."""
@@ -36,7 +36,7 @@ class DamagedDatabaseError(OodError):
     code = "damaged"
 
 
-def copy(source: str, target: str, user: Identity) -> None:
+def copy_database(source: str, target: str, user: UserIdentity) -> None:
     """Copy a snapshot of a database to a new file.
 
     :param source: its path, which is only resolved as ``user``.
@@ -46,12 +46,12 @@ def copy(source: str, target: str, user: Identity) -> None:
     _run(user, SqliteRequest(os.fsencode(target), os.fsencode(source), LOCKED_TRIES_MAX))
 
 
-def counts(path: str) -> Mapping[str, int]:
+def check_and_count_rows(path: str) -> Mapping[str, int]:
     """Check the integrity of a database that isn't in use; return the number of rows by table.
 
     :raises OodError: it is damaged, or can't be read.
     """
-    return _run(Identity(NOBODY, NOBODY, ()), SqliteRequest(os.fsencode(path)))
+    return _run(UserIdentity(NOBODY, NOBODY, ()), SqliteRequest(os.fsencode(path)))
 
 
 def digest(path: str) -> str:
@@ -63,7 +63,7 @@ def digest(path: str) -> str:
     return checksum.hexdigest()
 
 
-def _run(user: Identity, request: SqliteRequest) -> dict[str, int]:
+def _run(user: UserIdentity, request: SqliteRequest) -> dict[str, int]:
     account = SystemUser("", "/", user.uid, user.gid, frozenset(user.groups), other=user.uid != 0)
     try:
         return call_blocking(PROGRAM, request, account, seconds=SECONDS_MAX)

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from ood.system.cloning import COMPARED_BYTES, clone
+from ood.system.cloning import COMPARED_BYTES, copy_content
 
 HEADER_BYTES = 100
 """The header includes a counter of commits."""
@@ -30,11 +30,11 @@ RETRY_SECONDS = 0.002
 BUSY = "database is locked"
 
 
-class LockedError(Exception):
+class DatabaseLockedError(Exception):
     """The app keeps its database locked, or writes to it without SQLite's locks."""
 
 
-class HasLogError(Exception):
+class WalModeError(Exception):
     """The database has a write-ahead log, so its file alone is incomplete."""
 
 
@@ -46,7 +46,7 @@ class _Version(NamedTuple):
     modified_ns: int
 
 
-class PageCopy:
+class PageCopier:
     """:param source: the open file at ``path``. Closing it would release the locks of ``live``.
     :param copy: an empty file, open for reading and writing.
     :param seconds: how long to wait for a lock.
@@ -59,9 +59,9 @@ class PageCopy:
         self._seconds = seconds
 
     def run(self) -> None:
-        """:raises HasLogError: the copy is unusable; an app can switch to a log at any time."""
+        """:raises WalModeError: the copy is unusable; an app can switch to a log at any time."""
         version = self._begin_pass()
-        clone(self._source, self._copy, version.size)
+        copy_content(self._source, self._copy, version.size)
         if self._is_still(version):
             return
         size = max(os.fstat(self._copy).st_size, 1)  # an empty file can't be mapped
@@ -78,7 +78,7 @@ class PageCopy:
                 return version
         with self._locked() as version:
             if not self._copy_differences(old, version):
-                raise LockedError
+                raise DatabaseLockedError
             return version
 
     def _copy_differences(self, old: memoryview, version: _Version | None = None) -> bool:
@@ -116,9 +116,9 @@ class PageCopy:
             self._acquire()
             version = self._version()
             if version.header.startswith(HAS_LOG, 18) or _has_content(f"{self._path}-wal"):
-                raise HasLogError
+                raise WalModeError
             if not os.path.samestat(os.stat(self._path), os.fstat(self._source)):
-                raise LockedError
+                raise DatabaseLockedError
             yield version
         finally:
             self._live.rollback()
@@ -133,7 +133,7 @@ class PageCopy:
                 time.sleep(RETRY_SECONDS)  # noqa: TID251 - this program has no reactor
             else:
                 return
-        raise LockedError
+        raise DatabaseLockedError
 
 
 def _has_content(path: str) -> bool:

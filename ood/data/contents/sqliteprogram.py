@@ -12,7 +12,7 @@ from urllib.parse import quote_from_bytes
 import msgspec
 
 from ood.common.atomic import FULL_ERRORS
-from ood.data.contents.sqlitepages import HAS_LOG, HasLogError, LockedError, PageCopy
+from ood.data.contents.sqlitepages import HAS_LOG, DatabaseLockedError, PageCopier, WalModeError
 from ood.system.program_protocol import FAILED, HelperProgram, HelperProgramError
 
 DAMAGED, FULL = 4, 5
@@ -28,7 +28,7 @@ UNKNOWN_SYNTAX = "malformed database schema"
 """Beginning of the error for a definition that only a newer SQLite can parse."""
 
 
-class ProgressCheck:
+class LockRetryLimit:
     """Ends a copy that makes no progress.
 
     :param tries: number of attempts while the database is locked.
@@ -41,7 +41,7 @@ class ProgressCheck:
         if status in LOCKED_STATUS:
             self._tries -= 1
             if self._tries <= 0:
-                raise LockedError
+                raise DatabaseLockedError
 
 
 class SqliteRequest(msgspec.Struct, frozen=True):
@@ -66,11 +66,11 @@ def prepare(request: SqliteRequest) -> Iterator[tuple[sqlite3.Connection, Binary
     path, is_new = os.fsdecode(request.path), request.source is not None
     try:
         with (
-            closing(_created(path) if is_new else opened(path, IMMUTABLE)) as database,
+            closing(_created(path) if is_new else open_database(path, IMMUTABLE)) as database,
             open(path, "r+b", buffering=0) if is_new else open(path, "rb", buffering=0) as file,
         ):
             yield database, file
-    except LockedError:
+    except DatabaseLockedError:
         raise HelperProgramError("another process has locked it") from None
     except OSError as error:
         raise HelperProgramError(
@@ -94,7 +94,7 @@ def main(request: SqliteRequest, prepared: tuple[sqlite3.Connection, BinaryIO]) 
     return _counts(database)
 
 
-def has_log(path: str) -> bool:
+def is_wal_mode(path: str) -> bool:
     with open(path, "rb") as file:
         return file.read(20)[18:] == HAS_LOG
 
@@ -106,7 +106,7 @@ def _created(path: str) -> sqlite3.Connection:
     return database
 
 
-def opened(path: str, option: str) -> sqlite3.Connection:
+def open_database(path: str, option: str) -> sqlite3.Connection:
     uri = f"file:{quote_from_bytes(path.encode(errors='surrogateescape'))}?{option}"
     database = sqlite3.connect(uri, uri=True)
     database.text_factory = lambda data: data.decode(errors="replace")
@@ -121,10 +121,10 @@ def _copy(path: str, database: sqlite3.Connection, copy: BinaryIO, tries: int) -
         closing(sqlite3.connect(path, timeout=0, isolation_level=None)) as live,
     ):
         try:
-            PageCopy(live, path, source.fileno(), copy.fileno(), tries * LOCKED_SECONDS).run()
-        except HasLogError:
+            PageCopier(live, path, source.fileno(), copy.fileno(), tries * LOCKED_SECONDS).run()
+        except WalModeError:
             copy.truncate(0)  # SQLite would take a half-written target for a damaged one
-            live.backup(database, progress=ProgressCheck(tries).check, sleep=LOCKED_SECONDS)
+            live.backup(database, progress=LockRetryLimit(tries).check, sleep=LOCKED_SECONDS)
 
 
 def _check(database: sqlite3.Connection) -> None:

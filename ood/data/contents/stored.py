@@ -13,16 +13,16 @@ SUFFIX = ".stored"
 """Follows the name of a tree in the name of its list."""
 
 
-def record_of(path: str, status: os.stat_result) -> str:
+def file_record(path: str, status: os.stat_result) -> str:
     """Identify one version of a file."""
     return f"{status.st_ino}:{status.st_ctime_ns}:{status.st_size}:{path}"
 
 
-def path_in(record: str) -> str:
+def path_in_record(record: str) -> str:
     return record.split(":", 3)[3]
 
 
-def read_list(directory: str | os.PathLike[str], tree: str) -> list[str]:
+def read_file_list(directory: str | os.PathLike[str], tree: str) -> list[str]:
     """Return the records of a tree; none if it has no list."""
     try:
         with open(os.path.join(directory, tree + SUFFIX), "rb") as file:
@@ -31,12 +31,12 @@ def read_list(directory: str | os.PathLike[str], tree: str) -> list[str]:
         return []
 
 
-def write_list(directory: str | os.PathLike[str], tree: str, records: Iterable[str]) -> None:
+def write_file_list(directory: str | os.PathLike[str], tree: str, records: Iterable[str]) -> None:
     with open(os.path.join(directory, tree + SUFFIX), "wb") as file:
         file.write(os.fsencode("\0".join((*records, ""))))
 
 
-class StoredFiles:
+class BackedUpFiles:
     """Tells a copy which files to leave out, and lists those in the saved app.
 
     :param lists: the directory with the lists of what is stored; None if nothing is.
@@ -47,19 +47,19 @@ class StoredFiles:
         self, lists: str | os.PathLike[str] | None, tree: str, saved: str | os.PathLike[str]
     ) -> None:
         self._tree, self._saved = tree, saved
-        self._available = set(read_list(lists, tree) if lists else ())
+        self._available = set(read_file_list(lists, tree) if lists else ())
         self._taken: set[str] = set()
 
-    def __enter__(self) -> StoredFiles:
+    def __enter__(self) -> BackedUpFiles:
         return self
 
     def __exit__(self, *_: object) -> None:
         if self._taken:
-            write_list(self._saved, self._tree, sorted(self._taken))
+            write_file_list(self._saved, self._tree, sorted(self._taken))
 
     def take(self, path: str, status: os.stat_result) -> bool:
         """Refer to the stored version of a file if that is current; return whether it is."""
-        record = record_of(path, status)
+        record = file_record(path, status)
         if record not in self._available:
             return False
         self._taken.add(record)

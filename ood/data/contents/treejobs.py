@@ -18,24 +18,24 @@ from typing import TypeVar
 import msgspec
 
 from ood.common.atomic import replace_file
-from ood.common.progress import Meter
+from ood.common.progress import ProgressMeter
 from ood.common.userfiles import DIRECTORY_FLAGS, remove_tree
 from ood.data.contents.copying import (
     DEPTH_MAX,
-    Copied,
     NoRoomError,
     Owner,
-    Reader,
-    SkippedError,
-    TreeCopy,
+    ReadAccess,
+    SkippedFilesError,
+    TreeCopier,
+    TreeSummary,
 )
 from ood.data.contents.filecopies import same_owner
-from ood.data.contents.reuse import INDEX, EarlierFiles, Index
-from ood.data.contents.stored import StoredFiles
+from ood.data.contents.reuse import INDEX, FileIndex, ReusableFiles
+from ood.data.contents.stored import BackedUpFiles
 from ood.errors import UnavailableError
 from ood.model.data.persistent_files import STAGING
 from ood.system.child import Work, run_in_child
-from ood.system.cloning import Unsynced
+from ood.system.cloning import SyncBatch
 
 SMALL_ENTRIES_MAX = 2000
 """Entries that are handled without a child process, whose start would take as long."""
@@ -59,16 +59,16 @@ class LiveTree:
     name: str
     source: int
     shown: str
-    reader: Reader
+    reader: ReadAccess
     excluded: Collection[str] = ()
 
 
 @dataclass(frozen=True, kw_only=True)
-class SaveTrees:
+class SaveTreesJob:
     """Brings the trees of a saved app up to date.
 
     :ivar earlier: copies of trees whose unchanged files are shared.
-    :ivar ahead: see :class:`TreeCopy`.
+    :ivar ahead: see :class:`TreeCopier`.
     :ivar stored: the record of the files that a backup has already. Without one, the result is a
         snapshot, which has an index and is synced to disk.
     """
@@ -79,7 +79,7 @@ class SaveTrees:
     ahead: bool = False
     stored: Path | None = None
 
-    def run(self, interrupt: Event, meter: Meter) -> list[SkippedError]:
+    def run(self, interrupt: Event, meter: ProgressMeter) -> list[SkippedFilesError]:
         """Return the errors about files that can't be copied."""
         copies = (*self.earlier, *(self.target / tree.name for tree in self.trees))
         records = (Path(f"{copy}{end}") for copy in copies for end in (INDEX, ".json"))
@@ -87,16 +87,16 @@ class SaveTrees:
         sources = [(tree.source, tree.excluded) for tree in self.trees]
         return _run(self._save, sources, interrupt, meter, is_large=is_large)
 
-    def _save(self, interrupt: Event, meter: Meter) -> list[SkippedError]:
-        earlier, unsynced = EarlierFiles(self.earlier), Unsynced(self.target)
+    def _save(self, interrupt: Event, meter: ProgressMeter) -> list[SkippedFilesError]:
+        earlier, unsynced = ReusableFiles(self.earlier), SyncBatch(self.target)
         skipped, indexes = [], {}
         for tree in self.trees:
             copy = str(self.target / tree.name)
             os.makedirs(copy, 0o700, exist_ok=True)
-            before = Index.read(copy)
+            before = FileIndex.read(copy)
             Path(copy + INDEX).unlink(missing_ok=True)
-            with StoredFiles(self.stored, tree.name, self.target) as stored:
-                work = TreeCopy(
+            with BackedUpFiles(self.stored, tree.name, self.target) as stored:
+                work = TreeCopier(
                     tree.reader,
                     earlier=earlier,
                     before=before,
@@ -110,12 +110,12 @@ class SaveTrees:
                 )
                 try:
                     work.copy(tree.source, copy, tree.shown)
-                except SkippedError as error:
+                except SkippedFilesError as error:
                     skipped.append(error)
                 except NoRoomError as error:
                     error.needed = 0 if self.stored or self.ahead else self._growth()
                     raise
-            replace_file(Path(f"{copy}.json"), msgspec.json.encode(work.copied), durable=False)
+            replace_file(Path(f"{copy}.json"), msgspec.json.encode(work.summary), durable=False)
             indexes[copy] = work.index
         if self.stored is None:
             unsynced.sync()
@@ -132,7 +132,7 @@ class SaveTrees:
         return max(size, 0)
 
 
-def copy_saved(
+def copy_saved_tree(
     source: Path | str,
     target: Path | str,
     interrupt: Event,
@@ -141,25 +141,28 @@ def copy_saved(
     spent: bool = False,
     left_out: Collection[str] = (),
     fds: Collection[int] = (),
-    meter: Meter | None = None,
-) -> Copied:
-    """Copy a tree of a saved app into an empty directory; see :class:`TreeCopy`.
+    meter: ProgressMeter | None = None,
+) -> TreeSummary:
+    """Copy a tree of a saved app into an empty directory; see :class:`TreeCopier`.
 
     :param fds: the descriptors that the paths refer to, through ``/proc/self/fd``.
     """
-    copier = partial(TreeCopy, None, owner=owners or same_owner, spent=spent, left_out=left_out)
+    copier = partial(TreeCopier, None, owner=owners or same_owner, spent=spent, left_out=left_out)
     with ExitStack() as stack:
         directory = _open(stack, source)
         work = partial(_copy, copier, (directory, str(target), str(source)))
-        return _run(work, [(directory, ())], interrupt, meter or Meter(""), fds)
+        return _run(work, [(directory, ())], interrupt, meter or ProgressMeter(""), fds)
 
 
 def _copy(
-    copier: Callable[..., TreeCopy], places: tuple[int, str, str], interrupt: Event, meter: Meter
-) -> Copied:
+    copier: Callable[..., TreeCopier],
+    places: tuple[int, str, str],
+    interrupt: Event,
+    meter: ProgressMeter,
+) -> TreeSummary:
     work = copier(interrupt=interrupt, meter=meter)
     work.copy(*places)
-    return work.copied
+    return work.summary
 
 
 def remove(path: Path | str, interrupt: Event, fds: Collection[int] = ()) -> None:
@@ -169,12 +172,12 @@ def remove(path: Path | str, interrupt: Event, fds: Collection[int] = ()) -> Non
         is_large = next(beyond, None) is not None
     if is_large:
         with suppress(UnavailableError):
-            run_in_child(partial(_remove, path), interrupt, Meter(""), fds)
+            run_in_child(partial(_remove, path), interrupt, ProgressMeter(""), fds)
     if os.path.lexists(path):
         remove_tree(path, interrupt)
 
 
-def _remove(path: Path | str, interrupt: Event, _meter: Meter) -> None:
+def _remove(path: Path | str, interrupt: Event, _meter: ProgressMeter) -> None:
     remove_tree(path, interrupt)
 
 
@@ -182,7 +185,7 @@ def _run(
     work: Work[T],
     sources: Sequence[_Source],
     interrupt: Event,
-    meter: Meter,
+    meter: ProgressMeter,
     fds: Collection[int] = (),
     *,
     is_large: bool = False,
@@ -195,7 +198,9 @@ def _run(
     return work(interrupt, meter)
 
 
-def _with_estimate(work: Work[T], sources: Sequence[_Source], interrupt: Event, meter: Meter) -> T:
+def _with_estimate(
+    work: Work[T], sources: Sequence[_Source], interrupt: Event, meter: ProgressMeter
+) -> T:
     def estimate(done: int) -> None:
         meter.total_bytes = max(meter.total_bytes, done + sum(_all_sizes(sources)))
 

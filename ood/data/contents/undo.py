@@ -15,75 +15,77 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from ood.common.progress import metered
+from ood.common.progress import track_progress
 from ood.data.contents import treejobs
 from ood.data.contents.directories import ReplaceableDirectory, discard_staging
 from ood.data.contents.interruption import Interruption
-from ood.data.contents.journal import Journals, Replacement
-from ood.data.contents.loads import Loads, undumped_note
-from ood.data.contents.saved import SavedDirectory, SavedSite
-from ood.data.contents.saving import Saver
-from ood.data.contents.snapshot_store import Copies
+from ood.data.contents.journal import JournalStore, RestoreJournal
+from ood.data.contents.loads import DatabaseLoads, undumped_note
+from ood.data.contents.saved import SavedAppDirectory, SavedAppInfo
+from ood.data.contents.saving import AppSaver
+from ood.data.contents.snapshot_store import SnapshotStore
 from ood.data.inventory import RELEASE, Inventory
 from ood.errors import OodError
 from ood.interfaces.data import IRetainingEngine
-from ood.model.copies import Gap, KeptCopy
+from ood.model.copies import DataGap, Snapshot
 from ood.model.data.dumps import DumpOptions
 from ood.model.logins import Login
 
 PENDING = "the replaced data, which is set aside until this snapshot is complete"
 """The gap of a pending snapshot. This text is stored and compared, so it must not change."""
-DUMPING = DumpOptions(compressed=True)
+DUMP_OPTIONS = DumpOptions(compressed=True)
 DUMP_ATTEMPTS = 2
 """A dump that fails once may have lost its connection; twice, and the database is damaged."""
 
 
-def undumped_gap(name: str, login: Login, error: OodError) -> Gap:
-    return Gap(app=name, text=f"the database {login.database} couldn't be dumped: {error.message}")
+def failed_dump_gap(name: str, login: Login, error: OodError) -> DataGap:
+    return DataGap(
+        app=name, text=f"the database {login.database} couldn't be dumped: {error.message}"
+    )
 
 
-def as_listed(copy: KeptCopy, work: Replacement | None) -> KeptCopy:
+def describe_pending(snapshot: Snapshot, work: RestoreJournal | None) -> Snapshot:
     """Describe a pending snapshot by what it will have, because a rollback completes it first."""
-    gaps = tuple(gap for gap in copy.gaps if gap.text != PENDING)
-    if work is None or Path(work.copy).name != copy.name or gaps == copy.gaps:
-        return copy
-    return replace(copy, in_progress=True, partial=not work.trees, gaps=gaps)
+    gaps = tuple(gap for gap in snapshot.gaps if gap.text != PENDING)
+    if work is None or Path(work.copy).name != snapshot.name or gaps == snapshot.gaps:
+        return snapshot
+    return replace(snapshot, in_progress=True, partial=not work.trees, gaps=gaps)
 
 
 @dataclass(frozen=True)
 class UndoSnapshots:
     """:ivar pending: the journals of the replacements whose previous data is still set aside."""
 
-    saver: Saver
-    copies: Copies
-    pending: Journals
+    saver: AppSaver
+    snapshots: SnapshotStore
+    pending: JournalStore
     interrupt: Interruption
 
-    async def complete(self, name: str, work: Replacement) -> list[str]:
+    async def complete(self, name: str, work: RestoreJournal) -> list[str]:
         """Complete a snapshot, and remove what was set aside; return what the user has to know."""
-        copy, notes = SavedDirectory(Path(work.copy)), []
-        site = None if _is_deleted(copy) else copy.site()
-        if site is not None and site != _settled(site):
-            with self.copies.using(copy.path), metered("saving the old data"):
-                site = await self.copies.with_room(lambda: self._fill(name, work, copy))
-        with metered("removing the old data"):
+        snapshot, notes = SavedAppDirectory(Path(work.copy)), []
+        saved_app = None if _is_deleted(snapshot) else snapshot.read_info()
+        if saved_app is not None and saved_app != _settled(saved_app):
+            with self.snapshots.using(snapshot.path), track_progress("saving the old data"):
+                saved_app = await self.snapshots.with_room(lambda: self._fill(name, work, snapshot))
+        with track_progress("removing the old data"):
             for login in self._logins(name, work):
-                notes += await self._drop(login, work.retained[login.engine], site)
+                notes += await self._drop(login, work.retained[login.engine], saved_app)
             if await self.saver.in_thread(discard_staging, work.directories, self.interrupt):
                 self.pending.remove(name)
         return notes
 
-    async def cancel(self, name: str, work: Replacement) -> None:
+    async def cancel(self, name: str, work: RestoreJournal) -> None:
         """Reduce the snapshot of a failed replacement to the databases that it has overwritten."""
         if not work.copy or work.trees is None:
             return
-        copy = SavedDirectory(Path(work.copy))
-        if not work.overwritten or _is_deleted(copy):
-            await self.saver.in_thread(self.copies.remove, copy.path)
+        snapshot = SavedAppDirectory(Path(work.copy))
+        if not work.overwritten or _is_deleted(snapshot):
+            await self.saver.in_thread(self.snapshots.remove, snapshot.path)
             return
-        for tree in filter(Path.exists, map(copy.tree, work.trees)):
+        for tree in filter(Path.exists, map(snapshot.tree, work.trees)):
             await self.saver.in_thread(treejobs.remove, tree, self.interrupt)
-        copy.write(_settled(copy.site()), copy.app(name))
+        snapshot.write(_settled(snapshot.read_info()), snapshot.read_settings(name))
 
     def releases(self, name: str) -> list[str]:
         """Return the release that an app's pending snapshot still needs, if any."""
@@ -91,38 +93,50 @@ class UndoSnapshots:
         path = None if work is None else (work.trees or {}).get(RELEASE)
         return [os.path.basename(path)] if path else []
 
-    def _logins(self, name: str, work: Replacement) -> list[Login]:
-        logins = map(Loads(self.saver.databases, name).login, work.retained)
+    def _logins(self, name: str, work: RestoreJournal) -> list[Login]:
+        logins = map(DatabaseLoads(self.saver.databases, name).login, work.retained)
         return [login for login in logins if login is not None and not login.external]
 
     def _engine(self, login: Login) -> IRetainingEngine:
         return IRetainingEngine(self.saver.databases.engine_of(login))
 
-    async def _fill(self, name: str, work: Replacement, copy: SavedDirectory) -> SavedSite:
-        site, logins = _settled(copy.site()), self._logins(name, work)
-        await self.saver.in_thread(_remove_unrecorded_dumps, copy, len(work.retained))
-        site = await self._with_trees(site, work, copy)
+    async def _fill(
+        self, name: str, work: RestoreJournal, snapshot: SavedAppDirectory
+    ) -> SavedAppInfo:
+        saved_app, logins = _settled(snapshot.read_info()), self._logins(name, work)
+        await self.saver.in_thread(_remove_unrecorded_dumps, snapshot, len(work.retained))
+        saved_app = await self._with_trees(saved_app, work, snapshot)
         for login in logins:
-            site = await self._with_dump(site, login, work.retained[login.engine], copy)
+            saved_app = await self._with_dump(
+                saved_app, login, work.retained[login.engine], snapshot
+            )
         for engine in work.retained.keys() - {login.engine for login in logins}:
-            site = site.with_failure(Gap(app=name, text=f"its {engine} database was removed"))
-        await self.saver.complete(copy, site, copy.app(name))
-        return site
+            saved_app = saved_app.with_failure(
+                DataGap(app=name, text=f"its {engine} database was removed")
+            )
+        await self.saver.complete(snapshot, saved_app, snapshot.read_settings(name))
+        return saved_app
 
     async def _with_trees(
-        self, site: SavedSite, work: Replacement, copy: SavedDirectory
-    ) -> SavedSite:
-        name, app, trees = site.name, copy.app(site.name), dict(work.trees or {})
+        self, saved_app: SavedAppInfo, work: RestoreJournal, snapshot: SavedAppDirectory
+    ) -> SavedAppInfo:
+        name, app, trees = (
+            saved_app.name,
+            snapshot.read_settings(saved_app.name),
+            dict(work.trees or {}),
+        )
         if not trees:
-            return site
+            return saved_app
         whole = Inventory(trees={**trees}, databases=())
         if RELEASE in trees and not os.path.lexists(trees[RELEASE]):
             del trees[RELEASE]  # the files that were copied ahead remain
-            text = f"the last changes in its release {site.release}, which was removed"
-            site = site.with_failure(Gap(app=name, text=text))
+            text = f"the last changes in its release {saved_app.release}, which was removed"
+            saved_app = saved_app.with_failure(DataGap(app=name, text=text))
         with ExitStack() as stack:
             aside = {
-                tree: stack.enter_context(stack.enter_context(ReplaceableDirectory(path)).aside())
+                tree: stack.enter_context(
+                    stack.enter_context(ReplaceableDirectory(path)).open_previous()
+                )
                 for tree, path in trees.items()
                 if path in work.directories
             }
@@ -130,49 +144,53 @@ class UndoSnapshots:
                 name,
                 app,
                 Inventory(trees=trees, databases=()),
-                copy,
-                earlier=self.copies.newest_files(name),
+                snapshot,
+                earlier=self.snapshots.newest_files(name),
                 interrupt=self.interrupt,
                 aside=aside,
             )
-        described = await self.saver.described(name, app, whole, copy, site.gaps)
+        described = await self.saver.describe(name, app, whole, snapshot, saved_app.gaps)
         return replace(
             described,
-            time=site.time,
-            databases=site.databases,
-            borrowed=site.borrowed,
-            lenders=site.lenders,
+            time=saved_app.time,
+            databases=saved_app.databases,
+            borrowed=saved_app.borrowed,
+            lenders=saved_app.lenders,
             gaps=tuple(dict.fromkeys(described.gaps)),
-            failures=site.failures,
-            excluded=site.excluded,
-            exclusions=site.exclusions,
-            format=site.format,
+            failures=saved_app.failures,
+            excluded=saved_app.excluded,
+            exclusions=saved_app.exclusions,
+            format=saved_app.format,
         )
 
     async def _with_dump(
-        self, site: SavedSite, login: Login, kept: str, copy: SavedDirectory
-    ) -> SavedSite:
+        self, saved_app: SavedAppInfo, login: Login, kept: str, snapshot: SavedAppDirectory
+    ) -> SavedAppInfo:
         """Add the dump of a retained database under the live one's name, or a gap."""
-        old, dumped = await self._engine(login).retained(login, kept), site
+        old, dumped = await self._engine(login).retained(login, kept), saved_app
         for _ in range(DUMP_ATTEMPTS):
             dumped = await self.saver.with_dump(
-                site,
+                saved_app,
                 old,
-                copy,
+                snapshot,
                 interrupt=self.interrupt,
-                undumped=lambda _, error: undumped_gap(site.name, login, error),
-                options=DUMPING,
+                undumped=lambda _, error: failed_dump_gap(saved_app.name, login, error),
+                options=DUMP_OPTIONS,
             )
-            if dumped.failures == site.failures:
+            if dumped.failures == saved_app.failures:
                 return _renamed(dumped, kept, login.database)
             await self._engine(login).retained(login, kept)  # a server that is down is no damage
         return dumped
 
-    async def _drop(self, login: Login, kept: str, site: SavedSite | None) -> list[str]:
+    async def _drop(self, login: Login, kept: str, saved_app: SavedAppInfo | None) -> list[str]:
         """Drop a retained database unless the snapshot lacks it; return notes."""
         engine = self._engine(login)
-        dumps = [dump for dump in (site.databases if site else ()) if dump.engine == login.engine]
-        if site is not None and not dumps:
+        dumps = [
+            dump
+            for dump in (saved_app.databases if saved_app else ())
+            if dump.engine == login.engine
+        ]
+        if saved_app is not None and not dumps:
             return [undumped_note(login, kept)]
         notes = [note for dump in dumps for note in dump.remarks()]
         try:
@@ -183,28 +201,28 @@ class UndoSnapshots:
         return notes
 
 
-def _is_deleted(copy: SavedDirectory) -> bool:
+def _is_deleted(snapshot: SavedAppDirectory) -> bool:
     try:
-        (copy.path / "site.json").lstat()
+        (snapshot.path / "site.json").lstat()
     except FileNotFoundError:  # any other error must not cost the data
         return True
     return False
 
 
-def _settled(site: SavedSite) -> SavedSite:
-    return replace(site, gaps=tuple(gap for gap in site.gaps if gap.text != PENDING))
+def _settled(saved_app: SavedAppInfo) -> SavedAppInfo:
+    return replace(saved_app, gaps=tuple(gap for gap in saved_app.gaps if gap.text != PENDING))
 
 
-def _remove_unrecorded_dumps(copy: SavedDirectory, count: int) -> None:
-    first = len(copy.site().databases)
+def _remove_unrecorded_dumps(snapshot: SavedAppDirectory, count: int) -> None:
+    first = len(snapshot.read_info().databases)
     for number in range(first, first + count):
         with suppress(FileNotFoundError):
-            shutil.rmtree(copy.dump(number))
+            shutil.rmtree(snapshot.dump(number))
 
 
-def _renamed(site: SavedSite, old: str, new: str) -> SavedSite:
+def _renamed(saved_app: SavedAppInfo, old: str, new: str) -> SavedAppInfo:
     """Give the last database of a saved app another name, also in messages."""
-    *others, last = site.databases
+    *others, last = saved_app.databases
     last = replace(last, name=new, omitted=tuple(text.replace(old, new) for text in last.omitted))
-    gaps = tuple(replace(gap, text=gap.text.replace(old, new)) for gap in site.gaps)
-    return replace(site, databases=(*others, last), gaps=gaps)
+    gaps = tuple(replace(gap, text=gap.text.replace(old, new)) for gap in saved_app.gaps)
+    return replace(saved_app, databases=(*others, last), gaps=gaps)

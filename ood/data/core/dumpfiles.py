@@ -59,7 +59,7 @@ _APPEND_ONLY = re.compile(rb"\xfa(?:\x0caof-preamble|\x08aof-base)\xc0\x01")
 _RUN = re.compile(r"[^\x00-\x7f]+")
 
 
-class DumpError(Exception):
+class DumpFormatError(Exception):
     """A file can't be loaded.
 
     :ivar hint: what to do about it.
@@ -70,34 +70,34 @@ class DumpError(Exception):
         self.hint = hint
 
 
-def check_beginning(head: bytes, engine: str) -> None:
+def check_dump_header(head: bytes, engine: str) -> None:
     """Check that a file begins like a dump for an engine, or like SQL if that takes SQL.
 
-    :raises DumpError: it doesn't.
+    :raises DumpFormatError: it doesn't.
     """
     if not head.strip():
-        raise DumpError("it is empty", "check that the dump command succeeded")
+        raise DumpFormatError("it is empty", "check that the dump command succeeded")
     if head.startswith(_ENCRYPTED):
-        raise DumpError("it is encrypted", "decrypt it first")
+        raise DumpFormatError("it is encrypted", "decrypt it first")
     found, title = _origin(head), TITLES[engine]
     if engine == "redis" and _APPEND_ONLY.search(head, 0, REDIS_HEADER_BYTES):
         hint = "load it into a Redis server, then dump that server: redis-cli --rdb FILE"
-        raise DumpError("it is an append-only file, whose latest changes would be lost", hint)
+        raise DumpFormatError("it is an append-only file, whose latest changes would be lost", hint)
     if found == title:
         return
     if found:
         origin = "MySQL or MariaDB" if found == "MariaDB" else found
-        raise DumpError(f"it is from {origin}, but this database is in {title}")
+        raise DumpFormatError(f"it is from {origin}, but this database is in {title}")
     if engine == "redis":
-        raise DumpError("it is not a Redis dump", "create one with: redis-cli --rdb FILE")
+        raise DumpFormatError("it is not a Redis dump", "create one with: redis-cli --rdb FILE")
     if engine == "mongodb":
-        raise DumpError("it is not a mongodump archive", AS_MONGODB_ARCHIVE)
+        raise DumpFormatError("it is not a mongodump archive", AS_MONGODB_ARCHIVE)
     rest = head[len(_preamble(head)) :]
     if _MESSAGE.match(rest):
         hint = "create it again, and keep that program's messages out of the file"
-        raise DumpError("it begins with a message from the dump program", hint)
+        raise DumpFormatError("it begins with a message from the dump program", hint)
     if not _STATEMENT.match(rest):
-        raise DumpError(f"it is neither SQL nor a {title} dump")
+        raise DumpFormatError(f"it is neither SQL nor a {title} dump")
 
 
 def _preamble(head: bytes) -> bytes:
@@ -118,32 +118,32 @@ def _origin(head: bytes) -> str:
     return next(found, "")
 
 
-def check_marked_utf8(head: bytes) -> None:
+def check_declared_encoding(head: bytes) -> None:
     """Check a text that had the byte-order mark of UTF-8, which only an editor adds.
 
-    :raises DumpError: the server would read it in another encoding.
+    :raises DumpFormatError: the server would read it in another encoding.
     """
     declared = _DECLARED.search(head.partition(b"CREATE TABLE")[0].decode("latin-1"))
     if declared and declared[1].lower() not in {"binary", "sql_ascii"}:
-        raise DumpError(
+        raise DumpFormatError(
             f"it was dumped in {declared[1]}, but saved as UTF-8",
             "load the original, or correct its SET NAMES or SET client_encoding",
         )
 
 
-class RecodingCheck:
+class GarbledTextCheck:
     """Checks that a text in UTF-16 still has the characters that its dump had.
 
     PowerShell's ``>`` decodes a program's output in the console's code page, which turns the UTF-8
     of ``ü`` into ``├╝``.
 
     :param head: the beginning of the text.
-    :raises DumpError: it was a binary dump.
+    :raises DumpFormatError: it was a binary dump.
     """
 
     def __init__(self, head: str) -> None:
         if head.startswith((POSTGRES_ARCHIVE.decode(), POSTGRES_CONTENTS, "REDIS0", "\x1f")):
-            raise DumpError("PowerShell saved this binary dump as text", ON_WINDOWS)
+            raise DumpFormatError("PowerShell saved this binary dump as text", ON_WINDOWS)
         declared = _DECLARED.search(head)
         self._declared = declared[1] if declared else ""
         self._runs = 0
@@ -159,11 +159,13 @@ class RecodingCheck:
             self._garbled += any(_is_utf8_in(page, run[0]) for page in CONSOLE_PAGES)
 
     def finish(self) -> None:
-        """:raises DumpError: loading the text would change characters."""
+        """:raises DumpFormatError: loading the text would change characters."""
         if self._garbled * 2 > self._runs:
-            raise DumpError("PowerShell garbled its non-ASCII characters", ON_WINDOWS)
+            raise DumpFormatError("PowerShell garbled its non-ASCII characters", ON_WINDOWS)
         if self._runs and self._declared:
-            raise DumpError(f"it was dumped in {self._declared}, but saved as UTF-16", ON_WINDOWS)
+            raise DumpFormatError(
+                f"it was dumped in {self._declared}, but saved as UTF-16", ON_WINDOWS
+            )
 
 
 def _is_utf8_in(page: str, text: str) -> bool:

@@ -53,7 +53,7 @@ _PATH = re.compile(
 )
 
 
-class Reference(NamedTuple):
+class DatabaseReference(NamedTuple):
     """A variable that leads to a database.
 
     :ivar engine: empty if unknown; so is ``database``.
@@ -96,23 +96,23 @@ class Reference(NamedTuple):
         return is_own or self.engine == "redis"
 
 
-def uses(env: Mapping[str, str], login: Login) -> bool:
+def uses_database(env: Mapping[str, str], login: Login) -> bool:
     """Whether variables lead to a database, and not just to its host."""
-    return any(found.identifies(login) for found in references(env))
+    return any(found.identifies(login) for found in database_references(env))
 
 
-def urls_of(env: Mapping[str, str], login: Login) -> list[str]:
+def url_variables(env: Mapping[str, str], login: Login) -> list[str]:
     """Return the variables with the URL of exactly this database; Redis's default one is 0."""
     default = "0" if login.engine == "redis" else ""
     return [
         found.variable
-        for found in references(env)
+        for found in database_references(env)
         if _URL.match(env[found.variable]) and found.may_be(login)
         if (found.database or default) == (login.database or default)
     ]
 
 
-def content_options(url: str) -> str:
+def portable_url_options(url: str) -> str:
     """Return the part of a URL's query that holds on any server, with its question mark."""
     options = url.partition("?")[2].split("&")
     kept = "&".join(option for option in options if option.partition("=")[0] in CONTENT_OPTIONS)
@@ -129,9 +129,9 @@ def with_addresses(env: Mapping[str, str], logins: Sequence[Login]) -> dict[str,
     return found
 
 
-def diverted(
+def unsaved_database_references(
     env: Mapping[str, str], given: Mapping[str, str], login: Login, saved: Collection[str]
-) -> Iterator[Reference]:
+) -> Iterator[DatabaseReference]:
     """Yield the variables from which a site takes its database, unless they name a saved one.
 
     :param given: what ood would set them to, with placeholders.
@@ -145,23 +145,25 @@ def diverted(
         if placeholder.endswith(".url}") and (found := _NAME_IN_OPTIONS.search(value)):
             name = unquote(found[1])
         if name and name not in saved and {"{", "$"}.isdisjoint(name):
-            yield Reference(variable, login.engine, login.host, "", login.port, name)
+            yield DatabaseReference(variable, login.engine, login.host, "", login.port, name)
 
 
-def references(env: Mapping[str, str]) -> Iterator[Reference]:
+def database_references(env: Mapping[str, str]) -> Iterator[DatabaseReference]:
     """Yield the variables that name a database themselves, instead of by a placeholder."""
     for variable, value in env.items():
         url, named = _URL.match(value), _HOST.fullmatch(variable)
         if url is not None and url[1].lower() in SCHEMES and "{" not in url[2]:
             engine, host = SCHEMES[url[1].lower()], url[2].strip("[]").lower()
             port = PORTS.get(engine, 0) if url[3] is None else int(url[3] or 0)
-            yield Reference(variable, engine, host, "" if "{" in url[4] else unquote(url[4]), port)
+            yield DatabaseReference(
+                variable, engine, host, "" if "{" in url[4] else unquote(url[4]), port
+            )
         elif named is not None and value and "{" not in value:
             host = "" if value.startswith("/") else value.lower()  # a socket
             name = _beside(env, named[1], "DATABASE", "NAME", "DB")
             number = _beside(env, named[1], "PORT")
             port = int(number) if re.fullmatch("[0-9]{1,5}", number) else 0
-            yield Reference(variable, WORDS[named[2].upper()], host, "", port, name)
+            yield DatabaseReference(variable, WORDS[named[2].upper()], host, "", port, name)
 
 
 def _beside(env: Mapping[str, str], prefix: str, *endings: str) -> str:
@@ -171,7 +173,7 @@ def _beside(env: Mapping[str, str], prefix: str, *endings: str) -> str:
     return "" if {"{", "$"} & {*value} else value
 
 
-def path_in(value: str, cwd: str = "") -> str:
+def path_in_value(value: str, cwd: str = "") -> str:
     """Return the absolute path that a variable or an argument names; empty if there is none.
 
     :param cwd: a real path; with it, relative paths that lead out of it count, too.

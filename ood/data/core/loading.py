@@ -10,7 +10,7 @@ import posixpath
 import re
 from functools import cached_property
 
-from ood.data.core.written import Files, held_directories, outermost_new
+from ood.data.core.written import Files, directories_with_files, outermost_new
 from ood.model.data.persistent_files import MANIFESTS, PACKAGES
 
 MODULES = frozenset(
@@ -43,7 +43,7 @@ _PACKAGE_DIRECTORY = re.compile(rf"(^|/){PACKAGES}(/@[^/]+)?\Z")
 """Matches a directory whose entries are packages."""
 
 
-class LoadPaths:
+class CodeLoadPaths:
     """The places where a release with the files ``shipped`` looks for code and package settings."""
 
     def __init__(self, shipped: Files) -> None:
@@ -61,7 +61,7 @@ class LoadPaths:
 class _Index:
     def __init__(self, shipped: Files) -> None:
         self._shipped = shipped
-        self._held = held_directories(shipped)
+        self._held = directories_with_files(shipped)
         self._modules: set[str] = set()  # paths as ``require`` takes them, without a suffix
         self._behind_json: set[str] = set()  # those for which it tries ``.json`` first
         code = []
@@ -81,7 +81,7 @@ class _Index:
                 self._behind_json.add(stem)
             if is_manifest or suffix in LOADABLE:
                 code.append(path)
-        self._code = held_directories(code)
+        self._code = directories_with_files(code)
 
     def includes(self, path: str) -> bool:
         """:param path: ends with a slash if it is a directory."""

@@ -6,7 +6,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ood.model.data.tables import ROWS_COUNTED_MAX, has_own_tables, is_journal, listed
+from ood.model.data.tables import (
+    ROWS_COUNTED_MAX,
+    abbreviate_names,
+    has_own_tables,
+    is_migrations_table,
+)
 
 HALF, A_TENTH, ANY_ROW = 0.5, 0.1, 0.0
 """Shares of a table's rows whose deletion is a loss: usually, since visitors delete some at any
@@ -14,7 +19,7 @@ time; during a start that may empty tables; and during a pending migration.
 """
 
 
-class Contents(NamedTuple):
+class TableStats(NamedTuple):
     """:ivar rows: their numbers by table.
     :ivar columns: their types by table and column.
     :ivar is_exact: if False, counting has stopped at ``ROWS_COUNTED_MAX``.
@@ -30,7 +35,7 @@ class Contents(NamedTuple):
 
 
 @dataclass
-class Changes:
+class TableChanges:
     """:ivar gone: the tables and columns that no longer exist, even empty ones.
     :ivar rows: describes the tables that have lost rows.
     :ivar columns: describes the columns of filled tables that were removed or converted.
@@ -45,27 +50,31 @@ class Changes:
     def losses(self, during: str) -> Iterator[str]:
         """:param during: a stage, such as ``the build``."""
         if self.rows:
-            yield f"rows were deleted during {during}: {listed(self.rows)}"
+            yield f"rows were deleted during {during}: {abbreviate_names(self.rows)}"
         if self.columns:
-            yield f"columns changed during {during}, and may have lost values: " + listed(
+            yield f"columns changed during {during}, and may have lost values: " + abbreviate_names(
                 self.columns
             )
 
 
-def compare(databases: Iterable[tuple[Contents, Contents]], share: float = HALF) -> Changes:
+def compare_table_stats(
+    databases: Iterable[tuple[TableStats, TableStats]], share: float = HALF
+) -> TableChanges:
     """:param databases: each one before and after.
     :param share: of the rows in a table, from which their deletion is a loss.
     """
-    changes = Changes()
+    changes = TableChanges()
     for before, after in databases:
         _compare_schema(before, after, changes)
         _compare_rows(before, after, changes, share)
     return changes
 
 
-def _compare_schema(before: Contents, after: Contents, changes: Changes) -> None:
-    changes.gone += sorted(table for table in before.tables - after.tables if not is_journal(table))
-    described = {table for table, _ in after.columns if not is_journal(table)}
+def _compare_schema(before: TableStats, after: TableStats, changes: TableChanges) -> None:
+    changes.gone += sorted(
+        table for table in before.tables - after.tables if not is_migrations_table(table)
+    )
+    described = {table for table, _ in after.columns if not is_migrations_table(table)}
     for (table, column), old in before.columns.items():
         new = after.columns.get((table, column))
         if table not in described or new == old:
@@ -77,7 +86,9 @@ def _compare_schema(before: Contents, after: Contents, changes: Changes) -> None
             changes.columns.append(f"{table}.{column} ({change})")
 
 
-def _compare_rows(before: Contents, after: Contents, changes: Changes, share: float) -> None:
+def _compare_rows(
+    before: TableStats, after: TableStats, changes: TableChanges, share: float
+) -> None:
     present = after.tables
     sessions = {
         table

@@ -59,7 +59,7 @@ def literal(value: str) -> str:
     return "'" + value.replace("\\", "\\\\").replace("'", "''") + "'"
 
 
-def own_name(login: Login, purpose: str) -> str:
+def auxiliary_name(login: Login, purpose: str) -> str:
     """Return the name of a database or user that ood keeps beside a site's.
 
     The names of sites' databases have no ``$``, and their grants have no wildcards.
@@ -68,7 +68,7 @@ def own_name(login: Login, purpose: str) -> str:
     return f"ood${login.database[:32]}${digest}${purpose}"
 
 
-def verifier(password: str) -> str:
+def password_hash(password: str) -> str:
     """Return the server's hash of a password."""
     inner = hashlib.sha1(password.encode()).digest()  # noqa: S324 - its protocol
     return "*" + hashlib.sha1(inner).hexdigest().upper()  # noqa: S324
@@ -82,32 +82,32 @@ def _pattern(database: str) -> str:
     return database.replace("_", r"\_")  # it is a wildcard in grants
 
 
-def _user(login: Login, rights: str) -> str:
+def _user(login: Login, privileges: str) -> str:
     """Return the statements that set up a user, without revealing the password."""
     pattern = identifier(_pattern(login.database))
-    authentication = f"IDENTIFIED VIA mysql_native_password USING '{verifier(login.password)}'"
+    authentication = f"IDENTIFIED VIA mysql_native_password USING '{password_hash(login.password)}'"
     return "".join(
         f"CREATE USER IF NOT EXISTS {account} {authentication};\n"
         f"ALTER USER {account} {authentication};\n"
-        f"GRANT {rights} ON {pattern}.* TO {account};\n"
+        f"GRANT {privileges} ON {pattern}.* TO {account};\n"
         for account in _accounts(login.user)
     )
 
 
-def creation(login: Login) -> str:
+def create_database(login: Login) -> str:
     """Return the statements that create a database and its user."""
     database = f"CREATE DATABASE {identifier(login.database)} CHARACTER SET utf8mb4;\n"
-    return database + owner(login)
+    return database + create_owner(login)
 
 
-def owner(login: Login) -> str:
+def create_owner(login: Login) -> str:
     """Return the statements that set up a user with all rights to a database."""
     return _user(login, "ALL PRIVILEGES")
 
 
-def reading_like(site: Login, user: str) -> str:
+def copy_read_grants(login: Login, user: str) -> str:
     """Return the statements that let a user read what a site may read in other databases."""
-    name, own = literal(site.user), literal(_pattern(site.database))
+    name, own = literal(login.user), literal(_pattern(login.database))
     database, table = (f"'`', REPLACE({column}, '`', '``'), '`'" for column in ("db", "table_name"))
     return f"""\
 DELIMITER //
@@ -115,9 +115,9 @@ BEGIN NOT ATOMIC
     DECLARE CONTINUE HANDLER FOR 1146 BEGIN END; -- the table is gone
     FOR granted IN (
         SELECT CONCAT({database}, '.*') AS target FROM mysql.db
-        WHERE user = {name} AND select_priv = 'Y' AND db NOT IN ({own}, {literal(site.database)})
+        WHERE user = {name} AND select_priv = 'Y' AND db NOT IN ({own}, {literal(login.database)})
         UNION SELECT CONCAT({database}, '.', {table}) FROM mysql.tables_priv
-        WHERE user = {name} AND FIND_IN_SET('Select', table_priv) AND db != {literal(site.database)}
+        WHERE user = {name} AND FIND_IN_SET('Select', table_priv) AND db != {literal(login.database)}
     ) DO EXECUTE IMMEDIATE
         CONCAT('GRANT SELECT ON ', granted.target, {literal(" TO " + ", ".join(_accounts(user)))});
     END FOR;
@@ -126,21 +126,21 @@ DELIMITER ;
 """
 
 
-def readers(login: Login, of_routines: str) -> str:
+def create_dump_users(login: Login, of_routines: str) -> str:
     """Return the statements that set up two users that can dump a database, and change nothing.
 
     Describing a view can run its functions, so the first has no right that the site lacks. The text
     of routines takes the right to read those of all sites, so the second sees no table or view.
     """
-    rights = "SELECT, SHOW VIEW, EXECUTE, TRIGGER, EVENT, LOCK TABLES, CREATE TEMPORARY TABLES"
+    privileges = "SELECT, SHOW VIEW, EXECUTE, TRIGGER, EVENT, LOCK TABLES, CREATE TEMPORARY TABLES"
     return (
-        _user(login, rights)
+        _user(login, privileges)
         + _user(replace(login, user=of_routines), "CREATE TEMPORARY TABLES")  # lets it connect
         + f"GRANT SELECT ON mysql.proc TO {', '.join(_accounts(of_routines))};\n"
     )
 
 
-def removal(databases: Iterable[str], users: Iterable[str] = ()) -> str:
+def drop_databases(databases: Iterable[str], users: Iterable[str] = ()) -> str:
     return "".join(
         (
             "SET foreign_key_checks = 0;\n",
@@ -150,15 +150,15 @@ def removal(databases: Iterable[str], users: Iterable[str] = ()) -> str:
     )
 
 
-def databases_beside(login: Login) -> str:
+def list_auxiliary_databases(login: Login) -> str:
     """Return a query for the databases that ood keeps beside a site's."""
     return (
         "SELECT schema_name FROM information_schema.schemata "
-        f"WHERE LOCATE(BINARY {literal(own_name(login, ''))}, schema_name) = 1;\n"
+        f"WHERE LOCATE(BINARY {literal(auxiliary_name(login, ''))}, schema_name) = 1;\n"
     )
 
 
-def disconnection(users: Sequence[str], database: str) -> str:
+def kill_connections(users: Sequence[str], database: str) -> str:
     return f"""\
 DELIMITER //
 BEGIN NOT ATOMIC
@@ -172,7 +172,7 @@ DELIMITER ;
 """
 
 
-def connection_limits(users: Iterable[str]) -> str:
+def limit_connections(users: Iterable[str]) -> str:
     """Return the statements that keep some connections out of each user's reach.
 
     The server forgets its raised limit when it restarts. A user's limit that an administrator has
@@ -195,7 +195,7 @@ END FOR//
 """
 
 
-def counts(tables: Iterable[str], limit: int | None = None) -> str:
+def count_rows(tables: Iterable[str], limit: int | None = None) -> str:
     """Return a query that prints the number of rows of each table."""
     if limit is not None:
         return "".join(

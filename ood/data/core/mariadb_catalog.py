@@ -16,20 +16,20 @@ MOVE_SECONDS = 600
 """Time to wait for an earlier attempt to move tables, which itself waits only a minute."""
 STORED = ("BASE TABLE", "SYSTEM VERSIONED", "SEQUENCE")
 PROGRAMS = ("EVENT", "TRIGGER", "VIEW", "PROCEDURE", "FUNCTION", "PACKAGE")
-SNAPSHOT_ENGINES = ("InnoDB", "ROCKSDB")
+TRANSACTIONAL_ENGINES = ("InnoDB", "ROCKSDB")
 """Engines that a transaction reads as of one moment."""
 
 
 @dataclass(frozen=True)
-class Entry:
-    """:ivar kind: a kind of object as the server names it, or a finding of :func:`query`."""
+class CatalogRow:
+    """:ivar kind: a kind of object as the server names it, or a finding of :func:`catalog_query`."""
 
     kind: str
     name: str
     detail: str
 
 
-def query(database: str) -> str:
+def catalog_query(database: str) -> str:
     """Return the queries for a :class:`Catalog`; they work on MySQL too.
 
     The server can run a view's functions to describe it. So no query of the views, tables or
@@ -79,7 +79,7 @@ def charset_query(database: str) -> str:
     )
 
 
-def layout(database: str) -> str:
+def layout_query(database: str) -> str:
     """Return queries with lines for each table, which change when the table is altered."""
     name = _text(database)
     return f"""\
@@ -102,9 +102,11 @@ def _text(value: str) -> str:
 class Catalog:
     def __init__(self, lines: Iterable[str]) -> None:
         rows = (line.split("\t") for line in lines)
-        self._entries = [Entry(kind, _decoded(name), _decoded(more)) for kind, name, more in rows]
+        self._entries = [
+            CatalogRow(kind, _decoded(name), _decoded(more)) for kind, name, more in rows
+        ]
 
-    def of(self, *kinds: str) -> list[Entry]:
+    def of(self, *kinds: str) -> list[CatalogRow]:
         return [entry for kind in kinds for entry in self._entries if entry.kind == kind]
 
     def names(self, *kinds: str) -> list[str]:
@@ -133,10 +135,10 @@ class Catalog:
         return bool(self.of("PROCEDURE", "FUNCTION", "PACKAGE"))
 
     @property
-    def has_snapshots(self) -> bool:
+    def is_transactional(self) -> bool:
         """Whether one transaction reads all tables as of the same moment."""
         tables = self.of("BASE TABLE", "SYSTEM VERSIONED")
-        return all(table.detail in SNAPSHOT_ENGINES for table in tables)
+        return all(table.detail in TRANSACTIONAL_ENGINES for table in tables)
 
     def columns(self, kind: str) -> list[tuple[str, str, str]]:
         """Return table, column and detail of the findings about columns that aren't a view's."""
@@ -144,7 +146,7 @@ class Catalog:
         found = ((entry.name, *entry.detail.partition("\0")) for entry in self.of(kind))
         return [(table, column, detail) for table, column, _, detail in found if table in tables]
 
-    def changing(self, *, casts: bool) -> str:
+    def lossy_column_queries(self, *, casts: bool) -> str:
         """Return queries for the columns with values that a dump changes, for a catalog.
 
         :param casts: whether the server can cast to FLOAT; otherwise even 0.1 counts as rounded.
@@ -161,13 +163,13 @@ class Catalog:
             for table, column, charset in self.columns(kind)
         )
 
-    def removals(self, database: str, *kinds: str) -> list[str]:
+    def drop_statements(self, database: str, *kinds: str) -> list[str]:
         return [
             f"DROP {'TABLE' if entry.kind in STORED else entry.kind} IF EXISTS "
-            + qualified(database, entry.name)
+            + qualified_name(database, entry.name)
             if entry.kind != "PACKAGE"  # the only mode that knows them
             else "SET STATEMENT sql_mode = 'ORACLE' FOR EXECUTE IMMEDIATE "
-            + literal(f"DROP PACKAGE IF EXISTS {qualified(database, entry.name)}")
+            + literal(f"DROP PACKAGE IF EXISTS {qualified_name(database, entry.name)}")
             for entry in self.of(*kinds)
         ]
 
@@ -176,30 +178,30 @@ def _decoded(text: str) -> str:
     return bytes.fromhex(text).decode("utf-8", "replace")
 
 
-def qualified(database: str, name: str) -> str:
+def qualified_name(database: str, name: str) -> str:
     return f"{identifier(database)}.{identifier(name)}"
 
 
-def script(statements: Iterable[str]) -> str:
+def join_statements(statements: Iterable[str]) -> str:
     return "".join(f"{statement};\n" for statement in statements)
 
 
-def charset_change(database: str, charset: Sequence[str]) -> str:
+def alter_charset(database: str, charset: Sequence[str]) -> str:
     name, collation = map(identifier, charset)
     return f"ALTER DATABASE {identifier(database)} CHARACTER SET {name} COLLATE {collation}"
 
 
-def renaming(*moves: tuple[Iterable[str], str, str]) -> str:
+def rename_tables(*moves: tuple[Iterable[str], str, str]) -> str:
     """Return one atomic statement that moves tables, each list from one database to another."""
     pairs = (
-        f"{qualified(source, table)} TO {qualified(target, table)}"
+        f"{qualified_name(source, table)} TO {qualified_name(target, table)}"
         for tables, source, target in moves
         for table in tables
     )
     return f"RENAME TABLE {', '.join(pairs)}"
 
 
-def exclusively(database: str) -> str:
+def acquire_lock(database: str) -> str:
     """Return a statement that waits for other connections that have run it, until they end.
 
     The server finishes a statement even if its client has been killed.
@@ -207,17 +209,17 @@ def exclusively(database: str) -> str:
     return f"DO GET_LOCK({literal(database)}, {MOVE_SECONDS})"
 
 
-def clearing(table: str, database: str, kept: str) -> str:
+def move_or_drop_table(table: str, database: str, kept: str) -> str:
     """Return a statement that moves a damaged table away, or drops it if the server can't."""
     attempt = (
         "BEGIN NOT ATOMIC DECLARE EXIT HANDLER FOR SQLEXCEPTION "
-        f"DROP TABLE IF EXISTS {qualified(database, table)}; "
-        f"{renaming(([table], database, kept))}; END"
+        f"DROP TABLE IF EXISTS {qualified_name(database, table)}; "
+        f"{rename_tables(([table], database, kept))}; END"
     )
     return f"EXECUTE IMMEDIATE {literal(attempt)}"
 
 
-def keeping_definitions(live: Catalog, database: str, kept: str) -> str:
+def save_definitions(live: Catalog, database: str, kept: str) -> str:
     """Return the statement that copies the text of all that can't move to another database."""
     name = literal(database)
     known = "".join(
@@ -227,7 +229,7 @@ def keeping_definitions(live: Catalog, database: str, kept: str) -> str:
         for entry in entries
     )
     return f"""\
-CREATE TABLE IF NOT EXISTS {qualified(kept, DEFINITIONS)} AS
+CREATE TABLE IF NOT EXISTS {qualified_name(kept, DEFINITIONS)} AS
 SELECT type AS kind, name, CONVERT(CONCAT('(', param_list, ') ', returns) USING utf8mb3) AS head,
     body FROM mysql.proc WHERE db = {name}
 {known}\
@@ -241,13 +243,13 @@ SELECT HEX(table_name), HEX(column_name), HEX(column_type) FROM information_sche
 """
 
 
-def column_types(lines: Iterable[str]) -> dict[tuple[str, str], str]:
+def parse_column_types(lines: Iterable[str]) -> dict[tuple[str, str], str]:
     """Return the output of :data:`COLUMN_TYPES` by table and column."""
     rows = (map(_decoded, line.split("\t")) for line in lines)
     return {(table, column): kind for table, column, kind in rows}
 
 
-def sequence_defaults(database: str) -> str:
+def sequence_defaults_query(database: str) -> str:
     """Return a query for the defaults of columns that name a sequence, and so its database."""
     return f"""\
 SELECT HEX(table_name), HEX(column_name), HEX(column_default) FROM information_schema.columns
@@ -257,15 +259,19 @@ SELECT HEX(table_name), HEX(column_name), HEX(column_default) FROM information_s
 """
 
 
-def default_changes(lines: Iterable[str], staged: str, live: str) -> tuple[list[str], list[str]]:
+def drop_and_restore_defaults(
+    lines: Iterable[str], staged: str, live: str
+) -> tuple[list[str], list[str]]:
     """Return the statements that take these defaults from staged tables, and give them back."""
     taking, giving = [], []
     for line in lines:
         table, column, default = map(_decoded, line.split("\t"))
         alter = "SET STATEMENT system_versioning_alter_history = KEEP FOR ALTER TABLE {} ALTER {} "
-        taking.append(alter.format(qualified(staged, table), identifier(column)) + "DROP DEFAULT")
+        taking.append(
+            alter.format(qualified_name(staged, table), identifier(column)) + "DROP DEFAULT"
+        )
         giving.append(
-            alter.format(qualified(live, table), identifier(column))
+            alter.format(qualified_name(live, table), identifier(column))
             + f"SET DEFAULT ({default.replace(identifier(staged), identifier(live))})"
         )
     return taking, giving

@@ -13,13 +13,13 @@ import msgspec
 
 from ood.data.core.mariadb import identifier
 from ood.data.core.mariadb_lexer import Statement, Token
-from ood.data.core.mariadb_statements import Definition, Edit, columns_of
+from ood.data.core.mariadb_statements import DdlStatement, Edit, columns_of
 
 LAST_SHOWN = "\uffff"
 """The server describes tables in utf8mb3, which ends with this character."""
 
 
-class Spelling(msgspec.Struct, frozen=True, kw_only=True):
+class ColumnLiterals(msgspec.Struct, frozen=True, kw_only=True):
     """The true texts in the definition of a column.
 
     :ivar members: those of an ENUM or SET.
@@ -31,8 +31,8 @@ class Spelling(msgspec.Struct, frozen=True, kw_only=True):
     members: list[str]
 
     @classmethod
-    def of(cls, table: str, column: str, lines: Sequence[str]) -> Spelling:
-        """:param lines: the result of :func:`query`."""
+    def of(cls, table: str, column: str, lines: Sequence[str]) -> ColumnLiterals:
+        """:param lines: the result of :func:`literals_query`."""
         texts = (bytes.fromhex(line.removeprefix("x")).decode("utf-8", "replace") for line in lines)
         default, *members = texts
         return cls(table=table, column=column, default=default, members=members)
@@ -46,7 +46,7 @@ def _has_emoji(text: str) -> bool:
     return any(character > LAST_SHOWN for character in text)
 
 
-def query(table: str, column: str, column_type: str) -> str:
+def literals_query(table: str, column: str, column_type: str) -> str:
     """Return statements that read a column's default and members from a temporary copy of it."""
     count = len(_members(list(Statement(column_type.encode(), 0).tokens())))
     is_set = column_type.startswith("set")
@@ -66,8 +66,8 @@ def _members(of_type: Sequence[Token]) -> list[Token]:
     return [token for token in inside if token.kind == "string"]
 
 
-def corrections(
-    spellings: Sequence[Spelling], tokens: list[Token], definition: Definition
+def restore_emoji(
+    spellings: Sequence[ColumnLiterals], tokens: list[Token], definition: DdlStatement
 ) -> Iterator[Edit]:
     """Put the emoji back into CREATE TABLE; in hex, which no client's character set changes."""
     wanted = {at.column.encode(): at for at in spellings if at.table.encode() == definition.name}

@@ -39,7 +39,7 @@ class DumpError(OodError):
 
 
 @dataclass(frozen=True)
-class Quoting:
+class QuoteMode:
     """The parts of ``sql_mode`` that decide where a quote ends."""
 
     backslashes: bool = True
@@ -86,7 +86,7 @@ class Statement:
 
     text: bytes
     line: int
-    quoting: Quoting = Quoting()
+    quoting: QuoteMode = QuoteMode()
     ended: bool = True
 
     def tokens(self) -> Iterator[Token]:
@@ -119,7 +119,7 @@ class Statement:
 
 
 @lru_cache
-def _inside(quote: bytes, quoting: Quoting) -> re.Pattern[bytes]:
+def _inside(quote: bytes, quoting: QuoteMode) -> re.Pattern[bytes]:
     """Return a pattern for text in quotes; repeats are bounded, because each takes memory."""
     if quote in quoting.escaping:
         return re.compile(rb"(?s)[^%b\\]*(?:\\.[^%b\\]*){0,500}" % (quote, quote))
@@ -127,7 +127,7 @@ def _inside(quote: bytes, quoting: Quoting) -> re.Pattern[bytes]:
 
 
 def _through_quote(
-    text: bytes | bytearray, position: int, quote: bytes, quoting: Quoting
+    text: bytes | bytearray, position: int, quote: bytes, quoting: QuoteMode
 ) -> tuple[int, bool]:
     """Return the position after the closing quote and True, or where to go on with more text."""
     while True:
@@ -145,7 +145,7 @@ def _end(pattern: re.Pattern[bytes], text: bytes | bytearray, position: int) -> 
 
 
 @lru_cache
-def _plain(delimiter: bytes, quoting: Quoting) -> re.Pattern[bytes]:
+def _plain(delimiter: bytes, quoting: QuoteMode) -> re.Pattern[bytes]:
     """Return a pattern for text without delimiters and comments, to skip many rows at once."""
     other = rb"[^'\"`#/\\\-%b]*" % re.escape(delimiter[:1])
     strings = b"|".join(
@@ -171,8 +171,8 @@ class Lexer:
         self._buffer = bytearray()
         self._line = 1
         self._delimiter = b";"
-        self._quoting = Quoting()
-        self._saved: dict[bytes, Quoting] = {}
+        self._quoting = QuoteMode()
+        self._saved: dict[bytes, QuoteMode] = {}
 
     def __iter__(self) -> Iterator[Statement]:
         """:raises DumpError: a quote or comment isn't closed, or there is a client's command."""
@@ -260,12 +260,12 @@ class Lexer:
         return self._line + self._buffer.count(b"\n", 0, position)
 
     def _unclosed(self, thing: str, position: int) -> DumpError:
-        return incomplete(f"a {thing} in line {self._line_at(position)} is never closed")
+        return incomplete_dump_error(f"a {thing} in line {self._line_at(position)} is never closed")
 
     def _command(self, command: bytes, position: int) -> DumpError:
         return DumpError(
             f"line {self._line_at(position)} of the dump has a command for the client program: "
-            + shown(command),
+            + display_text(command),
             "remove the command",
         ).with_details("ood loads only SQL")
 
@@ -273,24 +273,24 @@ class Lexer:
         """Track ``sql_mode``, which dumps save in variables, change and restore."""
         if b"sql_mode" not in statement.text[:LOOKAHEAD_BYTES].lower():
             return
-        for target, value in assignments(statement):
+        for target, value in parse_assignments(statement):
             quoting = self._evaluate(value)
             if target == b"SQL_MODE":
                 self._quoting = quoting
             else:
                 self._saved[target] = quoting
 
-    def _evaluate(self, value: list[Token]) -> Quoting:
+    def _evaluate(self, value: list[Token]) -> QuoteMode:
         text = b"".join(token.value for token in value).upper()
-        base = self._quoting if b"@@" in text else self._saved.get(text, Quoting())
+        base = self._quoting if b"@@" in text else self._saved.get(text, QuoteMode())
         named = set(_MODES.findall(text))
         plain, ansi = b"NO_BACKSLASH_ESCAPES" in named, bool(named - {b"NO_BACKSLASH_ESCAPES"})
         if text.startswith(b"REPLACE("):
-            return Quoting(base.backslashes or plain, base.ansi and not ansi)
-        return Quoting(base.backslashes and not plain, base.ansi or ansi)
+            return QuoteMode(base.backslashes or plain, base.ansi and not ansi)
+        return QuoteMode(base.backslashes and not plain, base.ansi or ansi)
 
 
-def assignments(statement: Statement) -> Iterator[tuple[bytes, list[Token]]]:
+def parse_assignments(statement: Statement) -> Iterator[tuple[bytes, list[Token]]]:
     """Yield the variables that a SET statement assigns, in capitals, each with its value.
 
     User variables begin with ``@``, and global ones with ``GLOBAL``.
@@ -302,9 +302,9 @@ def assignments(statement: Statement) -> Iterator[tuple[bytes, list[Token]]]:
     for part in split_at_commas(list(tokens)):
         keys = [token.key for token in part]
         if b"=" in keys:
-            sign = keys.index(b"=")
-            name = b"".join(token.value for token in part[:sign]).upper().rstrip(b":")
-            yield re.sub(rb"^(@@)?((SESSION|LOCAL)\.?)?", b"", name), part[sign + 1 :]
+            equals = keys.index(b"=")
+            name = b"".join(token.value for token in part[:equals]).upper().rstrip(b":")
+            yield re.sub(rb"^(@@)?((SESSION|LOCAL)\.?)?", b"", name), part[equals + 1 :]
 
 
 def split_at_commas(tokens: list[Token]) -> Iterator[list[Token]]:
@@ -321,10 +321,10 @@ def split_at_commas(tokens: list[Token]) -> Iterator[list[Token]]:
     yield tokens[start:]
 
 
-def incomplete(reason: str) -> DumpError:
+def incomplete_dump_error(reason: str) -> DumpError:
     return DumpError(f"the dump is incomplete: {reason}", "export or copy it again")
 
 
-def shown(text: bytes) -> str:
+def display_text(text: bytes) -> str:
     """Return bytes of a dump as text for a message."""
     return " ".join(text.decode("utf-8", "replace").split())

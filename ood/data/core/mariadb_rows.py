@@ -9,19 +9,19 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise, takewhile
 
-from ood.data.core.mariadb_lexer import DumpError, Lexer, Statement, Token, shown
+from ood.data.core.mariadb_lexer import DumpError, Lexer, Statement, Token, display_text
 from ood.data.core.mariadb_statements import (
-    Definition,
+    DdlStatement,
     Edit,
-    Insert,
+    InsertStatement,
+    apply_edits,
     columns_of,
-    definition_of,
-    edited,
+    database_qualifiers,
+    describe_statement,
     event_status,
-    insert_of,
-    qualifiers,
-    subject_of,
-    unquoted,
+    parse_ddl,
+    parse_insert,
+    unquote_name,
     without_definer,
 )
 
@@ -58,7 +58,7 @@ def _digest(text: bytes) -> int:
 
 
 @dataclass
-class Content:
+class DumpDigests:
     """Digests of a dump that mariadb-dump wrote, each by the title of its object.
 
     The digests of rows are added up, so that their order doesn't matter.
@@ -73,8 +73,8 @@ class Content:
     counts: Counter[str] = field(default_factory=Counter)
 
 
-def content_of(read: Callable[[int], bytes]) -> Content:
-    content, database = Content(), b""
+def digest_dump(read: Callable[[int], bytes]) -> DumpDigests:
+    content, database = DumpDigests(), b""
 
     def commented(text: bytes) -> None:
         nonlocal database
@@ -84,39 +84,41 @@ def content_of(read: Callable[[int], bytes]) -> Content:
             content.server = text
 
     for statement in Lexer(read, commented):
-        if insert := insert_of(statement):
-            title = f"table {shown(insert.table)}"
+        if insert := parse_insert(statement):
+            title = f"table {display_text(insert.table)}"
             rows = _ROW.findall(_masked(statement), insert.start)
             content.rows[title] += sum(map(_digest, rows))
             content.counts[title] += len(rows)
-        elif definition := definition_of(statement):
+        elif definition := parse_ddl(statement):
             if definition.verb == b"CREATE":
                 text = _normalised(statement, definition, database)
                 content.definitions[definition.title] = _digest(text)
                 if definition.kind == b"VIEW":
                     content.reads_others |= _names_other(list(statement.tokens()), database)
         elif len(head := statement.head()) > 3 and head[1].key == b"SETVAL":
-            content.rows[f"sequence {shown(head[3].value)}"] = _digest(head[5].text)
+            content.rows[f"sequence {display_text(head[3].value)}"] = _digest(head[5].text)
     return content
 
 
 def _names_other(tokens: Sequence[Token], database: bytes) -> bool:
     names = {token.value for token, after in pairwise(tokens) if after.key == b"."}
-    return any(next(qualifiers(tokens, name), None) for name in names - {database})
+    return any(next(database_qualifiers(tokens, name), None) for name in names - {database})
 
 
-def _normalised(statement: Statement, definition: Definition, database: bytes) -> bytes:
+def _normalised(statement: Statement, definition: DdlStatement, database: bytes) -> bytes:
     """Return a definition without the parts that depend on where it is loaded."""
     tokens = list(statement.tokens())
     edits: list[Edit] = [*without_definer(definition)]
-    edits += ((token.start, token.end + 1, b"") for token in qualifiers(tokens, database))
+    edits += ((token.start, token.end + 1, b"") for token in database_qualifiers(tokens, database))
     if definition.kind == b"EVENT":
         edits.append((*event_status(tokens, definition)[:2], b""))
-    text = re.sub(rb" AUTO_INCREMENT=\d+", b"", edited(statement.text, edits))
+    text = re.sub(rb" AUTO_INCREMENT=\d+", b"", apply_edits(statement.text, edits))
     return b" ".join(token.text for token in Statement(text, 0, statement.quoting).tokens())
 
 
-def differences(saved: Content, found: Content, *, only_counted: list[str]) -> Iterator[str]:
+def describe_differences(
+    saved: DumpDigests, found: DumpDigests, *, only_counted: list[str]
+) -> Iterator[str]:
     """Yield how a database differs from a dump.
 
     :param only_counted: tables whose rows get new values when they are loaded.
@@ -139,7 +141,7 @@ def differences(saved: Content, found: Content, *, only_counted: list[str]) -> I
 
 
 @dataclass(frozen=True)
-class Table:
+class TableColumns:
     """The columns of a table in a dump.
 
     :ivar enums: ENUM columns that have no empty member.
@@ -150,7 +152,7 @@ class Table:
     generated: Collection[bytes] = ()
 
     @classmethod
-    def of(cls, statement: Statement, definition: Definition) -> Table:
+    def of(cls, statement: Statement, definition: DdlStatement) -> TableColumns:
         columns = columns_of(list(statement.tokens()), definition)
         return cls(
             [column[0].value for column in columns],
@@ -158,7 +160,7 @@ class Table:
             {column[0].value for column in columns if _is_generated(column)},
         )
 
-    def empty_enums(self, statement: Statement, insert: Insert) -> int:
+    def empty_enums(self, statement: Statement, insert: InsertStatement) -> int:
         """Count the empty values for ENUM columns.
 
         MariaDB stores them for invalid values outside its strict mode. Loading them again is exact,
@@ -169,27 +171,27 @@ class Table:
         values = self._values(statement, insert, self.enums)
         return sum(statement.text[start:end].strip() == b"''" for start, end in values)
 
-    def without_generated(self, statement: Statement, insert: Insert) -> bytes:
+    def without_generated(self, statement: Statement, insert: InsertStatement) -> bytes:
         """Leave out the values of generated columns, which MariaDB dumps and MySQL refuses."""
         values = self._values(statement, insert, self.generated) if self.generated else ()
-        return edited(statement.text, ((start, end, b"DEFAULT") for start, end in values))
+        return apply_edits(statement.text, ((start, end, b"DEFAULT") for start, end in values))
 
     def _values(
-        self, statement: Statement, insert: Insert, wanted: Collection[bytes]
+        self, statement: Statement, insert: InsertStatement, wanted: Collection[bytes]
     ) -> Iterator[tuple[int, int]]:
         """Yield start and end of the values of some columns."""
-        listed = [unquoted(name.strip()) for name in insert.columns.split(b",") if name]
+        listed = [unquote_name(name.strip()) for name in insert.columns.split(b",") if name]
         positions = {index for index, name in enumerate(listed or self.columns) if name in wanted}
         depth = index = start = 0
         for found in _ROW_PART.finditer(_masked(statement), insert.start):
-            sign = found[0]
-            if depth == 1 and sign in {b",", b")"}:
+            symbol = found[0]
+            if depth == 1 and symbol in {b",", b")"}:
                 if index in positions:
                     yield start, found.start()
                 index, start = index + 1, found.end()
-            elif depth == 0 and sign == b"(":
+            elif depth == 0 and symbol == b"(":
                 index, start = 0, found.end()
-            depth += (sign == b"(") - (sign == b")")
+            depth += (symbol == b"(") - (symbol == b")")
 
 
 def _is_enum(column: list[Token]) -> bool:
@@ -201,14 +203,14 @@ def _is_generated(column: list[Token]) -> bool:
     return (b"AS", b"(") in pairwise(token.key for token in column)
 
 
-def within_packets(statement: Statement, packet_bytes: int) -> Iterator[bytes]:
+def split_oversized_statement(statement: Statement, packet_bytes: int) -> Iterator[bytes]:
     """Yield statements that do what one does that is too long for the server.
 
     Its large values are assembled in variables: a dump needs up to twice their size.
 
     :raises DumpError: that isn't enough.
     """
-    insert = insert_of(statement)
+    insert = parse_insert(statement)
     edits: list[Edit] = []
     for found in _LITERAL.finditer(_masked(statement), insert.start) if insert else ():
         if found.end() - found.start() < LARGE_VALUE_BYTES:
@@ -224,7 +226,7 @@ def within_packets(statement: Statement, packet_bytes: int) -> Iterator[bytes]:
         edits.append(
             (*found.span(), variable if binary else b"CONVERT(%b USING utf8mb4)" % variable)
         )
-    text = edited(statement.text, edits)
+    text = apply_edits(statement.text, edits)
     if len(text) > packet_bytes - LARGE_VALUE_BYTES:
         raise _too_large(statement, len(statement.text), packet_bytes)
     yield text
@@ -248,7 +250,7 @@ def _value(statement: Statement, found: re.Match[bytes]) -> tuple[bytes, bool]:
 
 def _too_large(statement: Statement, size: int, packet_bytes: int) -> DumpError:
     return DumpError(
-        f"line {statement.line} of the dump ({subject_of(statement)}) needs {size >> 20} MB, "
+        f"line {statement.line} of the dump ({describe_statement(statement)}) needs {size >> 20} MB, "
         f"but the server's max_allowed_packet is {packet_bytes >> 20} MB",
         "raise that setting of the server",
     )

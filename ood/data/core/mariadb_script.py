@@ -8,10 +8,10 @@ from dataclasses import replace
 
 import msgspec
 
-from ood.data.core.mariadb_lexer import DumpError, Statement, shown
-from ood.data.core.mariadb_rows import LARGE_VALUE_BYTES, Table, within_packets
-from ood.data.core.mariadb_statements import definition_of, insert_of, subject_of
-from ood.data.core.mariadb_translation import Target, Translator
+from ood.data.core.mariadb_lexer import DumpError, Statement, display_text
+from ood.data.core.mariadb_rows import LARGE_VALUE_BYTES, TableColumns, split_oversized_statement
+from ood.data.core.mariadb_statements import describe_statement, parse_ddl, parse_insert
+from ood.data.core.mariadb_translation import StatementTranslator, TargetDatabase
 
 TRUNCATED = 1265
 UNKNOWN_DATABASE = 1049
@@ -31,7 +31,7 @@ HARMLESS = frozenset(
 """Warnings about a statement that writes rows which don't mean that a value was changed."""
 WRITING = frozenset(b"INSERT REPLACE UPDATE ALTER CALL EXECUTE BEGIN".split())
 """Statements that can write rows."""
-_RIGHTS = "it needs privileges that an app doesn't have", "remove that statement from the dump"
+_PRIVILEGES = "it needs privileges that an app doesn't have", "remove that statement from the dump"
 _OUTSIDE = "it reaches outside the app's database", "remove the other database's name or object"
 _UNGRANTED = (
     "the database's user lacks a privilege in its own database",
@@ -47,7 +47,7 @@ _LOST = "the connection to the database server was lost", "see the server's log,
 _FULL = "the server's disk is full", "free some space, then try again"
 CAUSES = {
     **dict.fromkeys((1044, 1049, 1142, 1143, 1370), _OUTSIDE),
-    **dict.fromkeys((1045, 1227, 1419), _RIGHTS),
+    **dict.fromkeys((1045, 1227, 1419), _PRIVILEGES),
     **dict.fromkeys((1064, 1193, 1231, 1901, 1911, 4161), _DIALECT),
     **dict.fromkeys((1048, 1264, 1265, 1292, 1406, 4025), _CHANGED),
     **dict.fromkeys((1054, 1146, 1305, 1356, 4091), _MISSING),
@@ -79,7 +79,7 @@ _DENIED_IN = re.compile(rb" (?:to database '(.*)'|(?:table|routine) [`'](.*?)`?\
 _ERROR = re.compile(rb"ERROR (\d+)[^:]*: (.*)")
 
 
-class Step(msgspec.Struct, kw_only=True):
+class LoadStep(msgspec.Struct, kw_only=True):
     """Statements whose errors and warnings are judged alike.
 
     :ivar line: where they begin in the dump; 0 announces its end.
@@ -97,23 +97,28 @@ class Step(msgspec.Struct, kw_only=True):
     optional: bool = False
 
 
-class Script:
+class LoadScript:
     """Turns the statements of a dump into input for the client.
 
-    Each :class:`Step` is announced by a query whose result :class:`Transcript` reads.
+    Each :class:`LoadStep` is announced by a query whose result :class:`ClientOutputParser` reads.
 
     :param token: a random word, which is also the client's delimiter.
     :param optional_views: whether to go on if a view can't read its tables.
     """
 
     def __init__(
-        self, translator: Translator, token: bytes, target: Target, *, optional_views: bool = False
+        self,
+        translator: StatementTranslator,
+        token: bytes,
+        target: TargetDatabase,
+        *,
+        optional_views: bool = False,
     ) -> None:
         self._optional_views = optional_views
         self._translator = translator
         self._token = token
         self._target = target
-        self._tables: dict[bytes, Table] = {}
+        self._tables: dict[bytes, TableColumns] = {}
         self._filling: bytes | None = None
 
     def chunks(self, statements: Iterable[Statement]) -> Iterator[bytes]:
@@ -122,52 +127,52 @@ class Script:
             for text in self._texts(statement):
                 yield text
                 yield ending
-        yield b"COMMIT" + ending + self._announcement(Step()) + ending
+        yield b"COMMIT" + ending + self._announcement(LoadStep()) + ending
 
     def _texts(self, original: Statement) -> Iterator[bytes]:
         statement = replace(original, text=self._translator.translate(original))
         if not statement.text:
             return
         step = None
-        if insert := insert_of(statement):
-            table = self._tables.get(insert.table, Table())
+        if insert := parse_insert(statement):
+            table = self._tables.get(insert.table, TableColumns())
             empty = table.empty_enums(statement, insert)
             if insert.table != self._filling or empty:
-                step = Step(writes=True, empty_enums=empty, generated=list(table.generated))
+                step = LoadStep(writes=True, empty_enums=empty, generated=list(table.generated))
             self._filling = None if empty else insert.table
             if self._target.is_mysql:
                 statement = replace(statement, text=table.without_generated(statement, insert))
         else:
-            step, self._filling = Step(writes=self._writes(statement)), None
+            step, self._filling = LoadStep(writes=self._writes(statement)), None
             if self._optional_views and _creates_view(statement):
                 step.optional = True
                 statement = replace(statement, text=_OPTIONAL % statement.text)
         if step is not None:
-            step.line, step.subject = original.line, subject_of(original)
+            step.line, step.subject = original.line, describe_statement(original)
             yield self._announcement(step)
         if len(statement.text) > self._target.packet_bytes - LARGE_VALUE_BYTES:
-            yield from within_packets(statement, self._target.packet_bytes)
+            yield from split_oversized_statement(statement, self._target.packet_bytes)
         else:
             yield statement.text
 
     def _writes(self, statement: Statement) -> bool:
-        definition = definition_of(statement)
+        definition = parse_ddl(statement)
         if definition and (definition.verb, definition.kind) == (b"CREATE", b"TABLE"):
-            self._tables[definition.name] = Table.of(statement, definition)
+            self._tables[definition.name] = TableColumns.of(statement, definition)
             return any(token.key == b"SELECT" for token in statement.tokens())
         return statement.head()[0].key in WRITING
 
-    def _announcement(self, step: Step) -> bytes:
+    def _announcement(self, step: LoadStep) -> bytes:
         packed = msgspec.msgpack.encode(step).hex().encode()
         return b"SELECT _binary'%b%b' LIMIT 1" % (self._token, packed)
 
 
 def _creates_view(statement: Statement) -> bool:
-    definition = definition_of(statement)
+    definition = parse_ddl(statement)
     return definition is not None and (definition.verb, definition.kind) == (b"CREATE", b"VIEW")
 
 
-class Transcript:
+class ClientOutputParser:
     """Follows the client's output, line by line.
 
     :param database: the one that is loaded.
@@ -178,14 +183,14 @@ class Transcript:
         self._database = database
         self.remarks: list[str] = []
         self._token = token
-        self._step: Step | None = None
+        self._step: LoadStep | None = None
         self._last = b""
 
     def line(self, text: bytes) -> None:
         """:raises DumpError: a statement failed, or changed a value."""
         if text.startswith(self._token):
             packed = bytes.fromhex(text.removeprefix(self._token).decode())
-            self._step = msgspec.msgpack.decode(packed, type=Step)
+            self._step = msgspec.msgpack.decode(packed, type=LoadStep)
         elif found := _ERROR.match(text):
             raise self._failure(int(found[1]), found[2], ("the server refuses it", ""))
         elif (found := _WARNING.match(text)) and self._step is not None:
@@ -202,13 +207,13 @@ class Transcript:
 
     def end(self) -> None:
         """:raises DumpError: the client hasn't executed everything."""
-        if self._step != Step():
+        if self._step != LoadStep():
             reason = "the client program exited early", ""
             raise self._failure(0, self._last or b"no message", reason)
 
     def _failure(self, code: int, message: bytes, otherwise: tuple[str, str]) -> DumpError:
         if self._step is None:
-            return DumpError(f"can't connect to the database: {shown(message)}")
+            return DumpError(f"can't connect to the database: {display_text(message)}")
         cause, remedy = CAUSES.get(code, otherwise)
         if (cause, remedy) == _OUTSIDE and code != UNKNOWN_DATABASE:
             named = _DENIED_IN.search(message.rstrip())
@@ -218,10 +223,10 @@ class Transcript:
             elif self._database in named.groups():
                 cause, remedy = _UNGRANTED
         place = f"line {self._step.line} ({self._step.subject})"
-        return DumpError(f"the dump failed at {place}: {cause}: {shown(message)}", remedy)
+        return DumpError(f"the dump failed at {place}: {cause}: {display_text(message)}", remedy)
 
 
-def _changes_value(step: Step, level: bytes, code: int, message: bytes) -> bool:
+def _changes_value(step: LoadStep, level: bytes, code: int, message: bytes) -> bool:
     if not step.writes or code in HARMLESS or (level == b"Note" and code != TRUNCATED):
         return False
     column = _COLUMN.search(message)
@@ -233,10 +238,10 @@ def _changes_value(step: Step, level: bytes, code: int, message: bytes) -> bool:
     return True
 
 
-def programs(statements: Iterable[Statement]) -> Iterator[Statement]:
+def without_tables(statements: Iterable[Statement]) -> Iterator[Statement]:
     """Leave tables and sequences out of a dump without rows that mariadb-dump wrote."""
     for statement in statements:
-        definition = definition_of(statement)
+        definition = parse_ddl(statement)
         stored = definition is not None and definition.kind in {b"TABLE", b"SEQUENCE"}
         # Statements about tables that stand in for views are in comments.
         if stored and not statement.text.startswith(b"/*"):

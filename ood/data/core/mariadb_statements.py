@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
-from ood.data.core.mariadb_lexer import Statement, Token, shown, split_at_commas
+from ood.data.core.mariadb_lexer import Statement, Token, display_text, split_at_commas
 
 KINDS = frozenset(
     b"DATABASE SCHEMA TABLE SEQUENCE INDEX VIEW TRIGGER PROCEDURE FUNCTION PACKAGE EVENT USER ROLE "
@@ -31,7 +31,7 @@ _FUNCTIONS_WITH_FROM = frozenset(b"EXTRACT TRIM SUBSTRING SUBSTR".split())
 
 
 @dataclass(frozen=True)
-class Insert:
+class InsertStatement:
     """A statement that inserts rows which it lists.
 
     :ivar columns: the list of columns as it is written; empty means all.
@@ -43,19 +43,19 @@ class Insert:
     start: int
 
 
-def insert_of(statement: Statement) -> Insert | None:
+def parse_insert(statement: Statement) -> InsertStatement | None:
     found = _INSERT.match(statement.text)
     if found is None:
         return None
-    return Insert(unquoted(found["table"]), found["columns"] or b"", found.end())
+    return InsertStatement(unquote_name(found["table"]), found["columns"] or b"", found.end())
 
 
-def unquoted(name: bytes) -> bytes:
+def unquote_name(name: bytes) -> bytes:
     return Token("name" if name[:1] in b'`"' else "word", name, 0, 0).value
 
 
 @dataclass(frozen=True)
-class Definition:
+class DdlStatement:
     """A statement that creates, alters or drops an object.
 
     :ivar name: empty if it names none.
@@ -71,10 +71,10 @@ class Definition:
 
     @property
     def title(self) -> str:
-        return f"{shown(self.kind).lower()} {shown(self.name)}"
+        return f"{display_text(self.kind).lower()} {display_text(self.name)}"
 
 
-def definition_of(statement: Statement) -> Definition | None:
+def parse_ddl(statement: Statement) -> DdlStatement | None:
     tokens = list(islice(statement.tokens(), DEFINITION_TOKENS))
     keys = [token.key for token in tokens]
     if not keys or keys[0] not in {b"CREATE", b"ALTER", b"DROP"}:
@@ -92,24 +92,24 @@ def definition_of(statement: Statement) -> Definition | None:
         at += 2
     nameless = {b"DEFAULT", b"CHARACTER", b"CHARSET", b"COLLATE"}
     if at >= len(keys) or (kind == b"DATABASE" and keys[at] in nameless):
-        return Definition(keys[0], kind, b"", tokens[1:index], at)
-    return Definition(keys[0], kind, tokens[at].value, tokens[1:index], at + 1)
+        return DdlStatement(keys[0], kind, b"", tokens[1:index], at)
+    return DdlStatement(keys[0], kind, tokens[at].value, tokens[1:index], at + 1)
 
 
-def subject_of(statement: Statement) -> str:
+def describe_statement(statement: Statement) -> str:
     """Return what a statement is about, for messages."""
-    if insert := insert_of(statement):
-        return f"rows of {shown(insert.table)}"
-    if definition := definition_of(statement):
+    if insert := parse_insert(statement):
+        return f"rows of {display_text(insert.table)}"
+    if definition := parse_ddl(statement):
         return definition.title
-    return shown(statement.text[:EXCERPT_BYTES])
+    return display_text(statement.text[:EXCERPT_BYTES])
 
 
 Edit = tuple[int, int, bytes]
 """Start and end of a piece of text, and its replacement."""
 
 
-def edited(text: bytes, edits: Iterable[Edit]) -> bytes:
+def apply_edits(text: bytes, edits: Iterable[Edit]) -> bytes:
     parts: list[bytes] = []
     position = 0
     for start, end, new in sorted(edits):
@@ -119,7 +119,7 @@ def edited(text: bytes, edits: Iterable[Edit]) -> bytes:
     return b"".join((*parts, text[position:])) if parts else text
 
 
-def without_definer(definition: Definition) -> Iterator[Edit]:
+def without_definer(definition: DdlStatement) -> Iterator[Edit]:
     """Remove the definer, a user of another server; the one who loads the dump takes its place."""
     options = definition.options
     keys = [token.key for token in options]
@@ -131,7 +131,7 @@ def without_definer(definition: Definition) -> Iterator[Edit]:
             yield options[index].start, options[last].end, b""
 
 
-def qualifiers(tokens: Sequence[Token], database: bytes) -> Iterator[Token]:
+def database_qualifiers(tokens: Sequence[Token], database: bytes) -> Iterator[Token]:
     """Yield the tokens that name a database in front of one of its objects.
 
     A table or an alias can have the same name, and stand in front of a column.
@@ -170,7 +170,7 @@ def _names(token: Token, name: bytes) -> bool:
     return token.is_name and token.value == name
 
 
-def event_status(tokens: Sequence[Token], definition: Definition) -> tuple[int, int, bytes]:
+def event_status(tokens: Sequence[Token], definition: DdlStatement) -> tuple[int, int, bytes]:
     """Return start, end and text of the clause that enables or disables an event.
 
     If there is none, the text is empty, and the positions are where it belongs.
@@ -186,6 +186,6 @@ def event_status(tokens: Sequence[Token], definition: Definition) -> tuple[int, 
     return 0, 0, b""
 
 
-def columns_of(tokens: list[Token], definition: Definition) -> list[list[Token]]:
+def columns_of(tokens: list[Token], definition: DdlStatement) -> list[list[Token]]:
     """Return the tokens of each column and key that CREATE TABLE defines."""
     return [part for part in split_at_commas(tokens[definition.rest + 1 :]) if len(part) > 1]

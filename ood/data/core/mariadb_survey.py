@@ -6,8 +6,14 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from ood.data.core.mariadb_lexer import DumpError, Lexer, Statement, incomplete, shown
-from ood.data.core.mariadb_statements import Definition, definition_of, insert_of
+from ood.data.core.mariadb_lexer import (
+    DumpError,
+    Lexer,
+    Statement,
+    display_text,
+    incomplete_dump_error,
+)
+from ood.data.core.mariadb_statements import DdlStatement, parse_ddl, parse_insert
 
 NAMES_SHOWN = 20
 ENDINGS = {
@@ -39,7 +45,7 @@ _BRACKETS = tuple(
 
 
 @dataclass
-class Survey:
+class DumpSummary:
     """:ivar names: names that the dump has for its database.
     :ivar longest_bytes: the size of its longest statement.
     """
@@ -48,15 +54,15 @@ class Survey:
     longest_bytes: int = 0
 
 
-def survey(read: Callable[[int], bytes]) -> Survey:
+def validate_dump(read: Callable[[int], bytes]) -> DumpSummary:
     """:raises DumpError: the dump is empty or incomplete, or isn't one database of MariaDB."""
-    surveyor = _Surveyor()
-    for statement in Lexer(read, surveyor.comment):
-        surveyor.statement(statement)
-    return surveyor.finish()
+    validator = _Validator()
+    for statement in Lexer(read, validator.comment):
+        validator.statement(statement)
+    return validator.finish()
 
 
-class _Surveyor:
+class _Validator:
     def __init__(self) -> None:
         self._longest = 0
         self._used: dict[bytes, None] = {}
@@ -93,7 +99,7 @@ class _Surveyor:
             self._begun = True
             _check_format(statement.text)
         self._longest = max(self._longest, len(statement.text))
-        insert = insert_of(statement)
+        insert = parse_insert(statement)
         if not statement.ended and (insert or self._phpmyadmin):
             self._unended = statement.line
         if insert:
@@ -107,12 +113,12 @@ class _Surveyor:
                 self._unclosed[index] = reason
             elif index in self._unclosed and closing.search(statement.text):
                 del self._unclosed[index]
-        if definition := definition_of(statement):
+        if definition := parse_ddl(statement):
             self._definition(definition, statement.line)
         else:
             self._other(statement)
 
-    def _definition(self, definition: Definition, line: int) -> None:
+    def _definition(self, definition: DdlStatement, line: int) -> None:
         if definition.kind != b"DATABASE":
             self._creates |= definition.verb == b"CREATE"
             is_dropped = (definition.verb, definition.kind) == (b"DROP", b"TABLE")
@@ -141,37 +147,39 @@ class _Surveyor:
         elif verb in {b"COMMIT", b"ROLLBACK"}:
             self._transaction = 0
         elif verb == b"LOAD" and second in {b"DATA", b"XML"}:
-            reason = (
-                f"line {statement.line} of the dump reads another file with LOAD {shown(second)}"
-            )
+            reason = f"line {statement.line} of the dump reads another file with LOAD {display_text(second)}"
             raise DumpError(reason, "export the rows as INSERT statements")
         elif verb == b"SET":
             self._check_charset(second, [token.value.upper() for token in head])
 
     def _check_charset(self, second: bytes, values: list[bytes]) -> None:
         if second == b"NAMES" and (named := AMBIGUOUS_CHARSETS.intersection(values)):
-            reason = f"the dump is written in the character set {shown(min(named)).lower()}"
+            reason = f"the dump is written in the character set {display_text(min(named)).lower()}"
             raise DumpError(reason, "export it with --default-character-set=utf8mb4")
 
     def _check_ending(self) -> None:
         if self._ending is not None:
-            raise incomplete("its last line is missing")
+            raise incomplete_dump_error("its last line is missing")
 
-    def finish(self) -> Survey:
+    def finish(self) -> DumpSummary:
         for names in (self._used, self._mentioned):
             if len(names) > 1:
-                listed = ", ".join(map(shown, list(names)[:NAMES_SHOWN]))
+                listed = ", ".join(map(display_text, list(names)[:NAMES_SHOWN]))
                 raise DumpError(
                     f"the dump has {len(names)} databases: {listed}",
                     "export only the app's database: mysqldump --routines --events NAME",
                 )
         self._check_ending()
         if self._transaction:
-            raise incomplete(f"the transaction that line {self._transaction} starts has no COMMIT")
+            raise incomplete_dump_error(
+                f"the transaction that line {self._transaction} starts has no COMMIT"
+            )
         if self._unended:
-            raise incomplete(f"the statement in line {self._unended} doesn't end with a semicolon")
+            raise incomplete_dump_error(
+                f"the statement in line {self._unended} doesn't end with a semicolon"
+            )
         if self._unclosed and not self._completed:
-            raise incomplete(next(iter(self._unclosed.values())))
+            raise incomplete_dump_error(next(iter(self._unclosed.values())))
         if not self._begun:
             raise DumpError("the dump is empty: it has no statements")
         if not (self._creates or self._completed):
@@ -179,7 +187,7 @@ class _Surveyor:
                 "the dump creates no table, so loading it would leave the database empty",
                 "to run statements in the existing database: ood database shell",
             )
-        return Survey({*self._used, *self._mentioned}, self._longest)
+        return DumpSummary({*self._used, *self._mentioned}, self._longest)
 
 
 def _check_format(start: bytes) -> None:

@@ -8,16 +8,16 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from itertools import pairwise
 
-from ood.data.core.mariadb_emoji import Spelling, corrections
-from ood.data.core.mariadb_lexer import DumpError, Statement, Token, assignments, shown
+from ood.data.core.mariadb_emoji import ColumnLiterals, restore_emoji
+from ood.data.core.mariadb_lexer import DumpError, Statement, Token, display_text, parse_assignments
 from ood.data.core.mariadb_statements import (
-    Definition,
+    DdlStatement,
     Edit,
-    definition_of,
-    edited,
+    apply_edits,
+    database_qualifiers,
     event_status,
-    insert_of,
-    qualifiers,
+    parse_ddl,
+    parse_insert,
     without_definer,
 )
 
@@ -70,7 +70,7 @@ _WITHOUT_SETTINGS = (
 )
 
 
-class Events(Enum):
+class EventPolicy(Enum):
     """What happens to the status of events."""
 
     KEEP = "keep"
@@ -79,7 +79,7 @@ class Events(Enum):
 
 
 @dataclass(frozen=True)
-class Target:
+class TargetDatabase:
     """The database that a dump is loaded into, and its server.
 
     :ivar packet_bytes: its ``max_allowed_packet``.
@@ -92,7 +92,7 @@ class Target:
     is_mysql: bool = False
 
 
-class Translator:
+class StatementTranslator:
     """:param names: names that the dump has for its own database.
     :param spellings: columns whose definitions in the dump lack their emoji.
 
@@ -102,9 +102,9 @@ class Translator:
     def __init__(
         self,
         names: Collection[bytes],
-        target: Target,
-        events: Events,
-        spellings: Sequence[Spelling] = (),
+        target: TargetDatabase,
+        events: EventPolicy,
+        spellings: Sequence[ColumnLiterals] = (),
     ) -> None:
         self._spellings = spellings
         self._names = names
@@ -115,10 +115,10 @@ class Translator:
 
     def translate(self, statement: Statement) -> bytes:
         """Return the statement to execute; empty if there is none."""
-        if insert := insert_of(statement):
+        if insert := parse_insert(statement):
             return self._insert(statement, insert.start)
         tokens = list(statement.tokens())
-        definition = definition_of(statement)
+        definition = parse_ddl(statement)
         if self._is_for_server(statement, tokens, definition):
             return b""
         if definition is not None and definition.kind == b"DATABASE":
@@ -127,20 +127,20 @@ class Translator:
         edits += self._omitted_settings(statement)
         if definition is not None:
             edits += self._definition(statement, definition, tokens)
-        return edited(statement.text, edits)
+        return apply_edits(statement.text, edits)
 
     def _insert(self, statement: Statement, start: int) -> bytes:
         text = statement.text
         if b"." in text[:start]:
             head = replace(statement, text=text[:start])
-            text = edited(text, self._renamed(list(head.tokens())))
+            text = apply_edits(text, self._renamed(list(head.tokens())))
         if self._history:
             old, new = END_OF_TIME[:: 1 if self._target.version >= LONG_TIMESTAMPS else -1]
             text = text.replace(old, new)
         return text
 
     def _is_for_server(
-        self, statement: Statement, tokens: Sequence[Token], definition: Definition | None
+        self, statement: Statement, tokens: Sequence[Token], definition: DdlStatement | None
     ) -> bool:
         """Whether a statement is about the server or its users, not about the database."""
         verb, second, third, *_ = *(token.key for token in tokens[:3]), b"", b"", b""
@@ -150,12 +150,12 @@ class Translator:
             return True
         if verb in {b"CHANGE", b"START", b"STOP", b"RESET"}:
             return second in _REPLICATION
-        if variables := [name for name, _ in assignments(statement)]:
+        if variables := [name for name, _ in parse_assignments(statement)]:
             return all(map(_SERVER_VARIABLES.match, variables))
         # Under LOCK TABLES, rows can't be inserted if a column's default names a sequence.
         return verb in {b"", b"USE", b"FLUSH", b"LOCK", b"UNLOCK"}
 
-    def _database(self, definition: Definition, options: Sequence[Token]) -> bytes:
+    def _database(self, definition: DdlStatement, options: Sequence[Token]) -> bytes:
         """Return a statement that gives the target the character set of the dump's database."""
         words = [token for token in options if token.key != b"="]
         clauses = []
@@ -173,7 +173,7 @@ class Translator:
     def _renamed(self, tokens: Sequence[Token]) -> Iterator[Edit]:
         target = self._target.name
         for name in self._names:
-            for token in qualifiers(tokens, name):
+            for token in database_qualifiers(tokens, name):
                 plain = token.kind == "word" and _PLAIN_NAME.fullmatch(target)
                 yield token.start, token.end, target if plain else _quoted(target)
 
@@ -193,16 +193,16 @@ class Translator:
             return written
         for candidate in _equivalents(*found.groups(b"")):
             if candidate in self._target.collations:
-                remark = f"this MariaDB has no collation {shown(name)}; {shown(candidate)} is used"
+                remark = f"this MariaDB has no collation {display_text(name)}; {display_text(candidate)} is used"
                 self.remarks[remark] = None
                 return candidate
         raise DumpError(
-            f"this MariaDB has no collation like {shown(name)}",
+            f"this MariaDB has no collation like {display_text(name)}",
             "replace it in the dump with one that SHOW COLLATION lists",
         )
 
     def _settings(self, statement: Statement) -> Iterator[Edit]:
-        for name, value in assignments(statement):
+        for name, value in parse_assignments(statement):
             if len(value) != 1:
                 continue
             (token,) = value
@@ -220,7 +220,7 @@ class Translator:
 
     def _omitted_settings(self, statement: Statement) -> Iterator[Edit]:
         """Add them to the statement that mysqldump writes before its first table."""
-        for name, value in () if self._has_settings else assignments(statement):
+        for name, value in () if self._has_settings else parse_assignments(statement):
             if name.endswith((b"SQL_MODE", b"TIME_ZONE")):
                 self._has_settings = True
             elif name == b"@SAVED_CS_CLIENT" and value:
@@ -229,28 +229,30 @@ class Translator:
                 yield value[-1].end, value[-1].end, _OMITTED_SETTINGS
 
     def _definition(
-        self, statement: Statement, definition: Definition, tokens: Sequence[Token]
+        self, statement: Statement, definition: DdlStatement, tokens: Sequence[Token]
     ) -> Iterator[Edit]:
         yield from without_definer(definition)
         if definition.kind == b"EVENT" and definition.verb != b"DROP":
             yield from self._event(definition, tokens)
         if definition.kind == b"TABLE":
-            yield from corrections(self._spellings, list(tokens), definition)
+            yield from restore_emoji(self._spellings, list(tokens), definition)
             for feature in _MYSQL_ONLY.findall(statement.text):
-                self.remarks[f"MariaDB ignores {shown(feature)} in the {definition.title}"] = None
-            for first, sign, value in zip(tokens, tokens[1:], tokens[2:], strict=False):
-                if (first.key, sign.key, value.kind) == (b"ENCRYPTION", b"=", "string"):
+                self.remarks[
+                    f"MariaDB ignores {display_text(feature)} in the {definition.title}"
+                ] = None
+            for first, symbol, value in zip(tokens, tokens[1:], tokens[2:], strict=False):
+                if (first.key, symbol.key, value.kind) == (b"ENCRYPTION", b"=", "string"):
                     yield first.start, value.end, b""
                     if value.value.upper() == b"Y":
                         self.remarks[f"the {definition.title} is no longer encrypted"] = None
 
-    def _event(self, definition: Definition, tokens: Sequence[Token]) -> Iterator[Edit]:
+    def _event(self, definition: DdlStatement, tokens: Sequence[Token]) -> Iterator[Edit]:
         start, end, status = event_status(tokens, definition)
-        if self._events is Events.RESUME and status.startswith(b"DISABLE ON"):
+        if self._events is EventPolicy.RESUME and status.startswith(b"DISABLE ON"):
             yield start, end, b"ENABLE"
-        elif self._events is Events.SUSPEND and status.startswith(b"DISABLE"):
+        elif self._events is EventPolicy.SUSPEND and status.startswith(b"DISABLE"):
             yield start, end, b"DISABLE"
-        elif self._events is Events.SUSPEND and (status or definition.verb == b"CREATE"):
+        elif self._events is EventPolicy.SUSPEND and (status or definition.verb == b"CREATE"):
             yield start, end, b" " + SUSPENDED + b" "
 
 

@@ -10,7 +10,7 @@ from typing import Literal
 import msgspec
 
 from ood.model.logins import Login
-from ood.text.cutting import cut
+from ood.text.cutting import truncate
 
 ADMIN = "admin"
 OPTIONS = "authSource=admin&directConnection=true&appName=ood"
@@ -26,10 +26,10 @@ SETTINGS = (
     "--setParameter=diagnosticDataCollectionEnabled=false",
     "--setParameter=shutdownTimeoutMillisForSignaledShutdown=0",
 )
-REPLICATING = (f"--replSet={REPLICA_SET}", "--oplogSize=64")
+REPLICATION_OPTIONS = (f"--replSet={REPLICA_SET}", "--oplogSize=64")
 WITHOUT_EXPIRY = "--setParameter=ttlMonitorEnabled=false"
 """Keeps a server from deleting documents while they are compared with a dump."""
-SNAPSHOT_LOST = 3
+READ_POINT_LOST = 3
 """Error code of a dump that has outlasted the server's history."""
 CAUSE_LENGTH_MAX = 500
 """Characters of a log entry to show."""
@@ -59,7 +59,7 @@ Action = Literal[
 ]
 
 
-class Job(msgspec.Struct, frozen=True, kw_only=True):
+class MongodbJob(msgspec.Struct, frozen=True, kw_only=True):
     """The credentials and options for :mod:`ood.data.engines.mongodb_program`.
 
     :ivar key: the server's key, with which its users are set up.
@@ -75,7 +75,7 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     limit: int | None = None
 
 
-class Answer(msgspec.Struct, frozen=True, kw_only=True):
+class MongodbResult(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar numbers: documents by collection, or bytes by database."""
 
     numbers: dict[str, int] = {}
@@ -87,7 +87,7 @@ class MongodbError(Exception):
     """Its arguments are a problem and, optionally, a hint."""
 
 
-class _Entry(msgspec.Struct):
+class _LogEntry(msgspec.Struct):
     """A line of the server's log."""
 
     severity: str = msgspec.field(name="s")
@@ -97,24 +97,24 @@ class _Entry(msgspec.Struct):
     def __str__(self) -> str:
         details = (value for value in self.attr.values() if isinstance(value, str | dict))
         texts = (text for text in (self.msg, *map(str, details)) if not text.startswith("{str}"))
-        return cut(" ".join(": ".join(texts).split()), CAUSE_LENGTH_MAX)
+        return truncate(" ".join(": ".join(texts).split()), CAUSE_LENGTH_MAX)
 
 
 def exit_cause(lines: Sequence[str]) -> str:
     """Return why mongod has ended, by its log, in which a backtrace or a shutdown follows that."""
     if not lines:
         return "it exited without a message, which happens on x86-64 CPUs without AVX"
-    entries: list[_Entry] = []
+    entries: list[_LogEntry] = []
     for line in lines:
         with suppress(msgspec.DecodeError):
-            entries.append(msgspec.json.decode(line, type=_Entry))  # noqa: TID251 - mongod's log
+            entries.append(msgspec.json.decode(line, type=_LogEntry))  # noqa: TID251 - mongod's log
     errors = (entry for entry in entries if entry.severity in {"E", "F"})
     if error := next(errors, None):
         return str(error)
-    return "it exited without an error" if entries else cut(lines[0], CAUSE_LENGTH_MAX)
+    return "it exited without an error" if entries else truncate(lines[0], CAUSE_LENGTH_MAX)
 
 
-def destinations(
+def map_database_names(
     dumped: Collection[str], main: str, login: Login, present: Collection[str]
 ) -> dict[str, str]:
     """Map the databases of a dump to those that they are loaded into.
@@ -140,7 +140,7 @@ def destinations(
     return names
 
 
-def installation(release: Mapping[str, str], processor: str) -> str:
+def install_instructions(release: Mapping[str, str], processor: str) -> str:
     """Return how to install the vendor's packages.
 
     :param release: the content of ``/etc/os-release``.

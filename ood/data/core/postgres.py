@@ -185,7 +185,7 @@ def literal(text: str) -> str:
     return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'"
 
 
-def own_name(purpose: str, name: str) -> str:
+def auxiliary_name(purpose: str, name: str) -> str:
     """Return the name of a role or database of ood's that belongs to the site's ``name``.
 
     No site's name has a hyphen, and the hash tells apart long names that begin alike.
@@ -193,33 +193,33 @@ def own_name(purpose: str, name: str) -> str:
     return f"ood-{purpose}-{name[:28]}-{hashlib.sha256(name.encode()).hexdigest()[:10]}"
 
 
-def own_role(login: Login) -> str:
+def maintenance_role(login: Login) -> str:
     """Return the role for ood's work. It has the site's rights and password, but connections of its
     own.
     """
-    return own_name(OWN_ROLE, login.user)
+    return auxiliary_name(OWN_ROLE, login.user)
 
 
-def new_role(login: Login, verifier: str) -> str:
+def create_role(login: Login, verifier: str) -> str:
     """Return the statement that creates a missing user, without revealing its password."""
-    return role_if_missing(login.user, f"LOGIN PASSWORD '{verifier}'")
+    return create_role_if_missing(login.user, f"LOGIN PASSWORD '{verifier}'")
 
 
-def role_if_missing(role: str, options: str) -> str:
+def create_role_if_missing(role: str, options: str) -> str:
     create = literal(f"CREATE ROLE {identifier(role)} {options}")
     return f"SELECT {create} WHERE to_regrole({literal(identifier(role))}) IS NULL \\gexec\n"
 
 
 def prepare_roles(login: Login, verifier: str) -> str:
-    """Return the statements that limit a site's connections, and set up :func:`own_role`."""
-    site, own = identifier(login.user), identifier(own_role(login))
+    """Return the statements that limit a site's connections, and set up :func:`maintenance_role`."""
+    role, own = identifier(login.user), identifier(maintenance_role(login))
     options = f"LOGIN CONNECTION LIMIT {OWN_CONNECTIONS_MAX} PASSWORD '{verifier}'"
     limit = LIMIT_CONNECTIONS.format(
         role=literal(login.user), percent=CONNECTIONS_PERCENT, own=OWN_CONNECTIONS_MAX
     )
     return (
-        f"BEGIN;\n{role_if_missing(own_role(login), '')}ALTER ROLE {own} {options};\n"
-        f"GRANT {site} TO {own};\nALTER ROLE {own} SET role = {site};\n{limit}COMMIT;\n"
+        f"BEGIN;\n{create_role_if_missing(maintenance_role(login), '')}ALTER ROLE {own} {options};\n"
+        f"GRANT {role} TO {own};\nALTER ROLE {own} SET role = {role};\n{limit}COMMIT;\n"
     )
 
 
@@ -231,7 +231,7 @@ def default_locale(encoding: str) -> str:
     return "ENCODING 'UTF8'" if encoding == "UTF8" else "ENCODING 'UTF8' LOCALE 'C.UTF-8'"
 
 
-def new_database(name: str, locale: str) -> str:
+def create_database(name: str, locale: str) -> str:
     """Return the statements that create a database that only the administrator can enter."""
     name = identifier(name)
     return (
@@ -241,7 +241,7 @@ def new_database(name: str, locale: str) -> str:
     )
 
 
-def hand_over(login: Login) -> str:
+def transfer_ownership(login: Login) -> str:
     """Return the statements, to be run in a new database, that give it to its site."""
     role = identifier(login.user)
     owner = f"ALTER DATABASE {identifier(login.database)} OWNER TO {role};\n"
@@ -262,7 +262,7 @@ def drop_roles(login: Login) -> str:
     blocks = (
         f"BEGIN DROP ROLE IF EXISTS {role}; EXCEPTION WHEN dependent_objects_still_exist "
         f"THEN ALTER ROLE {role} NOLOGIN PASSWORD NULL; END"
-        for role in map(identifier, (own_role(login), login.user))
+        for role in map(identifier, (maintenance_role(login), login.user))
     )
     return "".join(f"DO {literal(block)};\n" for block in blocks)
 
@@ -272,7 +272,7 @@ def as_hex(query: str) -> str:
     return f"SELECT encode(convert_to(({query})::text, 'UTF8'), 'hex');\n"
 
 
-def attempts(statements: Iterable[str], ending: str) -> str:
+def try_each(statements: Iterable[str], ending: str) -> str:
     """Run each statement in a transaction of its own; print the indexes of those that fail."""
     return "\\set ON_ERROR_STOP off\n" + "".join(
         f"BEGIN;\n{statement}\n\\if :ERROR\n\\echo {index}\n\\endif\n{ending};\n"
@@ -280,12 +280,12 @@ def attempts(statements: Iterable[str], ending: str) -> str:
     )
 
 
-def options(settings: Mapping[str, str]) -> str:
+def format_pgoptions(settings: Mapping[str, str]) -> str:
     """Return the value of ``PGOPTIONS``."""
     return " ".join(f"-c {name}={value}" for name, value in settings.items())
 
 
-def load_settings(lock_seconds: int) -> Iterator[str]:
+def load_session_statements(lock_seconds: int) -> Iterator[str]:
     """Yield statements for the start of a load; older servers lack some of these settings."""
     newer = {"transaction_timeout": "0", "idle_session_timeout": "0"}
     waiting = {"lock_timeout": f"{lock_seconds}s", "client_connection_check_interval": "1s"}
@@ -293,7 +293,7 @@ def load_settings(lock_seconds: int) -> Iterator[str]:
         yield f"SET {name} = '{value}'"
 
 
-def emptying(lock_seconds: int) -> str:
+def empty_database(lock_seconds: int) -> str:
     """Return a script for psql that removes all content, with the role's large objects."""
     return f"""\
 SET lock_timeout = '{lock_seconds}s';
@@ -311,7 +311,7 @@ def truncate_large_object(number: int) -> str:
     )
 
 
-def missing_role(role: str) -> str:
+def missing_role_remark(role: str) -> str:
     """Return the remark for a role that a dump names."""
     return (
         f"this server has no role {role}, so its privileges, policies and settings were left out;"
@@ -319,13 +319,13 @@ def missing_role(role: str) -> str:
     )
 
 
-def counts(lock_seconds: int, limit: int | None = None) -> str:
+def count_rows(lock_seconds: int, limit: int | None = None) -> str:
     """With a limit, each table has its own transaction, which can't deadlock with a migration."""
     begin = "" if limit else "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;\n"
     return begin + COUNTS.format(seconds=lock_seconds, limit=limit or "ALL")
 
 
-def connection(login: Login, **others: str) -> str:
+def connection_string(login: Login, **others: str) -> str:
     """Return libpq's connection string; unless ``others`` has it, without the password."""
     values = {
         "host": login.host,

@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from hashlib import blake2b
 
-from ood.data.core.postgres_lexer import Rows, Statement
-from ood.data.core.postgres_statements import Kind
+from ood.data.core.postgres_lexer import CopyData, Statement
+from ood.data.core.postgres_statements import StatementKind
 
 LARGE_OBJECTS = "the large objects"
 HASH_BYTES = 8
@@ -27,7 +27,9 @@ def _hash(data: bytes) -> int:
     return int.from_bytes(blake2b(data, digest_size=HASH_BYTES).digest(), "big")
 
 
-def digest(items: Iterable[tuple[Statement, Kind] | Rows], *, zoned: bool) -> dict[str, str]:
+def digest_dump(
+    items: Iterable[tuple[Statement, StatementKind] | CopyData], *, zoned: bool
+) -> dict[str, str]:
     """Return a checksum for each object; the order of rows doesn't matter.
 
     Definitions count by name, because PostgreSQL rephrases them.
@@ -39,7 +41,7 @@ def digest(items: Iterable[tuple[Statement, Kind] | Rows], *, zoned: bool) -> di
     children: set[str] = set()
     columns: list[bytes] = []
     for item in items:
-        if isinstance(item, Rows):
+        if isinstance(item, CopyData):
             complete, newline, rest = item.data.rpartition(b"\n")
             if newline:
                 rows = bytes(partial) + complete
@@ -53,7 +55,7 @@ def digest(items: Iterable[tuple[Statement, Kind] | Rows], *, zoned: bool) -> di
             continue
         statement, kind = item
         text = statement.text
-        if kind is Kind.ROWS:
+        if kind is StatementKind.ROWS:
             relation, _, listed = text[5:].partition(b" (")
             table = f"the rows of {_readable(relation)}"
             is_child = f"the table {_readable(relation)}" in children
@@ -76,13 +78,13 @@ def _by_name(columns: Sequence[bytes], row: bytes) -> bytes:
     return b"\t".join(value for _, value in sorted(zip(columns, row.split(b"\t"), strict=False)))
 
 
-def _defined(statement: Statement, kind: Kind) -> str:
+def _defined(statement: Statement, kind: StatementKind) -> str:
     named = _NAMED.match(statement.text)
     if named is None:
         return ""
     if named[3]:
         return f"the constraint {_readable(named[3])} of {_readable(named[2])}"
-    if kind is Kind.DEFINITION:
+    if kind is StatementKind.DEFINITION:
         what = named[1].replace(b"OR REPLACE ", b"").replace(b"UNLOGGED ", b"").lower()
         return f"the {_readable(what + named[2])}"
     return ""
@@ -92,5 +94,5 @@ def _readable(name: bytes) -> str:
     return name.decode("utf-8", "replace")
 
 
-def differences(dump: Mapping[str, str], database: Mapping[str, str]) -> list[str]:
+def differing_objects(dump: Mapping[str, str], database: Mapping[str, str]) -> list[str]:
     return [name for name in {**dump, **database} if dump.get(name) != database.get(name)]

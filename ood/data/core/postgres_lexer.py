@@ -48,7 +48,7 @@ class DumpError(OodError):
     http_status = 502
 
 
-def incomplete(reason: str) -> DumpError:
+def incomplete_dump_error(reason: str) -> DumpError:
     return DumpError(f"the dump is incomplete: {reason}", "create or copy it again")
 
 
@@ -97,13 +97,13 @@ class Statement:
 
     @cached_property
     def has_rows(self) -> bool:
-        """Whether :class:`Rows` follow."""
+        """Whether :class:`CopyData` follow."""
         if not self.head.startswith("COPY "):
             return False
         return ("FROM", "STDIN") in pairwise(token.text.upper() for token in self.tokens())
 
 
-class Rows(NamedTuple):
+class CopyData(NamedTuple):
     """A piece of the data of COPY, cut anywhere; the last one is empty."""
 
     data: bytes
@@ -115,14 +115,14 @@ class Comment(NamedTuple):
     text: bytes
 
 
-class Command(NamedTuple):
+class PsqlCommand(NamedTuple):
     """A command for psql, which begins with a backslash."""
 
     text: str
     line: int
 
 
-Item = Statement | Rows | Comment | Command
+DumpItem = Statement | CopyData | Comment | PsqlCommand
 
 
 def _skip(text: bytes, start: int, standard: bool) -> int:
@@ -216,7 +216,7 @@ class Lexer:
         self._converted: bool | None = None
         self._ended = False
 
-    def __iter__(self) -> Iterator[Item]:
+    def __iter__(self) -> Iterator[DumpItem]:
         """:raises DumpError: the stream ends within a statement, or isn't SQL."""
         while self._skip_space():
             line, first = self._line, self._buffer[self._position : self._position + 2]
@@ -225,7 +225,9 @@ class Lexer:
             elif first == b"/*":
                 self._take(_comment_end, "a comment")
             elif first.startswith(b"\\"):
-                yield Command(self._take(_line_end, "a command").decode("utf-8", "replace"), line)
+                yield PsqlCommand(
+                    self._take(_line_end, "a command").decode("utf-8", "replace"), line
+                )
             else:
                 text = self._take(self._statement_end, "a statement")
                 if b"\0" in text:
@@ -275,7 +277,9 @@ class Lexer:
     def _take(self, find_end: Callable[[bytes, int], int], what: str) -> bytes:
         while (end := find_end(self._buffer, self._position)) == _MORE:
             if not self._fill():
-                raise incomplete(f"it ends within {what} that begins in line {self._line}")
+                raise incomplete_dump_error(
+                    f"it ends within {what} that begins in line {self._line}"
+                )
         return self._advance(end)
 
     def _semicolon(self, text: bytes, position: int) -> int:
@@ -306,7 +310,7 @@ class Lexer:
                 part = Statement(text[start : max(start, end)], standard=self._standard)
         return end
 
-    def _rows(self, line: int) -> Iterator[Rows]:
+    def _rows(self, line: int) -> Iterator[CopyData]:
         """Yield rows up to their end mark. The position stays one byte before the next piece, so
         that the line break before the mark is always in the buffer.
         """
@@ -321,10 +325,10 @@ class Lexer:
                 data = self._buffer[self._position + 1 : last + 1]
                 self._position = last
                 self._line += data.count(b"\n")
-                yield Rows(data)
+                yield CopyData(data)
             if mark:
                 self._position = mark.end() - 1
-                yield Rows(b"")
+                yield CopyData(b"")
                 return
             if not self._fill():
-                raise incomplete(f"it ends within the rows that begin in line {line}")
+                raise incomplete_dump_error(f"it ends within the rows that begin in line {line}")

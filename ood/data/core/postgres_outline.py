@@ -11,16 +11,21 @@ from itertools import pairwise
 import msgspec
 
 from ood.data.core.postgres_lexer import (
-    Command,
     Comment,
+    CopyData,
     DumpError,
-    Item,
-    Rows,
+    DumpItem,
+    PsqlCommand,
     Statement,
-    incomplete,
+    incomplete_dump_error,
 )
 from ood.data.core.postgres_properties import Locale
-from ood.data.core.postgres_statements import Kind, kind_of, name_after, owner_of
+from ood.data.core.postgres_statements import (
+    StatementKind,
+    classify_statement,
+    name_after,
+    parse_owner_change,
+)
 
 SYSTEM_DATABASES = frozenset({"", "postgres", "template1"})
 """Those that every dump of pg_dumpall has; the empty name stands for the part before the first."""
@@ -41,10 +46,17 @@ _NEW_TABLE = re.compile(r"CREATE (?:UNLOGGED )?TABLE (\S+ \. \S+) ")
 _ACTING = re.compile(r"SET SESSION AUTHORIZATION '|ALTER DEFAULT PRIVILEGES FOR ROLE ")
 _BEFORE_ROLE = ("AUTHORIZATION", "ROLE")
 """Other ways than OWNER TO in which a dump names an owner."""
-_OF_THE_SERVER = frozenset({Kind.IGNORED, Kind.SETTING, Kind.CREATE_DATABASE, Kind.PROPERTY})
+_OF_THE_SERVER = frozenset(
+    {
+        StatementKind.IGNORED,
+        StatementKind.SETTING,
+        StatementKind.CREATE_DATABASE,
+        StatementKind.PROPERTY,
+    }
+)
 
 
-class Summary(msgspec.Struct, frozen=True, kw_only=True):
+class DumpSummary(msgspec.Struct, frozen=True, kw_only=True):
     """What has to be known of a dump before it is loaded.
 
     :ivar database: the name that the dump connects to for its content; empty if it has none.
@@ -71,7 +83,7 @@ class _Database:
     has_rows: bool = False
 
 
-class Outline:
+class DumpOutline:
     """:ivar database: the one that the current statement is for."""
 
     def __init__(self) -> None:
@@ -83,18 +95,20 @@ class Outline:
         self._in_transaction = self._restricted = False
         self._cleaning = True
 
-    def follow(self, items: Iterable[Item]) -> Iterator[tuple[Statement, Kind] | Rows]:
+    def follow(
+        self, items: Iterable[DumpItem]
+    ) -> Iterator[tuple[Statement, StatementKind] | CopyData]:
         """Yield statements and rows, except for those that remove what an empty database lacks.
 
         :raises DumpError: the dump has something that ood doesn't run.
         """
         for item in items:
-            if isinstance(item, Rows):
+            if isinstance(item, CopyData):
                 yield item
             elif isinstance(item, Comment):
                 self._comment(item.text)
-            elif statement := self._command(item) if isinstance(item, Command) else item:
-                kind = kind_of(statement)
+            elif statement := self._command(item) if isinstance(item, PsqlCommand) else item:
+                kind = classify_statement(statement)
                 self._lacks_date = self._of_adminer
                 if not self._cleans(statement, kind):
                     self._note(statement, kind)
@@ -118,7 +132,7 @@ class Outline:
         elif _MYSQL.match(text) and not self._databases:
             raise DumpError("this is a MySQL or MariaDB dump, which PostgreSQL can't load")
 
-    def _command(self, command: Command) -> Statement | None:
+    def _command(self, command: PsqlCommand) -> Statement | None:
         if encoding := _ENCODING.fullmatch(command.text):
             return Statement(f"SET client_encoding = '{encoding[1]}'".encode(), command.line)
         if command.text.startswith(("\\restrict", "\\unrestrict")):
@@ -133,10 +147,10 @@ class Outline:
             )
         return None
 
-    def _cleans(self, statement: Statement, kind: Kind) -> bool:
-        if not self._cleaning or kind in _OF_THE_SERVER or kind is Kind.BEGIN:
+    def _cleans(self, statement: Statement, kind: StatementKind) -> bool:
+        if not self._cleaning or kind in _OF_THE_SERVER or kind is StatementKind.BEGIN:
             return False
-        if kind is Kind.DROP:
+        if kind is StatementKind.DROP:
             return True
         first = self._pg_dumps and not self._databases[self.database].has_definitions
         if first and _CLEANING.match(statement.head):
@@ -144,11 +158,11 @@ class Outline:
         self._cleaning = False
         return False
 
-    def _note(self, statement: Statement, kind: Kind) -> None:
+    def _note(self, statement: Statement, kind: StatementKind) -> None:
         database = self._databases[self.database]
-        if kind is Kind.ROWS or statement.head.startswith("SELECT PG_CATALOG . SETVAL "):
+        if kind is StatementKind.ROWS or statement.head.startswith("SELECT PG_CATALOG . SETVAL "):
             database.has_rows = True
-        elif kind is Kind.DEFINITION:
+        elif kind is StatementKind.DEFINITION:
             database.has_definitions = True
             new = _NEW_TABLE.match(statement.head)
             if new and database.tables.setdefault(new[1], self._pg_dumps) != self._pg_dumps:
@@ -157,32 +171,34 @@ class Outline:
                     "of an earlier one",
                     "load a file with only one dump",
                 )
-        elif kind is Kind.OWNER:
-            database.owners[owner_of(statement)[1]] += 1
+        elif kind is StatementKind.OWNER:
+            database.owners[parse_owner_change(statement)[1]] += 1
         elif _ACTING.match(statement.head) and (name := name_after(statement, *_BEFORE_ROLE)):
             database.owners[name.name] += 1
-        elif kind is Kind.EXTENSION and (name := name_after(statement, "EXTENSION")):
+        elif kind is StatementKind.EXTENSION and (name := name_after(statement, "EXTENSION")):
             database.extensions.append(name.name)
-        elif kind is Kind.CREATE_DATABASE and (name := name_after(statement, "DATABASE")):
+        elif kind is StatementKind.CREATE_DATABASE and (name := name_after(statement, "DATABASE")):
             self._databases[name.name].locale = _locale(statement)
-        elif kind in {Kind.BEGIN, Kind.COMMIT}:
-            self._in_transaction = kind is Kind.BEGIN
-        elif kind is Kind.ROLLBACK:
+        elif kind in {StatementKind.BEGIN, StatementKind.COMMIT}:
+            self._in_transaction = kind is StatementKind.BEGIN
+        elif kind is StatementKind.ROLLBACK:
             raise DumpError(
                 f"line {statement.line} of the dump ends a transaction without committing it"
             )
 
-    def summary(self) -> Summary:
+    def summary(self) -> DumpSummary:
         """Judge the dump after its last statement.
 
         :raises DumpError: it isn't the whole dump of one database.
         """
         if self._unfinished or self._lacks_date:
-            raise incomplete("its last line is missing")
+            raise incomplete_dump_error("its last line is missing")
         if self._restricted and not self._pg_dumps:
-            raise incomplete("it begins with \\restrict, but doesn't end with \\unrestrict")
+            raise incomplete_dump_error(
+                "it begins with \\restrict, but doesn't end with \\unrestrict"
+            )
         if self._in_transaction:
-            raise incomplete("it begins a transaction, but has no COMMIT")
+            raise incomplete_dump_error("it begins a transaction, but has no COMMIT")
         name = self._choose()
         database = self._databases[name]
         if not database.has_definitions and not database.extensions:
@@ -193,7 +209,7 @@ class Outline:
                 ).with_details("a load replaces everything")
             if not self._pg_dumps:
                 raise DumpError("the dump is empty: it has no statement that creates anything")
-        return Summary(
+        return DumpSummary(
             database=name,
             locale=database.locale,
             owners=tuple(owner for owner, _ in database.owners.most_common()),

@@ -41,7 +41,7 @@ class Extension(msgspec.Struct, frozen=True):
     of_site: bool = False
 
 
-class Grant(msgspec.Struct, frozen=True):
+class PrivilegeGrant(msgspec.Struct, frozen=True):
     """:ivar target: an object of an extension, as SQL; empty for the database."""
 
     role: str
@@ -57,15 +57,15 @@ class Publication(msgspec.Struct, frozen=True):
     via_root: bool
 
 
-class Additions(msgspec.Struct, frozen=True, kw_only=True):
+class AdminObjects(msgspec.Struct, frozen=True, kw_only=True):
     """What an administrator has added inside a database."""
 
     extensions: tuple[Extension, ...] = ()
-    grants: tuple[Grant, ...] = ()
+    grants: tuple[PrivilegeGrant, ...] = ()
     publications: tuple[Publication, ...] = ()
 
 
-class Properties(msgspec.Struct, frozen=True, kw_only=True):
+class DatabaseProperties(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar settings: the role and ``name=value`` of each setting in the database.
     :ivar role_settings: ``name=value`` of the site's role in all databases.
     :ivar slots: replication slots, which can't be carried over.
@@ -76,11 +76,11 @@ class Properties(msgspec.Struct, frozen=True, kw_only=True):
     connection_limit: int
     settings: tuple[tuple[str, str], ...]
     role_settings: tuple[str, ...]
-    grants: tuple[Grant, ...]
+    grants: tuple[PrivilegeGrant, ...]
     slots: tuple[str, ...]
 
 
-class Companion(msgspec.Struct, frozen=True, kw_only=True):
+class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True):
     """The file beside a dump.
 
     :ivar role: the site's role when the dump was made.
@@ -89,8 +89,8 @@ class Companion(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     role: str
-    properties: Properties | None = None
-    additions: Additions = Additions()
+    properties: DatabaseProperties | None = None
+    additions: AdminObjects = AdminObjects()
     schemas: tuple[str, ...] = ()
 
 
@@ -167,7 +167,7 @@ FROM pg_class WHERE oid IN (SELECT unnest(extconfig) FROM pg_extension
 """
 
 
-def configuration_tables(role: str, *, writable: bool) -> str:
+def set_extension_table_access(role: str, *, writable: bool) -> str:
     """Let a role fill the tables of extensions that dumps have rows for, or end that."""
     change = "GRANT %s ON %s TO %I" if writable else "REVOKE %s ON %s FROM %I"
     return CONFIGURATION_TABLES.format(change=change, role=literal(role))
@@ -183,25 +183,25 @@ def locale_options(locale: Locale) -> str:
     )
 
 
-def merged(additions: Iterable[Additions]) -> Additions:
+def merge_admin_objects(additions: Iterable[AdminObjects]) -> AdminObjects:
     """Combine additions; of two with one name, the first counts."""
     extensions: dict[str, Extension] = {}
     publications: dict[str, Publication] = {}
-    grants: list[Grant] = []
+    grants: list[PrivilegeGrant] = []
     for added in additions:
         for extension in added.extensions:
             extensions.setdefault(extension.name, extension)
         for publication in added.publications:
             publications.setdefault(publication.name, publication)
         grants += added.grants
-    return Additions(
+    return AdminObjects(
         extensions=tuple(extensions.values()),
         grants=tuple(grants),
         publications=tuple(publications.values()),
     )
 
 
-def create_additions(additions: Additions, role: str) -> Iterator[str]:
+def create_admin_objects(additions: AdminObjects, role: str) -> Iterator[str]:
     """Yield statements for a database in which the site has created nothing yet."""
     owner = identifier(role)
     for extension in additions.extensions:
@@ -218,7 +218,9 @@ def create_additions(additions: Additions, role: str) -> Iterator[str]:
         )
 
 
-def grant(grants: Iterable[Grant], database: str, roles: Mapping[str, str]) -> Iterator[str]:
+def grant_statements(
+    grants: Iterable[PrivilegeGrant], database: str, roles: Mapping[str, str]
+) -> Iterator[str]:
     """:param roles: the present names of those that may get privileges."""
     for granted in grants:
         if granted.role == EVERYBODY or granted.role in roles:

@@ -13,7 +13,7 @@ SHOWN_CHARACTERS_MAX = 80
 """Length of a statement's beginning in messages."""
 
 
-class Kind(Enum):
+class StatementKind(Enum):
     ROWS = auto()
     IGNORED = auto()
     """Concerns the server that the dump came from, or the session of its own restore."""
@@ -48,44 +48,53 @@ _ADMINISTRATIVE = (
 _KINDS = tuple(
     (re.compile(f"(?:{pattern}) "), kind)
     for pattern, kind in (
-        ("INSERT|COPY", Kind.ROWS),
-        (f"(?:RE)?SET (?:SESSION |LOCAL )?(?:{_OLD_SESSION})", Kind.IGNORED),
-        (rf"SET|RESET|SELECT {_CATALOG}SET_CONFIG", Kind.SETTING),
-        ("BEGIN|START TRANSACTION", Kind.BEGIN),
-        ("ROLLBACK (?:WORK |TRANSACTION )?TO", Kind.OTHER),
-        ("ROLLBACK|ABORT|PREPARE TRANSACTION|COMMIT PREPARED", Kind.ROLLBACK),
-        ("COMMIT|END", Kind.COMMIT),
-        ("CREATE DATABASE", Kind.CREATE_DATABASE),
-        (f"ALTER (?:DATABASE|ROLE|USER) {_NAME} (?:IN DATABASE {_NAME} )?SET", Kind.PROPERTY),
-        ("COMMENT ON DATABASE", Kind.PROPERTY),
-        (f"(?:CREATE|ALTER) (?:{_ADMINISTRATIVE})|SECURITY LABEL", Kind.ADMINISTRATIVE),
-        ("(?:CREATE|ALTER|DROP|COMMENT ON) (?:DATABASE|ROLE|USER|GROUP|TABLESPACE)", Kind.IGNORED),
-        (f"UPDATE {_CATALOG}PG_DATABASE", Kind.IGNORED),
-        (r"SELECT \* FROM PG_CATALOG \. PG_RESTORE_(?:RELATION|ATTRIBUTE)_STATS", Kind.IGNORED),
-        (f"DROP|SELECT {_CATALOG}LO_UNLINK", Kind.DROP),
-        ("GRANT|REVOKE|ALTER DEFAULT PRIVILEGES", Kind.PRIVILEGE),
-        ("CREATE POLICY", Kind.POLICY),
-        ("COMMENT", Kind.COMMENT),
-        ("CREATE EXTENSION", Kind.EXTENSION),
-        ("CREATE SCHEMA", Kind.SCHEMA),
-        ("CREATE|DO", Kind.DEFINITION),
+        ("INSERT|COPY", StatementKind.ROWS),
+        (f"(?:RE)?SET (?:SESSION |LOCAL )?(?:{_OLD_SESSION})", StatementKind.IGNORED),
+        (rf"SET|RESET|SELECT {_CATALOG}SET_CONFIG", StatementKind.SETTING),
+        ("BEGIN|START TRANSACTION", StatementKind.BEGIN),
+        ("ROLLBACK (?:WORK |TRANSACTION )?TO", StatementKind.OTHER),
+        ("ROLLBACK|ABORT|PREPARE TRANSACTION|COMMIT PREPARED", StatementKind.ROLLBACK),
+        ("COMMIT|END", StatementKind.COMMIT),
+        ("CREATE DATABASE", StatementKind.CREATE_DATABASE),
+        (
+            f"ALTER (?:DATABASE|ROLE|USER) {_NAME} (?:IN DATABASE {_NAME} )?SET",
+            StatementKind.PROPERTY,
+        ),
+        ("COMMENT ON DATABASE", StatementKind.PROPERTY),
+        (f"(?:CREATE|ALTER) (?:{_ADMINISTRATIVE})|SECURITY LABEL", StatementKind.ADMINISTRATIVE),
+        (
+            "(?:CREATE|ALTER|DROP|COMMENT ON) (?:DATABASE|ROLE|USER|GROUP|TABLESPACE)",
+            StatementKind.IGNORED,
+        ),
+        (f"UPDATE {_CATALOG}PG_DATABASE", StatementKind.IGNORED),
+        (
+            r"SELECT \* FROM PG_CATALOG \. PG_RESTORE_(?:RELATION|ATTRIBUTE)_STATS",
+            StatementKind.IGNORED,
+        ),
+        (f"DROP|SELECT {_CATALOG}LO_UNLINK", StatementKind.DROP),
+        ("GRANT|REVOKE|ALTER DEFAULT PRIVILEGES", StatementKind.PRIVILEGE),
+        ("CREATE POLICY", StatementKind.POLICY),
+        ("COMMENT", StatementKind.COMMENT),
+        ("CREATE EXTENSION", StatementKind.EXTENSION),
+        ("CREATE SCHEMA", StatementKind.SCHEMA),
+        ("CREATE|DO", StatementKind.DEFINITION),
     )
 )
 _ROLE_WORDS = frozenset({"PUBLIC", "CURRENT_USER", "CURRENT_ROLE"})
 _MAINTAIN = re.compile(rb",MAINTAIN\b|\bMAINTAIN,")
 
 
-def kind_of(statement: Statement) -> Kind:
+def classify_statement(statement: Statement) -> StatementKind:
     head = statement.head
-    kind = next((kind for pattern, kind in _KINDS if pattern.match(head)), Kind.OTHER)
-    if kind is Kind.PRIVILEGE:
+    kind = next((kind for pattern, kind in _KINDS if pattern.match(head)), StatementKind.OTHER)
+    if kind is StatementKind.PRIVILEGE:
         words = [token.text.upper() for token in statement.tokens()]
         target = words[words.index("ON") + 1 :] if "ON" in words else []
         of_server = target[:1] in (["DATABASE"], ["TABLESPACE"], ["PARAMETER"])
         if not target or (of_server and target[1:2] not in (["TO"], ["FROM"])):
-            return Kind.IGNORED
+            return StatementKind.IGNORED
     elif head.startswith("ALTER ") and _changes_owner(statement):
-        return Kind.OWNER
+        return StatementKind.OWNER
     return kind
 
 
@@ -94,7 +103,7 @@ def _changes_owner(statement: Statement) -> bool:
     return words[-3:-1] == ["OWNER", "TO"] and "RENAME" not in words and words[-4] != ","
 
 
-def owner_of(statement: Statement) -> tuple[str, str]:
+def parse_owner_change(statement: Statement) -> tuple[str, str]:
     """Return the object and the role of ``ALTER object OWNER TO role``."""
     first, *_, keyword, _, role = statement.tokens()
     return _text(statement, first.end, keyword.start), role.name
@@ -109,7 +118,7 @@ def name_after(statement: Statement, *keywords: str) -> Token | None:
     return next((token for token in tokens if token.text.upper() not in skipped), None)
 
 
-def shown(statement: Statement) -> str:
+def statement_excerpt(statement: Statement) -> str:
     """Return the beginning of a statement, up to its first string, which may be a secret."""
     end = len(statement.text)
     for token in islice(statement.tokens(), SHOWN_CHARACTERS_MAX):
@@ -123,7 +132,7 @@ def _text(statement: Statement, start: int, end: int) -> str:
     return " ".join(statement.text[start:end].decode("utf-8", "replace").split())
 
 
-def replaced(statement: Statement, changes: Sequence[tuple[int, int, str]]) -> bytes:
+def replace_spans(statement: Statement, changes: Sequence[tuple[int, int, str]]) -> bytes:
     """Return a statement in which each span, from start to end, is replaced by a text."""
     text = statement.text
     for start, end, new in sorted(changes, reverse=True):
@@ -131,7 +140,7 @@ def replaced(statement: Statement, changes: Sequence[tuple[int, int, str]]) -> b
     return text
 
 
-def with_roles(statement: Statement, translate: Callable[[str], str | None]) -> bytes | None:
+def translate_roles(statement: Statement, translate: Callable[[str], str | None]) -> bytes | None:
     """Translate the roles of a privilege, policy or user mapping.
 
     :param translate: returns a role as SQL; None if it doesn't exist.
@@ -158,10 +167,10 @@ def with_roles(statement: Statement, translate: Callable[[str], str | None]) -> 
                 return None
             listed = ", ".join(filter(None, roles))
             changes.append((tokens[index + 1].start, tokens[last].end, listed))
-    return replaced(statement, changes)
+    return replace_spans(statement, changes)
 
 
-def without_maintain(grant: bytes) -> bytes:
+def without_maintain_privilege(grant: bytes) -> bytes:
     """Remove a privilege that PostgreSQL has only since version 17."""
     return _MAINTAIN.sub(b"", grant, count=1)
 
@@ -171,5 +180,5 @@ def without_authorization(statement: Statement) -> bytes:
     tokens = list(statement.tokens())
     if len(tokens) > 3 and tokens[-2].text.upper() == "AUTHORIZATION":
         unnamed = tokens[-3].text.upper() in {"SCHEMA", "EXISTS"}
-        return replaced(statement, [(tokens[-2].start, tokens[-2 if unnamed else -1].end, "")])
+        return replace_spans(statement, [(tokens[-2].start, tokens[-2 if unnamed else -1].end, "")])
     return statement.text

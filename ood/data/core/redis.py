@@ -74,7 +74,7 @@ _REFUSALS = (
 )
 
 
-def configuration(login: Login) -> str:
+def server_configuration(login: Login) -> str:
     """Return the configuration of a site's server, for a file that only it can read."""
     forbidden = (f'rename-command {command} ""' for command in FORBIDDEN)
     return _lines(login, "dir data", "save 300 1 60 1000", "repl-diskless-sync-delay 0", *forbidden)
@@ -92,7 +92,7 @@ def _lines(login: Login, *others: str) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def refusal(log: str) -> tuple[str, str]:
+def explain_load_failure(log: str) -> tuple[str, str]:
     """Return the reason why a server couldn't read a dump, and a hint."""
     for pattern, reason, hint in _REFUSALS:
         if re.search(pattern, log):

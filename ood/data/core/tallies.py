@@ -16,7 +16,7 @@ NOUNS = {"mongodb": ("collection", "document")}
 Counts = Mapping[str, int]
 
 
-def comparison(engine: str, before: Counts | None, after: Counts) -> Iterator[str]:
+def describe_count_changes(engine: str, before: Counts | None, after: Counts) -> Iterator[str]:
     """Yield sentences on the counts of an engine.
 
     :param before: None if the database couldn't be read.

@@ -6,7 +6,7 @@ import hashlib
 import re
 from collections.abc import Callable, Iterator
 
-from ood.common.system import EDGE_USER, ETCD_USER, USER_PREFIX
+from ood.common.system import ETCD_USER, PROXY_USER, USER_PREFIX
 
 PREFIX = USER_PREFIX
 NAME_LENGTH_MAX = 31
@@ -16,7 +16,7 @@ _HASH_LENGTH = 6
 """
 
 
-def candidates(app: str, home: str) -> Iterator[str]:
+def candidate_usernames(app: str, home: str) -> Iterator[str]:
     """Yield names for the user of ``app``, the best one first.
 
     The last one is unique for this home: several services on a machine may have such an app.
@@ -25,7 +25,7 @@ def candidates(app: str, home: str) -> Iterator[str]:
     whole = re.sub(r"[^a-z0-9_-]+", "-", "-".join(labels))
     for word in (labels[0], whole):
         name = PREFIX + word
-        if len(name) <= NAME_LENGTH_MAX and name not in (EDGE_USER, ETCD_USER):
+        if len(name) <= NAME_LENGTH_MAX and name not in (PROXY_USER, ETCD_USER):
             yield name
     room = NAME_LENGTH_MAX - len(PREFIX) - _HASH_LENGTH - 1
     for seed in (app, home):
@@ -33,13 +33,13 @@ def candidates(app: str, home: str) -> Iterator[str]:
         yield f"{PREFIX}{whole[:room].rstrip('-')}-{digest[:_HASH_LENGTH]}"
 
 
-def choose(app: str, home: str, home_of: Callable[[str], str | None]) -> tuple[str, bool]:
+def choose_username(app: str, home: str, home_of: Callable[[str], str | None]) -> tuple[str, bool]:
     """Return the name of the user of ``app``, and whether it exists already.
 
     :param home: its unique home: a user with that home was created for this app.
     :param home_of: returns a user's home; None if there is no such user.
     """
-    names = list(candidates(app, home))
+    names = list(candidate_usernames(app, home))
     for name in names:
         if home_of(name) == home:
             return name, True

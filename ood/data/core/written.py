@@ -12,10 +12,10 @@ from collections import defaultdict
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from ood.detect.core.framework_caches import cache_test
-from ood.model.data.persistent_files import CODE, DATABASES, MANIFESTS, Version, Written
+from ood.detect.core.framework_caches import cache_predicate
+from ood.model.data.persistent_files import CODE, DATABASES, MANIFESTS, FileVersion, WrittenPaths
 
-Files = Mapping[str, Version]
+Files = Mapping[str, FileVersion]
 """Files, links and empty directories by path in the release; directories end with a slash."""
 
 SIBLINGS_MAX = 32
@@ -46,11 +46,11 @@ _NOT_TEXT = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
 
 
 @dataclass(frozen=True)
-class Changes(Written):
+class FileChanges(WrittenPaths):
     """All that an app has written.
 
-    :ivar along: the data outside of ``shared``.
-    :ivar data: the files that the next release needs, whether ``shared`` or ``along``.
+    :ivar along: the data outside of ``persistent``.
+    :ivar data: the files that the next release needs, whether ``persistent`` or ``along``.
     :ivar unfinished: files that it gets if they are still there when the workers have ended.
     :ivar aside: files that it mustn't get, because they would hide its code or block it.
     :ivar planted: those of them that it would load, if the app is confined.
@@ -69,7 +69,7 @@ class Changes(Written):
         return self.data | self.unfinished | self.aside
 
 
-def written(
+def classify_changes(
     before: Files,
     now: Files,
     *,
@@ -77,7 +77,7 @@ def written(
     tops: Collection[str] = ("",),
     closed: Container[str] = (),
     declared: Collection[str] = (),
-) -> Changes:
+) -> FileChanges:
     """Compare a release's files with those that it shipped.
 
     :param caches: directories that are tagged as caches.
@@ -87,14 +87,14 @@ def written(
     """
     own = frozenset(path for path in now if is_within(path, declared)) if declared else frozenset()
     differing = (path for path, version in now.items() if before.get(path) != version)
-    changed = {path for path in differing if not is_same(path, before.get(path), now[path])}
+    changed = {path for path in differing if not is_same_version(path, before.get(path), now[path])}
     changed -= own
     if not changed:
-        return Changes(data=own)
+        return FileChanges(data=own)
     differences = frozenset(changed)
-    is_cache = cache_test(before)
-    changed |= {database for path in changed if (database := database_of(path, now))}
-    held = held_directories(before)
+    is_cache = cache_predicate(before)
+    changed |= {database for path in changed if (database := database_of_sidecar(path, now))}
+    held = directories_with_files(before)
     packages = _installed_packages(changed, before) - held
     left = {*caches, *packages}
     changed = {path for path in changed if not is_cache(path) and not is_below(path, left)}
@@ -107,17 +107,19 @@ def written(
         or path.rstrip("/").endswith(LOCKS)
         or _changes_installation(path, held)
     }
-    planted = {path for path in changed if (database_of(path, now) or path) in closed}
+    planted = {path for path in changed if (database_of_sidecar(path, now) or path) in closed}
     aside |= planted
     unfinished = {path for path in changed - aside if path.endswith(UNFINISHED)}
     data = changed - aside - unfinished
     new = {outermost_new(path, held) for path in data}
     output = {top for top in new if posixpath.basename(top) in OUTPUT}  # a later build may go there
-    shared = _to_share(data, now, held | built | output, tops)
-    inside = own | {path for path in differences if is_below(path, shared)}  # whatever their names
-    return Changes(
-        shared=tuple(sorted(shared)),
-        along=tuple(sorted(data - inside - shared)),
+    persistent = _persistent_paths(data, now, held | built | output, tops)
+    inside = own | {
+        path for path in differences if is_below(path, persistent)
+    }  # whatever their names
+    return FileChanges(
+        persistent=tuple(sorted(persistent)),
+        along=tuple(sorted(data - inside - persistent)),
         data=inside | data,
         unfinished=frozenset(unfinished - inside),
         aside=frozenset(aside - inside),
@@ -126,61 +128,61 @@ def written(
     )
 
 
-def _to_share(
+def _persistent_paths(
     data: Collection[str], now: Files, held: Collection[str], tops: Collection[str]
 ) -> set[str]:
-    """Return the files, and the directories without shipped files, to list in ``shared``."""
+    """Return the files, and the directories without shipped files, to list in ``persistent``."""
     siblings: dict[str, set[str]] = defaultdict(set)
-    shared = set()
+    persistent = set()
     for path in data:
         if path.endswith("/") or is_link(now[path]):
             continue
-        database = database_of(path, now)
+        database = database_of_sidecar(path, now)
         entry = outermost_new(database or path, held)
         if database or path.endswith(DATABASES):
-            shared.add(entry)
+            persistent.add(entry)
         elif not entry.endswith(SQLITE_SIDECARS):
             siblings[entry.rpartition("/")[0]].add(entry)
     for directory, entries in siblings.items():
         if directory in tops or len(entries) <= SIBLINGS_MAX:
-            shared |= entries
-    return {entry for entry in shared if not _NOT_TEXT.search(entry)}
+            persistent |= entries
+    return {entry for entry in persistent if not _NOT_TEXT.search(entry)}
 
 
-def deleted(before: Files, now: Files) -> set[str]:
+def deleted_files(before: Files, now: Files) -> set[str]:
     """Return the shipped files that are gone, except for code, build output and caches."""
     gone = {path for path in before.keys() - now.keys() if not path.endswith("/")}
     if not gone:
         return gone
-    is_cache = cache_test(before)
+    is_cache = cache_predicate(before)
     return {path for path in gone if not (belongs_to_release(path, before[path]) or is_cache(path))}
 
 
-def is_link(version: Version) -> bool:
+def is_link(version: FileVersion) -> bool:
     return version[1] < 0
 
 
-def is_same(path: str, first: Version | None, second: Version | None) -> bool:
+def is_same_version(path: str, first: FileVersion | None, second: FileVersion | None) -> bool:
     """Whether both exist and are equal; only the times of regular files count."""
     if first is None or second is None:
         return False
     return first[1] == second[1] if path.endswith("/") or is_link(first) else first == second
 
 
-def belongs_to_release(path: str, version: Version) -> bool:
+def belongs_to_release(path: str, version: FileVersion) -> bool:
     """Whether a release's own file at ``path`` takes precedence over one that the app wrote."""
     name = posixpath.basename(path)
     is_code = name.endswith(CODE) and not name.endswith(".md")
-    return is_code or is_output(path) or is_link(version) or name in MANIFESTS
+    return is_code or is_build_output(path) or is_link(version) or name in MANIFESTS
 
 
-def is_output(path: str) -> bool:
+def is_build_output(path: str) -> bool:
     """Whether a file that a release shipped at ``path`` is taken for the result of its build."""
     *directories, name = path.rpartition("/standalone/")[2].split("/")
     return not OUTPUT.isdisjoint(directories) and not name.endswith(DATABASES)
 
 
-def database_of(path: str, files: Collection[str]) -> str | None:
+def database_of_sidecar(path: str, files: Collection[str]) -> str | None:
     """Return the database in ``files`` whose auxiliary file ``path`` is."""
     if not path.endswith(SQLITE_SIDECARS):
         return None
@@ -215,7 +217,7 @@ def _built_directories(changed: Iterable[str], held: Collection[str]) -> set[str
     return found
 
 
-def held_directories(shipped: Iterable[str]) -> set[str]:
+def directories_with_files(shipped: Iterable[str]) -> set[str]:
     """Return the directories with shipped files, including the top as an empty string."""
     found = {""}
     for path in shipped:
@@ -250,7 +252,7 @@ def is_within(path: str, paths: Collection[str]) -> bool:
     return path in paths or is_below(path, paths)
 
 
-def outermost(paths: Collection[str]) -> tuple[str, ...]:
+def outermost_paths(paths: Collection[str]) -> tuple[str, ...]:
     """Return the ``paths`` that aren't nested in another one."""
     plain = {path.rstrip("/") for path in paths}
     return tuple(dict.fromkeys(path for path in paths if not is_below(path.rstrip("/"), plain)))

@@ -6,12 +6,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
 
-from ood.model.data.altered_tables import ATTEMPTS, altered_tables, doubts
+from ood.model.data.altered_tables import ATTEMPTS, altered_table_warnings, altered_tables
 
 T = TypeVar("T")
 
 
-async def undisturbed(
+async def dump_until_schema_stable(
     dump: Callable[[], Awaitable[T]], file: Path, layout: Callable[[], Awaitable[Sequence[str]]]
 ) -> tuple[T, list[str]]:
     """Return the result of the last dump, and what that may lack.
@@ -25,5 +25,5 @@ async def undisturbed(
         before, after, attempts = after, await layout(), attempts + 1
         altered = altered_tables(before, after)
         if not altered or attempts == ATTEMPTS:
-            return result, doubts(altered)
+            return result, altered_table_warnings(altered)
         file.unlink(missing_ok=True)

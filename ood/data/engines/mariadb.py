@@ -17,44 +17,44 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.common.background import Background, to_the_end
+from ood.common.background import Background, run_shielded
 from ood.data.clients import (
     COUNT_SECONDS,
-    Clients,
+    ClientRunner,
     DatabaseError,
+    DatabaseExistsError,
+    IDumpCommandEngine,
     IEmptyingEngine,
-    IIdentifyingEngine,
-    IInspectingEngine,
-    IProbingEngine,
-    TakenError,
+    IPrivilegeCheckEngine,
+    IServerIdentityEngine,
     open_dump,
-    undoing,
+    undo_on_failure,
 )
 from ood.data.core import mariadb as sql
 from ood.data.core import mariadb_catalog as objects
-from ood.data.core.mariadb_translation import Events
-from ood.data.dumpoutput import DumpOutput, IPipingEngine
+from ood.data.core.mariadb_translation import EventPolicy
+from ood.data.dumpoutput import DumpOutput, IDumpStreamingEngine
 from ood.data.engines import mariadb_dumps as dumps
-from ood.data.engines.alterations import undisturbed
-from ood.data.engines.mariadb_dumps import Details, Session, client
+from ood.data.engines.alterations import dump_until_schema_stable
+from ood.data.engines.mariadb_dumps import DumpMetadata, MariadbSession, client_command
 from ood.data.engines.mariadb_server import (
     PACKAGES,
     TITLE,
     USUAL_PORT,
     WITHOUT_COMMANDS,
-    Administrator,
+    AdminSession,
     ManagedMariadb,
     SystemMariadb,
 )
-from ood.data.engines.mariadb_staging import Staging
+from ood.data.engines.mariadb_staging import StagedLoad
 from ood.data.engines.shared import SharedServerEngine
-from ood.data.logins import PASSWORD_BYTES, database_name, new_login
+from ood.data.logins import PASSWORD_BYTES, new_login, unused_database_name
 from ood.errors import OodError
 from ood.interfaces.data import (
     ICountingEngine,
     IDescribingEngine,
     IMeasuringEngine,
-    IRenewingEngine,
+    IPasswordRotationEngine,
     IRetainingEngine,
 )
 from ood.model.logins import ClientProgram, Login
@@ -77,14 +77,14 @@ DENIED = re.compile(r"ERROR (1044|1142) ")
 
 @implementer(
     ICountingEngine,
-    IPipingEngine,
-    IRenewingEngine,
+    IDumpStreamingEngine,
+    IPasswordRotationEngine,
     IRetainingEngine,
-    IInspectingEngine,
+    IDumpCommandEngine,
     IEmptyingEngine,
-    IProbingEngine,
+    IPrivilegeCheckEngine,
     IMeasuringEngine,
-    IIdentifyingEngine,
+    IServerIdentityEngine,
     IDescribingEngine,
 )
 class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
@@ -99,14 +99,14 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
 
     def __init__(
         self,
-        clients: Clients,
+        clients: ClientRunner,
         server: SystemMariadb | ManagedMariadb,
         directory: Path,
         clock: IReactorTime,
     ) -> None:
         """:param directory: for the records of staged loads."""
         super().__init__(clients, server)
-        self._admin = Administrator(clients, server)
+        self._admin = AdminSession(clients, server)
         self._directory = directory
         self._clock = clock
         self._local: dict[str, Login] = {}
@@ -169,15 +169,15 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     async def login(self, name: str) -> Login:
         await self._server.reach()
         (port,) = await self._admin.run("SELECT @@port;")
-        free = database_name(name, await self._admin.run(sql.TAKEN), sql.NAME_LENGTH_MAX)
+        free = unused_database_name(name, await self._admin.run(sql.TAKEN), sql.NAME_LENGTH_MAX)
         return new_login(self.name, int(port), free, free)
 
     async def create(self, login: Login) -> None:
         await self._server.reach()
         if {login.database, login.user} & {*await self._admin.run(sql.TAKEN)}:
-            raise TakenError(f"MariaDB already has a database or user {login.database}")
-        async with undoing(lambda: self.drop(login), "can't clean up the new database"):
-            await self._admin.run(sql.creation(login))
+            raise DatabaseExistsError(f"MariaDB already has a database or user {login.database}")
+        async with undo_on_failure(lambda: self.drop(login), "can't clean up the new database"):
+            await self._admin.run(sql.create_database(login))
             self._local[login.database] = login
             await self._apply_settings()
         self._keep_settings(SETTINGS_SECONDS)
@@ -188,36 +188,38 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
             self._give_up(login)
             if not login.external:
                 await (await self._staging(login)).discard()
-                beside = await self._admin.run(sql.databases_beside(login))
+                beside = await self._admin.run(sql.list_auxiliary_databases(login))
                 users = [login.user]
                 for name in (login.database, *beside):
                     users += _readers(replace(login, database=name))
                 await self._admin.disconnect(*users, database=login.database)
-                await self._admin.run(sql.removal([*beside, login.database], users))
+                await self._admin.run(sql.drop_databases([*beside, login.database], users))
                 self._local.pop(login.database, None)
                 self._given_up(login).unlink(missing_ok=True)
 
     async def set_password(self, login: Login) -> None:
         async with self._lock(login):
             await self._server.reach()
-            await self._admin.run(sql.owner(login))
+            await self._admin.run(sql.create_owner(login))
 
     def shell(self, login: Login) -> ClientProgram:
-        options = (*WITHOUT_COMMANDS, dumps.CONNECTING, dumps.LARGEST_PACKETS)
-        return client(login, "mariadb", *options, "--default-character-set=utf8mb4")
+        options = (*WITHOUT_COMMANDS, dumps.CONNECT_TIMEOUT, dumps.LARGEST_PACKETS)
+        return client_command(login, "mariadb", *options, "--default-character-set=utf8mb4")
 
     def dumping(self, login: Login) -> ClientProgram:
-        dumper = client(login, "mariadb-dump", *dumps.DUMPING, dumps.SNAPSHOT, dumps.HISTORY)
-        return replace(dumper, layout=Session(self._clients, login).layout_query())
+        dumper = client_command(
+            login, "mariadb-dump", *dumps.DUMP_OPTIONS, dumps.SINGLE_TRANSACTION, dumps.HISTORY
+        )
+        return replace(dumper, layout=MariadbSession(self._clients, login).layout_query())
 
     async def check(self, login: Login) -> None:
         if not login.database:  # the server accepts that, but every dump would fail
             hint = "add its name, as in mysql://USER:PASSWORD@HOST/DATABASE"
             raise DatabaseError("the URL has no database name", hint)
-        await Session(self._clients, login).query("SELECT 1;")
+        await MariadbSession(self._clients, login).query("SELECT 1;")
 
     async def server(self, login: Login) -> str:
-        return " ".join(await Session(self._clients, login).query(sql.IDENTITY))
+        return " ".join(await MariadbSession(self._clients, login).query(sql.IDENTITY))
 
     async def size(self, login: Login) -> int:
         (size,) = await (await self._inspector(login)).query(sql.SIZE)
@@ -229,30 +231,30 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     async def counts_up_to(self, login: Login, limit: int | None) -> Mapping[str, int]:
         session = await self._reader(login)
         tables = (await session.catalog()).names("BASE TABLE", "SYSTEM VERSIONED")
-        rows = await session.query(sql.counts(tables, limit), COUNT_SECONDS)
+        rows = await session.query(sql.count_rows(tables, limit), COUNT_SECONDS)
         return dict(zip(tables, map(int, rows), strict=True))
 
     async def column_types(self, login: Login) -> Mapping[tuple[str, str], str]:
         session = await self._inspector(login)
-        return objects.column_types(await session.query(objects.COLUMN_TYPES))
+        return objects.parse_column_types(await session.query(objects.COLUMN_TYPES))
 
-    async def _inspector(self, login: Login) -> Session:
+    async def _inspector(self, login: Login) -> MariadbSession:
         """Return a session for queries about a database's structure."""
-        return Session(self._clients, login)
+        return MariadbSession(self._clients, login)
 
-    async def _reader(self, login: Login) -> Session:
+    async def _reader(self, login: Login) -> MariadbSession:
         """Return a session that reads a database even if its site has used up its connections.
 
         Its password also opens the routines of all sites, so no site's system user gets it.
         """
         if login.external:
-            return Session(self._clients, login)
+            return MariadbSession(self._clients, login)
         await self._server.reach()
         password = self._reader_passwords[login.database]
         of_tables, of_routines = _readers(login)
         reader = replace(login, user=of_tables, password=password)
-        await self._admin.run(sql.readers(reader, of_routines))
-        return Session(self._clients, reader, self._admin.server_user, of_routines)
+        await self._admin.run(sql.create_dump_users(reader, of_routines))
+        return MariadbSession(self._clients, reader, self._admin.server_user, of_routines)
 
     # -- dumps
 
@@ -262,10 +264,10 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     async def dump_into(self, login: Login, output: DumpOutput) -> Sequence[str]:
         async with self._lock(login):
             session = await self._reader(login)
-            details, altered = await undisturbed(
+            details, altered = await dump_until_schema_stable(
                 lambda: session.dump_into(output),
                 output.file,
-                lambda: session.query(objects.layout(login.database)),
+                lambda: session.query(objects.layout_query(login.database)),
             )
         gaps = [*details.remarks(), *altered]
         return [f"in the database {login.database}, {gap}" for gap in gaps]
@@ -298,32 +300,34 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
             return await self._load_in_place(login, directory), ""
         staging = await self._staging(login)
         remarks = await staging.stage(directory)
-        return remarks, await to_the_end(staging.switch(_events(login), keep_old=keep_old))
+        return remarks, await run_shielded(staging.switch(_events(login), keep_old=keep_old))
 
     async def _load_in_place(self, login: Login, directory: Path) -> Sequence[str]:
-        session, details = Session(self._clients, login), Details.read(directory)
+        session, details = MariadbSession(self._clients, login), DumpMetadata.read(directory)
         charset = details.charset
         with open_dump(directory / self.file) as dump:
-            found = await dumps.inspect(self._clients, dump)
-            job = await session.loading(found.names, Events.KEEP)
+            found = await dumps.inspect_dump(self._clients, dump)
+            job = await session.load_job(found.names, EventPolicy.KEEP)
             job = replace(job, spellings=details.spellings)
-            await dumps.work_on(self._clients, dump, replace(job, rehearsal=True))
+            await dumps.run_dump_job(self._clients, dump, replace(job, rehearsal=True))
             catalog = await session.catalog()
             changed = all(charset) and charset != catalog.charset
             first = [
-                *([objects.charset_change(login.database, charset)] if changed else []),
+                *([objects.alter_charset(login.database, charset)] if changed else []),
                 *([dumps.UNCHECKED] if all(charset) else []),
                 "SET foreign_key_checks = 0",
-                *catalog.removals(login.database, *objects.PROGRAMS, *objects.STORED),
+                *catalog.drop_statements(login.database, *objects.PROGRAMS, *objects.STORED),
             ]
-            done = await to_the_end(dumps.work_on(self._clients, dump, replace(job, first=first)))
+            done = await run_shielded(
+                dumps.run_dump_job(self._clients, dump, replace(job, first=first))
+            )
         return [*details.remarks(), *done.all_remarks()]
 
     async def check_privileges(self, login: Login) -> None:
         missing = []
         for privilege, statement in sql.PROBES.items():
             try:
-                await Session(self._clients, login).query(statement)
+                await MariadbSession(self._clients, login).query(statement)
             except DatabaseError as error:
                 missing += [privilege] if DENIED.search(error.stderr) else []
         if missing:
@@ -335,10 +339,10 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
 
     async def empty(self, login: Login) -> None:
         async with self._lock(login):
-            session = Session(self._clients, login)
+            session = MariadbSession(self._clients, login)
             kinds = (*objects.PROGRAMS, *objects.STORED)
-            removals = (await session.catalog()).removals(login.database, *kinds)
-            await session.query(objects.script(["SET foreign_key_checks = 0", *removals]))
+            removals = (await session.catalog()).drop_statements(login.database, *kinds)
+            await session.query(objects.join_statements(["SET foreign_key_checks = 0", *removals]))
 
     # -- IRetainingEngine
 
@@ -358,11 +362,11 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
             await (await self._staging(login)).unstage()
 
     async def staged_counts(self, login: Login) -> Mapping[str, int]:
-        staged = replace(login, database=sql.own_name(login, "new"))
+        staged = replace(login, database=sql.auxiliary_name(login, "new"))
         try:
             counts = await self.counts(staged)
         finally:
-            await self._admin.run(sql.removal([], _readers(staged)))
+            await self._admin.run(sql.drop_databases([], _readers(staged)))
         return {table: rows for table, rows in counts.items() if table != objects.PENDING}
 
     async def retained_name(self, login: Login) -> str:
@@ -374,11 +378,13 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
 
     async def drop_retained(self, login: Login, name: str) -> None:
         await self._server.reach()
-        await self._admin.run(sql.removal([name], _readers(replace(login, database=name))))
+        await self._admin.run(sql.drop_databases([name], _readers(replace(login, database=name))))
 
-    async def _staging(self, login: Login) -> Staging:
+    async def _staging(self, login: Login) -> StagedLoad:
         await self._server.reach()
-        return Staging(self._clients, self._admin, login, self._directory / STAGED, self._packets)
+        return StagedLoad(
+            self._clients, self._admin, login, self._directory / STAGED, self._packets
+        )
 
     def _lock(self, login: Login) -> DeferredLock:
         """Return the lock that keeps a database from being dumped while it is replaced."""
@@ -429,8 +435,8 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
 
 
 def _readers(login: Login) -> tuple[str, str]:
-    return sql.own_name(login, "dump"), sql.own_name(login, "routines")
+    return sql.auxiliary_name(login, "dump"), sql.auxiliary_name(login, "routines")
 
 
-def _events(login: Login) -> Events:
-    return Events.KEEP if TRIAL.fullmatch(login.database) else Events.RESUME
+def _events(login: Login) -> EventPolicy:
+    return EventPolicy.KEEP if TRIAL.fullmatch(login.database) else EventPolicy.RESUME

@@ -18,30 +18,30 @@ from ood.data.clients import (
     COUNT_SECONDS,
     LOCK_SECONDS,
     QUERY_SECONDS,
-    Clients,
+    ClientRunner,
     DatabaseError,
     account_of,
     client_user,
     open_dump,
-    unprivileged,
+    unprivileged_user,
 )
 from ood.data.core import mariadb as sql
 from ood.data.core import mariadb_catalog as objects
 from ood.data.core import mariadb_emoji as emoji
 from ood.data.core.mariadb_catalog import Catalog
-from ood.data.core.mariadb_emoji import Spelling
-from ood.data.core.mariadb_translation import Events, Target
+from ood.data.core.mariadb_emoji import ColumnLiterals
+from ood.data.core.mariadb_translation import EventPolicy, TargetDatabase
 from ood.data.dumpoutput import DumpOutput
 from ood.data.engines.mariadb_program import (
     PROGRAM,
     Compare,
+    DumpJob,
+    DumpJobResult,
     Inspect,
-    Job,
     Load,
     MariadbRequest,
-    Outcome,
 )
-from ood.data.engines.mariadb_server import LOCKING, QUERY, WITHOUT_COMMANDS, program
+from ood.data.engines.mariadb_server import LOCK_TIMEOUT, QUERY, WITHOUT_COMMANDS, program_path
 from ood.model.logins import SECRET_FILE, ClientProgram, LayoutQuery, Login
 from ood.system import accounts
 from ood.system.program_protocol import HelperProgramError
@@ -50,15 +50,15 @@ from ood.text.jsontext import parse_json
 
 FILE = "mariadb.sql"
 DETAILS = "mariadb.json"
-"""File beside a dump with its :class:`Details`; dumps of older versions have none."""
+"""File beside a dump with its :class:`DumpMetadata`; dumps of older versions have none."""
 PRIVATE_FILE = 0o600
-CONNECTING = f"--connect-timeout={CONNECT_SECONDS}"
+CONNECT_TIMEOUT = f"--connect-timeout={CONNECT_SECONDS}"
 LARGEST_PACKETS = f"--max-allowed-packet={sql.PACKET_BYTES_MAX}"
-DUMPING = (
+DUMP_OPTIONS = (
     *("--quick", "--routines", "--triggers", "--events", "--hex-blob", "--no-tablespaces"),
     *("--skip-dump-date", "--default-character-set=utf8mb4", LARGEST_PACKETS),
 )
-SNAPSHOT, HISTORY = "--single-transaction", "--loose-dump-history"
+SINGLE_TRANSACTION, HISTORY = "--single-transaction", "--loose-dump-history"
 ROUTINES_FIRST = (
     'printf %s "$1" && shift && "$@" --user="$0" --routines --skip-events --skip-triggers '
     '--no-data --no-create-info --skip-lock-tables --skip-comments && exec "$@"'
@@ -66,7 +66,7 @@ ROUTINES_FIRST = (
 """Shell script that runs mariadb-dump for the routines as the user $0, and then for the rest."""
 HEADER = "-- MariaDB dump of routines\n-- Host: {0.host}    Database: {0.database}\n"
 """Its $1, which tells a reader that the dump is complete only with its last comment."""
-LOADING = (
+LOAD_OPTIONS = (
     *("--comments", "--show-warnings", "--quick", "--unbuffered", "--skip-reconnect"),
     f"--init-command=SET lock_wait_timeout = {LOCK_SECONDS}, lc_messages = en_US, "
     "/*M! max_error_count = 65535, */ sql_mode = "
@@ -76,7 +76,7 @@ UNCHECKED = "/*M! SET check_constraint_checks = 0 */"
 """Precedes ood's own dumps, whose rows come back even if the site had switched checks off."""
 
 
-class Details(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """What mariadb-dump doesn't say about a database.
 
     :ivar charset: its character set and collation.
@@ -93,17 +93,17 @@ class Details(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     without_history: list[str] = []
     rounded: list[str] = []
     garbled: list[str] = []
-    spellings: list[Spelling] = []
+    spellings: list[ColumnLiterals] = []
     misspelled: list[str] = []
 
     @classmethod
-    def of(cls, catalog: Catalog) -> Details:
+    def of(cls, catalog: Catalog) -> DumpMetadata:
         # mariadb-dump saves the history of all tables or of none.
         lost = catalog.names("SYSTEM VERSIONED") if catalog.of("transaction history") else []
         return cls(charset=catalog.charset, broken_views=catalog.broken_views, without_history=lost)
 
     @classmethod
-    def read(cls, directory: Path) -> Details:
+    def read(cls, directory: Path) -> DumpMetadata:
         try:
             return msgspec.convert(parse_json((directory / DETAILS).read_bytes()), cls)
         except FileNotFoundError:
@@ -141,20 +141,31 @@ class Details(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         ]
 
 
-def client(login: Login, name: str, *options: str) -> ClientProgram:
+def client_command(login: Login, name: str, *options: str) -> ClientProgram:
     connection = (f"--host={login.host}", f"--port={login.port}", f"--user={login.user}")
     secret = f"--defaults-file={SECRET_FILE}"  # must be the first option
     return ClientProgram(
-        arguments=(program(name), secret, "--protocol=TCP", *connection, *options, login.database),
+        arguments=(
+            program_path(name),
+            secret,
+            "--protocol=TCP",
+            *connection,
+            *options,
+            login.database,
+        ),
         secret=sql.option_file(login),
     )
 
 
-class Session:
+class MariadbSession:
     """A login, and the system user whose clients use it."""
 
     def __init__(
-        self, clients: Clients, login: Login, user: struct_passwd | None = None, routines: str = ""
+        self,
+        clients: ClientRunner,
+        login: Login,
+        user: struct_passwd | None = None,
+        routines: str = "",
     ) -> None:
         """:param user: None means the site's.
         :param routines: another user with the login's password, if only that can read routines.
@@ -166,26 +177,28 @@ class Session:
         self._ids = None if self._user is None else (self._user.pw_uid, self._user.pw_gid)
 
     def _client(self, *options: str) -> ClientProgram:
-        return client(self._login, "mariadb", *QUERY, *WITHOUT_COMMANDS, CONNECTING, *options)
+        return client_command(
+            self._login, "mariadb", *QUERY, *WITHOUT_COMMANDS, CONNECT_TIMEOUT, *options
+        )
 
     async def query(self, text: str, seconds: float = QUERY_SECONDS) -> Sequence[str]:
-        return await self._clients.query(self._client(LOCKING), text, self._user, seconds)
+        return await self._clients.query(self._client(LOCK_TIMEOUT), text, self._user, seconds)
 
     def layout_query(self) -> LayoutQuery:
-        text = objects.layout(self._login.database)
-        return LayoutQuery(arguments=self._client(LOCKING).arguments, text=text)
+        text = objects.layout_query(self._login.database)
+        return LayoutQuery(arguments=self._client(LOCK_TIMEOUT).arguments, text=text)
 
     async def catalog(self) -> Catalog:
-        return Catalog(await self.query(objects.query(self._login.database)))
+        return Catalog(await self.query(objects.catalog_query(self._login.database)))
 
-    def _dumper(self, catalog: Catalog, details: Details, *options: str) -> ClientProgram:
+    def _dumper(self, catalog: Catalog, details: DumpMetadata, *options: str) -> ClientProgram:
         """Return the command that dumps all that can be dumped, as of one moment."""
         login = self._login
-        dumper = client(
+        dumper = client_command(
             login,
             "mariadb-dump",
-            *DUMPING,
-            SNAPSHOT if catalog.has_snapshots else "--lock-tables",
+            *DUMP_OPTIONS,
+            SINGLE_TRANSACTION if catalog.is_transactional else "--lock-tables",
             *([] if details.without_history else [HISTORY]),
             *(f"--ignore-table={login.database}.{view}" for view in catalog.broken_views),
             *(["--skip-routines"] if self._routines else []),
@@ -196,10 +209,10 @@ class Session:
         shell = ("/bin/sh", "-c", ROUTINES_FIRST, self._routines, HEADER.format(login))
         return replace(dumper, arguments=(*shell, *dumper.arguments))
 
-    async def dump_command(self, *options: str) -> tuple[ClientProgram, Details]:
+    async def dump_command(self, *options: str) -> tuple[ClientProgram, DumpMetadata]:
         catalog = await self.catalog()
-        details = await self._with_spellings(Details.of(catalog), catalog)
-        if queries := catalog.changing(casts=await self._casts_to_float()):
+        details = await self._with_spellings(DumpMetadata.of(catalog), catalog)
+        if queries := catalog.lossy_column_queries(casts=await self._casts_to_float()):
             changed = Catalog(await self.query(queries, COUNT_SECONDS))
             rounded, garbled = (
                 [f"{at.name}.{at.detail}" for at in changed.of(kind)]
@@ -218,39 +231,41 @@ class Session:
             return False
         return True
 
-    async def _with_spellings(self, details: Details, catalog: Catalog) -> Details:
+    async def _with_spellings(self, details: DumpMetadata, catalog: Catalog) -> DumpMetadata:
         found, unread = [], []
         for table, column, column_type in catalog.columns("question mark"):
             try:
-                lines = await self.query(emoji.query(table, column, column_type))
+                lines = await self.query(emoji.literals_query(table, column, column_type))
             except DatabaseError:  # the user of a URL may have no temporary tables
                 unread.append(f"{table}.{column}")
             else:
-                found.append(Spelling.of(table, column, lines))
+                found.append(ColumnLiterals.of(table, column, lines))
         return replace(details, spellings=[at for at in found if at.has_emoji], misspelled=unread)
 
-    async def dump(self, directory: Path, *options: str) -> Details:
+    async def dump(self, directory: Path, *options: str) -> DumpMetadata:
         return await self.dump_into(DumpOutput(directory / FILE), *options)
 
-    async def dump_into(self, output: DumpOutput, *options: str) -> Details:
+    async def dump_into(self, output: DumpOutput, *options: str) -> DumpMetadata:
         dumper, details = await self.dump_command(*options)
         # Without a snapshot, the app's writes wait until the dump ends.
-        await output.write(self._clients, dumper, self._user, streams=SNAPSHOT in dumper.arguments)
+        await output.write(
+            self._clients, dumper, self._user, streams=SINGLE_TRANSACTION in dumper.arguments
+        )
         content = msgspec.json.encode(details)
         write_file(output.file.with_name(DETAILS), content, mode=PRIVATE_FILE, durable=False)
         return details
 
-    async def loading(self, names: Sequence[bytes], events: Events) -> Load:
+    async def load_job(self, names: Sequence[bytes], events: EventPolicy) -> Load:
         """Return the job that loads a dump into the login's database.
 
         :param names: names that the dump has for its database.
         """
         version, packet_bytes, *collations = await self.query(sql.SERVER)
         return Load(
-            client=self._client(*LOADING, LARGEST_PACKETS),
+            client=self._client(*LOAD_OPTIONS, LARGEST_PACKETS),
             user=self._ids,
             names=list(names),
-            target=Target(
+            target=TargetDatabase(
                 name=self._login.database.encode(),
                 version=tuple(map(int, re.findall(r"\d+", version)[:2])),
                 collations=frozenset(" ".join(collations).encode().split()),
@@ -261,26 +276,26 @@ class Session:
         )
 
     async def compare(self, directory: Path) -> None:
-        catalog, details = await self.catalog(), Details.read(directory)
-        if details == Details():  # older versions saved no history
-            details = Details(without_history=catalog.names("SYSTEM VERSIONED"))
+        catalog, details = await self.catalog(), DumpMetadata.read(directory)
+        if details == DumpMetadata():  # older versions saved no history
+            details = DumpMetadata(without_history=catalog.names("SYSTEM VERSIONED"))
         dumper, only_counted = self._dumper(catalog, details), details.without_history
         job = Compare(client=dumper, user=self._ids, only_counted=only_counted)
         with open_dump(directory / FILE) as dump:
-            await work_on(self._clients, dump, job)
+            await run_dump_job(self._clients, dump, job)
 
 
-async def inspect(clients: Clients, dump: BinaryIO) -> Outcome:
-    return await work_on(clients, dump, Inspect())
+async def inspect_dump(clients: ClientRunner, dump: BinaryIO) -> DumpJobResult:
+    return await run_dump_job(clients, dump, Inspect())
 
 
-async def work_on(clients: Clients, dump: BinaryIO, job: Job) -> Outcome:
+async def run_dump_job(clients: ClientRunner, dump: BinaryIO, job: DumpJob) -> DumpJobResult:
     """Have another process do a job with a dump.
 
     :raises DatabaseError: it failed.
     """
     if isinstance(job, Inspect):
-        account = account_of(unprivileged())
+        account = account_of(unprivileged_user())
     elif job.user is None:
         account = account_of(None)
     else:

@@ -8,13 +8,13 @@ from pathlib import Path
 from twisted.internet.interfaces import IReactorTime
 from zope.interface import implementer
 
-from ood.data.clients import Clients
+from ood.data.clients import ClientRunner
 from ood.data.core import mariadb as sql
 from ood.data.engines.mariadb import MariadbEngine
-from ood.data.engines.mariadb_dumps import Session
-from ood.data.engines.mariadb_server import ManagedMariadb, SystemMariadb, program
-from ood.data.engines.shared import InstanceServer
-from ood.interfaces.data import IActivityEngine, IInstance, ISharedEngine
+from ood.data.engines.mariadb_dumps import MariadbSession
+from ood.data.engines.mariadb_server import ManagedMariadb, SystemMariadb, program_path
+from ood.data.engines.shared import CloneServer
+from ood.interfaces.data import IActivityEngine, ICloneEngine, ISharedEngine
 from ood.model.logins import ClientProgram, Login, ServerProfile
 
 FIRST_PORT = 13330
@@ -39,7 +39,7 @@ FROM information_schema.user_statistics WHERE user = {user};
 """
 
 
-class ClonesMariadb(InstanceServer, ManagedMariadb):
+class MariadbCloneServer(CloneServer, ManagedMariadb):
     usual_port = FIRST_PORT
 
     def init_command(self) -> tuple[str, ...]:
@@ -53,15 +53,15 @@ class ClonesMariadb(InstanceServer, ManagedMariadb):
     async def upgrade(self) -> None:
         """Convert the system tables if the version has changed, as Debian does for its server."""
         options = ("--no-defaults", f"--socket={self.socket}", f"--user={self.role}", "--silent")
-        arguments = (program("mariadb-upgrade"), *options)
+        arguments = (program_path("mariadb-upgrade"), *options)
         await self._clients.run(ClientProgram(arguments=arguments), user=self.user)
 
 
-@implementer(IInstance, IActivityEngine)
-class MariadbInstance(MariadbEngine):
+@implementer(ICloneEngine, IActivityEngine)
+class MariadbCloneEngine(MariadbEngine):
     """It neither reads nor writes as an app's user, whose statements the server counts."""
 
-    _server: ClonesMariadb
+    _server: MariadbCloneServer
 
     async def set_up(self, profile: ServerProfile) -> None:
         await self._server.adopt(profile)
@@ -72,9 +72,9 @@ class MariadbInstance(MariadbEngine):
         await self._admin.run(self._server.profile.script)
 
     async def check(self, login: Login) -> None:
-        await Session(self._clients, login).query("DO 1;")
+        await MariadbSession(self._clients, login).query("DO 1;")
 
-    async def _inspector(self, login: Login) -> Session:
+    async def _inspector(self, login: Login) -> MariadbSession:
         return await self._reader(login)
 
     async def activity(self, login: Login) -> int:
@@ -83,7 +83,7 @@ class MariadbInstance(MariadbEngine):
 
 
 @implementer(ISharedEngine)
-class SharedMariadb(MariadbEngine):
+class MariadbProductionEngine(MariadbEngine):
     """Production's server.
 
     :param for_clones: returns the server in a directory.
@@ -91,17 +91,19 @@ class SharedMariadb(MariadbEngine):
 
     def __init__(
         self,
-        clients: Clients,
+        clients: ClientRunner,
         server: SystemMariadb | ManagedMariadb,
         directory: Path,
         clock: IReactorTime,
-        for_clones: Callable[[Path], ClonesMariadb],
+        for_clones: Callable[[Path], MariadbCloneServer],
     ) -> None:
         super().__init__(clients, server, directory, clock)
         self._for_clones = for_clones
 
-    def instance(self, directory: Path) -> IInstance:
-        return MariadbInstance(self._clients, self._for_clones(directory), directory, self._clock)
+    def instance(self, directory: Path) -> ICloneEngine:
+        return MariadbCloneEngine(
+            self._clients, self._for_clones(directory), directory, self._clock
+        )
 
     async def profile(self, original: Login | None) -> ServerProfile:  # noqa: ARG002 - Debian has one version
         if not self._server.exists():

@@ -17,15 +17,15 @@ from typing import IO
 
 import msgspec
 
-from ood.common.descriptors import file_with
-from ood.data.core.mariadb_emoji import Spelling
+from ood.common.descriptors import create_memfd
+from ood.data.core.mariadb_emoji import ColumnLiterals
 from ood.data.core.mariadb_lexer import DumpError, Lexer, Statement
-from ood.data.core.mariadb_rows import content_of, differences
-from ood.data.core.mariadb_script import Script, Transcript, programs
-from ood.data.core.mariadb_survey import survey
-from ood.data.core.mariadb_translation import Events, Target, Translator
-from ood.data.decompression import standard_input
-from ood.model.copies import Adaptation
+from ood.data.core.mariadb_rows import describe_differences, digest_dump
+from ood.data.core.mariadb_script import ClientOutputParser, LoadScript, without_tables
+from ood.data.core.mariadb_survey import validate_dump
+from ood.data.core.mariadb_translation import EventPolicy, StatementTranslator, TargetDatabase
+from ood.data.decompression import decompressed_stdin
+from ood.model.copies import AdaptationRemark
 from ood.model.logins import ClientProgram
 from ood.system.program_protocol import HelperProgram, HelperProgramError
 from ood.system.program_user import end_with
@@ -55,10 +55,10 @@ class Load(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     client: ClientProgram
     user: tuple[int, int] | None
     names: list[bytes]
-    target: Target
-    events: Events
+    target: TargetDatabase
+    events: EventPolicy
     first: list[str] = []
-    spellings: list[Spelling] = []
+    spellings: list[ColumnLiterals] = []
     only_programs: bool = False
     optional_views: bool = False
     rehearsal: bool = False
@@ -72,10 +72,10 @@ class Compare(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     only_counted: list[str]
 
 
-Job = Inspect | Load | Compare
+DumpJob = Inspect | Load | Compare
 
 
-class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+class DumpJobResult(msgspec.Struct, frozen=True, kw_only=True):
     """The findings of an inspection, or the remarks on a load."""
 
     adaptations: list[str] = []
@@ -84,47 +84,49 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     longest_bytes: int = 0
 
     def all_remarks(self) -> list[str]:
-        return [*map(Adaptation, self.adaptations), *self.omissions]
+        return [*map(AdaptationRemark, self.adaptations), *self.omissions]
 
 
 class MariadbRequest(msgspec.Struct, frozen=True):
     """A job of any kind."""
 
-    job: Job
+    job: DumpJob
 
 
-PROGRAM = HelperProgram("the process that reads the dump", __name__, MariadbRequest, Outcome)
+PROGRAM = HelperProgram("the process that reads the dump", __name__, MariadbRequest, DumpJobResult)
 
 
-def main(request: MariadbRequest) -> Outcome:
+def main(request: MariadbRequest) -> DumpJobResult:
     try:
         if isinstance(request.job, Load):
             return _load(request.job)
         if isinstance(request.job, Compare):
             return _compare(request.job)
-        found = survey(standard_input(DumpError).read)
+        found = validate_dump(decompressed_stdin(DumpError).read)
     except DumpError as error:
         raise HelperProgramError(error.message, error.hint) from None
-    return Outcome(names=sorted(found.names), longest_bytes=found.longest_bytes)
+    return DumpJobResult(names=sorted(found.names), longest_bytes=found.longest_bytes)
 
 
-def _load(job: Load) -> Outcome:
-    translator = Translator(job.names, job.target, job.events, job.spellings)
+def _load(job: Load) -> DumpJobResult:
+    translator = StatementTranslator(job.names, job.target, job.events, job.spellings)
     token = b"ood" + secrets.token_hex(6).encode()  # a delimiter has at most 15 bytes
-    dump = Lexer(standard_input(DumpError).read)
+    dump = Lexer(decompressed_stdin(DumpError).read)
     first = (Statement(text.encode(), 1) for text in job.first)
-    statements = chain(first, programs(dump) if job.only_programs else dump)
-    script = Script(translator, token, job.target, optional_views=job.optional_views)
-    chunks, transcript = script.chunks(statements), Transcript(token, job.target.name)
+    statements = chain(first, without_tables(dump) if job.only_programs else dump)
+    script = LoadScript(translator, token, job.target, optional_views=job.optional_views)
+    chunks, transcript = script.chunks(statements), ClientOutputParser(token, job.target.name)
     if job.rehearsal:
         for _ in chunks:
             pass
     else:
         _execute(job, token, chunks, transcript)
-    return Outcome(adaptations=[*translator.remarks], omissions=transcript.remarks)
+    return DumpJobResult(adaptations=[*translator.remarks], omissions=transcript.remarks)
 
 
-def _execute(job: Load, token: bytes, chunks: Iterator[bytes], transcript: Transcript) -> None:
+def _execute(
+    job: Load, token: bytes, chunks: Iterator[bytes], transcript: ClientOutputParser
+) -> None:
     arguments = (*job.client.arguments, f"--delimiter={token.decode()}")
     client = _start(msgspec.structs.replace(job.client, arguments=arguments))
     assert client.stdin is not None and client.stdout is not None
@@ -149,24 +151,26 @@ def _feed(client: subprocess.Popen[bytes], pipe: IO[bytes], chunks: Iterable[byt
             raise
 
 
-def _compare(job: Compare) -> Outcome:
-    saved = content_of(standard_input(DumpError).read)
-    with open(file_with(b""), "w+b") as errors, _start(job.client, errors) as client:
+def _compare(job: Compare) -> DumpJobResult:
+    saved = digest_dump(decompressed_stdin(DumpError).read)
+    with open(create_memfd(b""), "w+b") as errors, _start(job.client, errors) as client:
         assert client.stdout is not None
-        found = content_of(client.stdout.read)
+        found = digest_dump(client.stdout.read)
         if client.wait() != 0:
             errors.seek(0)
             reason = errors.read(ERROR_BYTES).decode("utf-8", "replace").strip()
             raise HelperProgramError(f"the database can't be read: {reason}")
-    listed = list(differences(saved, found, only_counted=job.only_counted))[:DIFFERENCES_SHOWN]
+    listed = list(describe_differences(saved, found, only_counted=job.only_counted))[
+        :DIFFERENCES_SHOWN
+    ]
     if listed:
         raise HelperProgramError(f"the database differs from its dump: {'; '.join(listed)}")
-    return Outcome()
+    return DumpJobResult()
 
 
 def _start(program: ClientProgram, errors: IO[bytes] | None = None) -> subprocess.Popen[bytes]:
     """Start a client; its errors go to ``errors``, or else into its output."""
-    os.dup2(file_with(program.secret.encode()), SECRET_DESCRIPTOR)
+    os.dup2(create_memfd(program.secret.encode()), SECRET_DESCRIPTOR)
     os.fchmod(SECRET_DESCRIPTOR, 0o600)
     return subprocess.Popen(  # noqa: S603 - the service's own command
         program.arguments,

@@ -10,11 +10,11 @@ from pwd import struct_passwd
 from twisted.internet.defer import DeferredLock
 
 from ood.common.system import SYSTEM_PATH
-from ood.data.clients import COUNT_SECONDS, LOCK_SECONDS, Clients
+from ood.data.clients import COUNT_SECONDS, LOCK_SECONDS, ClientRunner
 from ood.data.core import mariadb as sql
-from ood.data.engines.shared import ManagedServer, Server
+from ood.data.engines.shared import ManagedServer, SharedServer
 from ood.data.logins import LOOPBACK
-from ood.data.serverprocess import account
+from ood.data.serverprocess import package_user
 from ood.errors import MissingPackagesError, UnavailableError
 from ood.model.logins import ClientProgram, Login
 
@@ -34,11 +34,11 @@ QUERY = (
 )
 WITHOUT_COMMANDS = ("--binary-mode", "--local-infile=0", "--loose-sandbox")
 """Options with which the client's input can't run programs, nor read or write files."""
-LOCKING = f"--init-command=SET lock_wait_timeout = {LOCK_SECONDS}"
+LOCK_TIMEOUT = f"--init-command=SET lock_wait_timeout = {LOCK_SECONDS}"
 ZONES = Path("/usr/share/zoneinfo")
 
 
-def program(name: str) -> str:
+def program_path(name: str) -> str:
     """Return the path of one of MariaDB's programs.
 
     :raises MissingPackagesError: it isn't installed.
@@ -49,7 +49,7 @@ def program(name: str) -> str:
     return found
 
 
-class SystemMariadb(Server):
+class SystemMariadb(SharedServer):
     """The server of Debian's package, whose administrator is the system's root."""
 
     socket = SOCKET
@@ -61,7 +61,7 @@ class SystemMariadb(Server):
 
     async def reach(self) -> None:
         """Check that the server is running."""
-        program("mariadbd")
+        program_path("mariadbd")
         if not self.exists():
             raise UnavailableError(
                 f"{TITLE} is not running", "start it: sudo systemctl start mariadb"
@@ -78,13 +78,13 @@ class ManagedMariadb(ManagedServer):
         return self.data / "socket"
 
     def init_command(self) -> tuple[str, ...]:
-        program("mariadbd")
+        program_path("mariadbd")
         authentication = (
             "--auth-root-authentication-method=socket",
             f"--auth-root-socket-user={self.role}",
         )
         return (
-            program("mariadb-install-db"),
+            program_path("mariadb-install-db"),
             "--no-defaults",
             f"--datadir={self.data}",
             "--tmpdir=.",  # the script would split a path with spaces
@@ -94,7 +94,7 @@ class ManagedMariadb(ManagedServer):
 
     def command(self) -> Sequence[str]:
         return (
-            program("mariadbd"),
+            program_path("mariadbd"),
             "--no-defaults",
             f"--datadir={self.data}",
             f"--tmpdir={self.data}",  # at its start, it deletes all servers' temporary tables there
@@ -106,13 +106,13 @@ class ManagedMariadb(ManagedServer):
 
     def ping_command(self) -> tuple[str, ...]:
         connection = (f"--socket={self.socket}", f"--user={self.role}")
-        return (program("mariadb-admin"), "--no-defaults", *connection, "ping")
+        return (program_path("mariadb-admin"), "--no-defaults", *connection, "ping")
 
 
-class Administrator:
+class AdminSession:
     """Runs statements with all rights, over the server's socket."""
 
-    def __init__(self, clients: Clients, server: SystemMariadb | ManagedMariadb) -> None:
+    def __init__(self, clients: ClientRunner, server: SystemMariadb | ManagedMariadb) -> None:
         self._clients = clients
         self._server = server
         self._zones = DeferredLock()
@@ -122,28 +122,30 @@ class Administrator:
         """The system user of the server, which no site runs as."""
         if isinstance(self._server, ManagedMariadb):
             return self._server.user
-        return self._server.user or account(USER, TITLE, PACKAGES)
+        return self._server.user or package_user(USER, TITLE, PACKAGES)
 
     async def run(self, text: str) -> Sequence[str]:
         """Return the lines of the result."""
         server = self._server
         connection = ("--no-defaults", f"--socket={server.socket}", f"--user={server.role}")
-        options = (*QUERY, *WITHOUT_COMMANDS, LOCKING)
-        client = ClientProgram(arguments=(program("mariadb"), *connection, *options))
+        options = (*QUERY, *WITHOUT_COMMANDS, LOCK_TIMEOUT)
+        client = ClientProgram(arguments=(program_path("mariadb"), *connection, *options))
         return await self._clients.query(client, sql.KNOWN_MODE + text, server.user, COUNT_SECONDS)
 
     async def disconnect(self, *users: str, database: str) -> None:
         """End the connections of some users, and all that use a database."""
-        await self.run(sql.disconnection(users, database))
+        await self.run(sql.kill_connections(users, database))
 
     async def limit_connections(self, logins: Iterable[Login]) -> None:
         """Give each site as many connections as the server was set up for, and the server more."""
-        await self.run(sql.connection_limits(login.user for login in logins))
+        await self.run(sql.limit_connections(login.user for login in logins))
 
     async def load_time_zones(self) -> None:
         """Fill the tables of time zones from the system's, unless that has been done."""
         async with self._zones:
             if ZONES.is_dir() and not await self.run(sql.LAST_ZONE):
-                reader = ClientProgram(arguments=(program("mariadb-tzinfo-to-sql"), str(ZONES)))
+                reader = ClientProgram(
+                    arguments=(program_path("mariadb-tzinfo-to-sql"), str(ZONES))
+                )
                 script = await self._clients.run(reader, user=self.server_user)
                 await self.run(f"USE mysql;\n{script}")

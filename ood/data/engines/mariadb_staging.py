@@ -19,13 +19,20 @@ from twisted.internet.defer import DeferredLock
 from twisted.internet.threads import deferToThread
 
 from ood.common.atomic import replace_file, sync_directory
-from ood.data.clients import Clients, DatabaseError, open_dump, undoing
+from ood.data.clients import ClientRunner, DatabaseError, open_dump, undo_on_failure
 from ood.data.core import mariadb as sql
 from ood.data.core import mariadb_catalog as objects
 from ood.data.core.mariadb_catalog import DEFINITIONS, PENDING, PROGRAMS, STORED, Catalog
-from ood.data.core.mariadb_translation import Events
-from ood.data.engines.mariadb_dumps import FILE, UNCHECKED, Details, Session, inspect, work_on
-from ood.data.engines.mariadb_server import Administrator
+from ood.data.core.mariadb_translation import EventPolicy
+from ood.data.engines.mariadb_dumps import (
+    FILE,
+    UNCHECKED,
+    DumpMetadata,
+    MariadbSession,
+    inspect_dump,
+    run_dump_job,
+)
+from ood.data.engines.mariadb_server import AdminSession
 from ood.data.logins import new_login
 from ood.model.logins import Login
 
@@ -35,7 +42,7 @@ SMALL_STATEMENT_BYTES = 2 << 20
 """Twice the size at which dumps start a new statement, and far below the server's usual limit."""
 
 
-class Plan(msgspec.Struct, frozen=True, kw_only=True):
+class StagedLoadRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The record of a complete staged load; a dump of its programs lies beside it.
 
     :ivar charset: character set and collation of the database.
@@ -50,10 +57,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     damaged: list[str] = []
 
 
-_decode = msgspec.json.Decoder(Plan).decode  # noqa: TID251 - ood's own file
+_decode = msgspec.json.Decoder(StagedLoadRecord).decode  # noqa: TID251 - ood's own file
 
 
-class Staging:
+class StagedLoad:
     """The staged load of one database.
 
     :param directory: for the records of all staged loads.
@@ -62,8 +69,8 @@ class Staging:
 
     def __init__(
         self,
-        clients: Clients,
-        administrator: Administrator,
+        clients: ClientRunner,
+        administrator: AdminSession,
         login: Login,
         directory: Path,
         packets: DeferredLock,
@@ -71,17 +78,17 @@ class Staging:
         self._clients = clients
         self._admin = administrator
         self._login = login
-        self._name = sql.own_name(login, "new")
+        self._name = sql.auxiliary_name(login, "new")
         self._directory = directory / login.database
         self._packets = packets
 
     async def stage(self, directory: Path) -> Sequence[str]:
         await self.discard()
-        details = Details.read(directory)
+        details = DumpMetadata.read(directory)
         login = self._new_login()
-        session = Session(self._clients, login)
+        session = MariadbSession(self._clients, login)
         with open_dump(directory / FILE) as dump:
-            async with undoing(self.discard, "can't clean up the temporary database"):
+            async with undo_on_failure(self.discard, "can't clean up the temporary database"):
                 remarks = await self._load(session, login, dump, details)
                 return [*details.remarks(), *remarks, *await self._prepare(session)]
 
@@ -90,22 +97,24 @@ class Staging:
         return replace(self._login, database=self._name, user=self._name, password=password)
 
     async def _load(
-        self, session: Session, login: Login, dump: BinaryIO, details: Details
+        self, session: MariadbSession, login: Login, dump: BinaryIO, details: DumpMetadata
     ) -> Sequence[str]:
-        found = await inspect(self._clients, dump)
-        await self._admin.run(sql.creation(login) + sql.reading_like(self._login, login.user))
+        found = await inspect_dump(self._clients, dump)
+        await self._admin.run(
+            sql.create_database(login) + sql.copy_read_grants(self._login, login.user)
+        )
         live = Catalog(await self._admin.run(objects.charset_query(self._login.database)))
         charset = details.charset if all(details.charset) else live.charset
-        first = [objects.charset_change(self._name, charset)] if all(charset) else []
+        first = [objects.alter_charset(self._name, charset)] if all(charset) else []
         first += [UNCHECKED] if all(details.charset) else []
         async with self._packets_of(found.longest_bytes):
-            job = await session.loading(
-                found.names or [self._login.database.encode()], Events.SUSPEND
+            job = await session.load_job(
+                found.names or [self._login.database.encode()], EventPolicy.SUSPEND
             )
             job = replace(
                 job, first=first, optional_views=all(details.charset), spellings=details.spellings
             )
-            return (await work_on(self._clients, dump, job)).all_remarks()
+            return (await run_dump_job(self._clients, dump, job)).all_remarks()
 
     @asynccontextmanager
     async def _packets_of(self, size: int) -> AsyncIterator[None]:
@@ -122,20 +131,24 @@ class Staging:
                 with suppress(DatabaseError):  # a server that has ended has forgotten it
                     await self._admin.run(f"SET GLOBAL max_allowed_packet = {usual};")
 
-    async def _prepare(self, session: Session) -> Sequence[str]:
+    async def _prepare(self, session: MariadbSession) -> Sequence[str]:
         """Record all that can't be moved, and remove it from the staged database."""
         self._directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True)
         details = await session.dump(self._directory, "--no-data", "--skip-lock-tables")
         with open_dump(self._directory / FILE) as programs:
             await deferToThread(os.fsync, programs.fileno())
         staged = await session.catalog()
-        found = await session.query(objects.sequence_defaults(self._name))
-        taking, giving = objects.default_changes(found, self._name, self._login.database)
-        marker = f"CREATE TABLE IF NOT EXISTS {objects.qualified(self._name, PENDING)} (id int)"
-        await session.query(
-            objects.script([*staged.removals(self._name, *PROGRAMS), *taking, marker])
+        found = await session.query(objects.sequence_defaults_query(self._name))
+        taking, giving = objects.drop_and_restore_defaults(found, self._name, self._login.database)
+        marker = (
+            f"CREATE TABLE IF NOT EXISTS {objects.qualified_name(self._name, PENDING)} (id int)"
         )
-        self._write(Plan(charset=staged.charset, defaults=giving))
+        await session.query(
+            objects.join_statements(
+                [*staged.drop_statements(self._name, *PROGRAMS), *taking, marker]
+            )
+        )
+        self._write(StagedLoadRecord(charset=staged.charset, defaults=giving))
         sync_directory(self._directory.parent)
         return [
             f"the view {name} is left out, because it uses something that the dump doesn't have"
@@ -151,15 +164,15 @@ class Staging:
 
     async def drop_own_tables(self, old: str) -> None:
         """Leave only the site's tables in the database to which a switch has moved them."""
-        tables = (objects.qualified(old, table) for table in (PENDING, DEFINITIONS))
+        tables = (objects.qualified_name(old, table) for table in (PENDING, DEFINITIONS))
         await self._admin.run(f"DROP TABLE IF EXISTS {', '.join(tables)};")
 
-    async def switch(self, events: Events, *, keep_old: bool) -> str:
+    async def switch(self, events: EventPolicy, *, keep_old: bool) -> str:
         plan = self._read()
         if plan is None:
             kept = await self._kept() if keep_old else []
             return kept[-1] if kept else ""
-        await self._admin.run(objects.exclusively(self._name))
+        await self._admin.run(objects.acquire_lock(self._name))
         staged = await self._catalog(self._name)
         pending = PENDING in staged.names(*STORED)
         if not plan.old:
@@ -176,11 +189,11 @@ class Staging:
         await self._create_programs(plan, events)
         place = await self._place_of_old(plan) if keep_old else ""
         spent = [self._name] if keep_old else [self._name, plan.old]
-        await self._admin.run(sql.removal(spent, [self._name]))
+        await self._admin.run(sql.drop_databases(spent, [self._name]))
         self._forget()
         return place
 
-    async def _place_of_old(self, plan: Plan) -> str:
+    async def _place_of_old(self, plan: StagedLoadRecord) -> str:
         moved = (await self._catalog(plan.old)).names(*STORED) if plan.damaged else []
         lost = ", ".join(table for table in plan.damaged if table not in moved)
         return (
@@ -195,38 +208,40 @@ class Staging:
         damaged = live.damaged_tables
         intact = [table for table in live.names(*STORED) if table not in damaged]
         statements = [
-            objects.exclusively(self._name),
-            f"TRUNCATE {objects.qualified(self._name, PENDING)}",  # fails if the move is done
+            objects.acquire_lock(self._name),
+            f"TRUNCATE {objects.qualified_name(self._name, PENDING)}",  # fails if the move is done
             "SET foreign_key_checks = 0",
             f"CREATE DATABASE IF NOT EXISTS {sql.identifier(name)}",
             f"CREATE DATABASE IF NOT EXISTS {sql.identifier(old)} CHARACTER SET utf8mb4",
-            objects.keeping_definitions(live, name, old),
-            *([objects.charset_change(old, live.charset)] if all(live.charset) else []),
-            *live.removals(name, *PROGRAMS),
-            *(objects.clearing(table, name, old) for table in damaged),
+            objects.save_definitions(live, name, old),
+            *([objects.alter_charset(old, live.charset)] if all(live.charset) else []),
+            *live.drop_statements(name, *PROGRAMS),
+            *(objects.move_or_drop_table(table, name, old) for table in damaged),
             # InnoDB keeps the name of a table whose definition is lost.
             *(
-                f"DROP TABLE IF EXISTS {objects.qualified(name, table)}"
+                f"DROP TABLE IF EXISTS {objects.qualified_name(name, table)}"
                 for table in sorted({*tables} - {*intact})
             ),
-            objects.renaming(
+            objects.rename_tables(
                 (intact, name, old),
                 (tables, self._name, name),
                 ([PENDING], self._name, old),
             ),
         ]
-        await self._admin.run(objects.script(statements))
+        await self._admin.run(objects.join_statements(statements))
 
-    async def _create_programs(self, plan: Plan, events: Events) -> None:
+    async def _create_programs(self, plan: StagedLoadRecord, events: EventPolicy) -> None:
         """Create views, triggers, routines and events, with the site's user as their definer."""
         name = self._login.database
-        earlier = (await self._catalog(name)).removals(name, *PROGRAMS)
+        earlier = (await self._catalog(name)).drop_statements(name, *PROGRAMS)
         await self._admin.run(
-            objects.script([*earlier, objects.charset_change(name, plan.charset)])
+            objects.join_statements([*earlier, objects.alter_charset(name, plan.charset)])
         )
-        job = await Session(self._clients, self._login).loading([self._name.encode()], events)
+        job = await MariadbSession(self._clients, self._login).load_job(
+            [self._name.encode()], events
+        )
         with open_dump(self._directory / FILE) as programs:
-            await work_on(
+            await run_dump_job(
                 self._clients, programs, replace(job, first=plan.defaults, only_programs=True)
             )
 
@@ -239,33 +254,33 @@ class Staging:
         """Remove the staged database; previous tables that a switch has put aside stay."""
         self._forget()
         await self._admin.disconnect(self._name, database=self._name)
-        await self._admin.run(sql.removal([self._name], [self._name]))
+        await self._admin.run(sql.drop_databases([self._name], [self._name]))
 
     async def _kept(self) -> list[str]:
         """Return the databases with previous tables, oldest first."""
-        names = await self._admin.run(sql.databases_beside(self._login))
+        names = await self._admin.run(sql.list_auxiliary_databases(self._login))
         return sorted((name for name in names if name != self._name), key=lambda n: (len(n), n))
 
     async def _free_name(self) -> str:
         kept = await self._kept()
         last = int(kept[-1].rpartition("old")[2]) if kept else 0
-        return sql.own_name(self._login, f"old{last + 1}")
+        return sql.auxiliary_name(self._login, f"old{last + 1}")
 
     async def _catalog(self, database: str) -> Catalog:
         """Look at a database as the staging user, never as the administrator."""
         login = replace(self._new_login(), database=database)
-        await self._admin.run(sql.owner(login))
+        await self._admin.run(sql.create_owner(login))
         outside = replace(login, database="information_schema")  # the database may be gone
-        session = Session(self._clients, outside, self._admin.server_user)
-        return Catalog(await session.query(objects.query(database)))
+        session = MariadbSession(self._clients, outside, self._admin.server_user)
+        return Catalog(await session.query(objects.catalog_query(database)))
 
-    def _read(self) -> Plan | None:
+    def _read(self) -> StagedLoadRecord | None:
         try:
             return _decode((self._directory / PLAN).read_bytes())
         except FileNotFoundError:
             return None
 
-    def _write(self, plan: Plan) -> None:
+    def _write(self, plan: StagedLoadRecord) -> None:
         replace_file(self._directory / PLAN, msgspec.json.encode(plan))
 
     def _forget(self) -> None:

@@ -22,54 +22,57 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.threads import deferToThread
 from zope.interface import implementer
 
-from ood.common.background import Background, to_the_end
-from ood.common.programs import service_user
+from ood.common.background import Background, run_shielded
+from ood.common.programs import ensure_service_user
 from ood.data.clients import (
     COUNT_SECONDS,
-    Clients,
+    ClientRunner,
     DatabaseError,
+    DatabaseExistsError,
     IEmptyingEngine,
-    IProbingEngine,
-    TakenError,
+    IPrivilegeCheckEngine,
     account_of,
     client_user,
     open_dump,
-    undoing,
+    undo_on_failure,
 )
 from ood.data.core.mongodb import (
     ADMIN,
     OPTIONS,
-    SNAPSHOT_LOST,
+    READ_POINT_LOST,
     WITHOUT_EXPIRY,
     Action,
-    Answer,
-    Job,
+    MongodbJob,
+    MongodbResult,
 )
-from ood.data.dumpoutput import DumpOutput, IPipingEngine
-from ood.data.engines.alterations import undisturbed
-from ood.data.engines.mongodb_server import TRIAL, MongodbServer, mongod, program
-from ood.data.logins import database_name, new_login, url_of
+from ood.data.dumpoutput import DumpOutput, IDumpStreamingEngine
+from ood.data.engines.alterations import dump_until_schema_stable
+from ood.data.engines.mongodb_server import TRIAL, MongodbServer, mongod_path, program_path
+from ood.data.logins import new_login, unused_database_name, url_of
 from ood.data.serverprocess import free_server_port
 from ood.errors import OodError
 from ood.interfaces.data import (
     IActivityEngine,
     ICountingEngine,
     IMeasuringEngine,
-    IRenewingEngine,
+    IPasswordRotationEngine,
     IStagingEngine,
     ITrialEngine,
 )
-from ood.model.copies import Adaptation
+from ood.model.copies import AdaptationRemark
 from ood.model.data.engines import MONGODB_INTERNAL
 from ood.model.logins import ClientProgram, LayoutQuery, Login
 from ood.system.program_protocol import HelperProgram, HelperProgramError
 from ood.system.subprograms import SECRET_FD, program_argv
 
 PROGRAM = HelperProgram(
-    "the MongoDB client", "ood.data.engines.mongodb_program", tuple[Action, Job], Answer
+    "the MongoDB client",
+    "ood.data.engines.mongodb_program",
+    tuple[Action, MongodbJob],
+    MongodbResult,
 )
-DUMP = HelperProgram(PROGRAM.title, PROGRAM.module, Job, type(None), "write_dump")
-LAYOUT = HelperProgram(PROGRAM.title, PROGRAM.module, Job, type(None), "write_layout")
+DUMP = HelperProgram(PROGRAM.title, PROGRAM.module, MongodbJob, type(None), "write_dump")
+LAYOUT = HelperProgram(PROGRAM.title, PROGRAM.module, MongodbJob, type(None), "write_layout")
 USER = "mongodb"
 """User of the vendor's package."""
 USUAL_PORT = 27017
@@ -85,11 +88,11 @@ CONNECTING = "db = connect(process.env.MONGODB_URI); undefined"
     ITrialEngine,
     IActivityEngine,
     ICountingEngine,
-    IPipingEngine,
-    IRenewingEngine,
+    IDumpStreamingEngine,
+    IPasswordRotationEngine,
     IStagingEngine,
     IEmptyingEngine,
-    IProbingEngine,
+    IPrivilegeCheckEngine,
     IMeasuringEngine,
 )
 class MongodbEngine:
@@ -111,7 +114,7 @@ class MongodbEngine:
         self._reactor, self._clock = reactor, clock
         self._directory = directory
         self._user_name = user
-        self._clients = Clients(reactor)
+        self._clients = ClientRunner(reactor)
         self._servers: dict[int, MongodbServer] = {}
         self._loads: defaultdict[int, DeferredLock] = defaultdict(DeferredLock)
         self._own_logins = Counter[int]()  # by port; each query logs in once
@@ -122,7 +125,7 @@ class MongodbEngine:
     # -- servers
 
     def _user(self) -> struct_passwd | None:
-        return service_user(self._user_name, self.title) if os.geteuid() == 0 else None
+        return ensure_service_user(self._user_name, self.title) if os.geteuid() == 0 else None
 
     def _server(self, login: Login) -> MongodbServer:
         if login.port not in self._servers:
@@ -163,12 +166,16 @@ class MongodbEngine:
 
     # -- the client
 
-    def _as_client(self, program: HelperProgram[Job, None], job: Job) -> ClientProgram:
+    def _as_client(
+        self, program: HelperProgram[MongodbJob, None], job: MongodbJob
+    ) -> ClientProgram:
         """Return a program in the form of other engines' dump clients, which the CLI runs, too."""
         argv = program_argv(program, account_of(self._client_user(job.login)), SECRET_FD)
         return ClientProgram(arguments=argv, secret=msgspec.json.encode(job).decode())
 
-    async def _run(self, action: Action, job: Job, stdin: int | None = None) -> Answer:
+    async def _run(
+        self, action: Action, job: MongodbJob, stdin: int | None = None
+    ) -> MongodbResult:
         user = self._user() if job.key else self._client_user(job.login)
         self._own_logins[job.login.port] += 1
         try:
@@ -182,16 +189,16 @@ class MongodbEngine:
 
     async def _ask(self, action: Action, login: Login) -> Mapping[str, int]:
         await self._ready(login)
-        return (await self._run(action, Job(login=login))).numbers
+        return (await self._run(action, MongodbJob(login=login))).numbers
 
     async def _set_up(self, login: Login, key: str) -> None:
-        await self._run("setup", Job(login=login, key=key))
+        await self._run("setup", MongodbJob(login=login, key=key))
 
     # -- databases
 
     async def login(self, name: str) -> Login:
-        mongod()
-        free = database_name(name, {ADMIN, *MONGODB_INTERNAL}, NAME_LENGTH_MAX)
+        mongod_path()
+        free = unused_database_name(name, {ADMIN, *MONGODB_INTERNAL}, NAME_LENGTH_MAX)
         port = free_server_port(self._directory, FIRST_PORT)
         return replace(new_login(self.name, port, free, free), options=OPTIONS)
 
@@ -199,8 +206,8 @@ class MongodbEngine:
         await deferToThread(self._user)
         server = self._server(login)
         if server.directory.exists():
-            raise TakenError(f"there is already a server on port {login.port}")
-        async with undoing(lambda: self.drop(login), "can't clean up the new database"):
+            raise DatabaseExistsError(f"there is already a server on port {login.port}")
+        async with undo_on_failure(lambda: self.drop(login), "can't clean up the new database"):
             server.create()
             await server.ready(login, stays=False)
 
@@ -210,7 +217,7 @@ class MongodbEngine:
             self._servers.pop(login.port, None)
 
     async def set_password(self, login: Login) -> None:
-        await self._server(login).ready(login, renew=True)
+        await self._server(login).ready(login, set_password=True)
 
     async def check(self, login: Login) -> None:
         if not login.database:
@@ -226,18 +233,18 @@ class MongodbEngine:
 
     async def counts_up_to(self, login: Login, limit: int | None) -> Mapping[str, int]:
         await self._ready(login)
-        return (await self._run("counts", Job(login=login, limit=limit))).numbers
+        return (await self._run("counts", MongodbJob(login=login, limit=limit))).numbers
 
     async def size(self, login: Login) -> int:
         return sum((await self._ask("size", login)).values())
 
     async def activity(self, login: Login) -> int:
         await self._ready(login)
-        answer = await self._run("logins", Job(login=login, key=self._server(login).key()))
+        answer = await self._run("logins", MongodbJob(login=login, key=self._server(login).key()))
         return sum(answer.numbers.values()) - self._own_logins[login.port]
 
     def shell(self, login: Login) -> ClientProgram:
-        mongosh = program("mongosh", "MongoDB's shell")
+        mongosh = program_path("mongosh", "MongoDB's shell")
         return ClientProgram(
             arguments=(mongosh, "--quiet", "--norc", "--nodb", "--eval", CONNECTING, "--shell"),
             env={"MONGODB_URI": url_of(self.name, login), "HOME": os.devnull},
@@ -246,9 +253,9 @@ class MongodbEngine:
     # -- dumps
 
     def dumping(self, login: Login) -> ClientProgram:
-        return self._dumping(Job(login=login))
+        return self._dumping(MongodbJob(login=login))
 
-    def _dumping(self, job: Job) -> ClientProgram:
+    def _dumping(self, job: MongodbJob) -> ClientProgram:
         user = self._client_user(job.login)
         layout = LayoutQuery(arguments=self._as_client(LAYOUT, job).arguments, text="")
         starter = "" if user is None else "root"
@@ -260,20 +267,20 @@ class MongodbEngine:
     async def dump_into(self, login: Login, output: DumpOutput) -> Sequence[str]:
         await self._ready(login)
         try:
-            doubts = await self._dump(Job(login=login), output)
+            doubts = await self._dump(MongodbJob(login=login), output)
         except DatabaseError as error:
-            if error.ended is None or error.ended.status != SNAPSHOT_LOST:
+            if error.ended is None or error.ended.status != READ_POINT_LOST:
                 raise
-            doubts = await self._dump(Job(login=login, snapshot=False), output)
+            doubts = await self._dump(MongodbJob(login=login, snapshot=False), output)
         return [f"in the database {login.database}, {doubt}" for doubt in doubts]
 
-    async def _dump(self, job: Job, output: DumpOutput) -> Sequence[str]:
+    async def _dump(self, job: MongodbJob, output: DumpOutput) -> Sequence[str]:
         """It isn't streamed, because the server keeps a snapshot only for minutes."""
         dumper = self._dumping(job)
         layout = self._as_client(LAYOUT, job)
         user = getpwnam(dumper.user) if dumper.user else None
         try:
-            _, doubts = await undisturbed(
+            _, doubts = await dump_until_schema_stable(
                 lambda: output.write(self._clients, dumper, user),
                 output.file,
                 lambda: self._clients.query(layout, "", user, COUNT_SECONDS),
@@ -284,12 +291,12 @@ class MongodbEngine:
 
     async def compare(self, login: Login, directory: Path) -> None:
         await self._ready(login)
-        await self._read("compare", Job(login=login), directory)
+        await self._read("compare", MongodbJob(login=login), directory)
 
-    async def _read(self, action: Action, job: Job, directory: Path) -> Sequence[str]:
+    async def _read(self, action: Action, job: MongodbJob, directory: Path) -> Sequence[str]:
         with open_dump(directory / self.file) as dump:
             answer = await self._run(action, job, dump.fileno())
-        return [*map(Adaptation, answer.adaptations), *answer.omissions]
+        return [*map(AdaptationRemark, answer.adaptations), *answer.omissions]
 
     async def load(self, login: Login, directory: Path) -> Sequence[str]:
         """Replace the whole content of the database by a dump.
@@ -298,9 +305,9 @@ class MongodbEngine:
         if the server then refuses it.
         """
         if login.external:
-            return await to_the_end(self._read("load", Job(login=login), directory))
+            return await run_shielded(self._read("load", MongodbJob(login=login), directory))
         remarks = await self.stage(login, directory)
-        await to_the_end(self.switch(login, keep_old=False))
+        await run_shielded(self.switch(login, keep_old=False))
         return remarks
 
     async def check_privileges(self, login: Login) -> None:
@@ -322,7 +329,7 @@ class MongodbEngine:
             self._trials[login.port] = trial.port
             try:
                 self.ports_changed()
-                return await self._read("load", Job(login=trial, present=present), directory)
+                return await self._read("load", MongodbJob(login=trial, present=present), directory)
             finally:
                 del self._trials[login.port]
                 self.ports_changed()

@@ -40,7 +40,7 @@ Namespace = tuple[str, str]
 
 
 @dataclass(frozen=True)
-class Collection:
+class CollectionDefinition:
     """The definition of a collection, a time series or a view."""
 
     database: str
@@ -67,11 +67,11 @@ class Collection:
         return json_util.dumps(described, json_options=_JSON)
 
 
-class Writer:
+class ArchiveWriter:
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
 
-    def begin(self, main: str, version: str, collections: Iterable[Collection]) -> None:
+    def begin(self, main: str, version: str, collections: Iterable[CollectionDefinition]) -> None:
         header = {"concurrent_collections": 1, "version": "0.1", "server_version": version}
         self._file.write(
             MONGODB_ARCHIVE + bson.encode({**header, "tool_version": "ood", MAIN: main})
@@ -82,7 +82,7 @@ class Writer:
             self._file.write(bson.encode(names | described))
         self._file.write(TERMINATOR)
 
-    def add(self, collection: Collection, documents: Iterable[bytes]) -> None:
+    def add(self, collection: CollectionDefinition, documents: Iterable[bytes]) -> None:
         checksum, is_empty = 0, True
         for document in documents:
             if is_empty:
@@ -94,13 +94,13 @@ class Writer:
         self._mark(collection, checksum, end=True)
         self._file.write(TERMINATOR)
 
-    def _mark(self, collection: Collection, checksum: int, *, end: bool) -> None:
+    def _mark(self, collection: CollectionDefinition, checksum: int, *, end: bool) -> None:
         database, name = collection.storage
         mark = {"db": database, "collection": name, "EOF": end, "CRC": bson.Int64(checksum)}
         self._file.write(bson.encode(mark))
 
 
-class Reader:
+class ArchiveReader:
     """:ivar main: see :data:`MAIN`; empty unless ood has written the archive.
     :raises MongodbError: it is cut off or damaged.
     """
@@ -160,10 +160,10 @@ def _mark(document: bytes) -> tuple[Namespace, int | None]:
         raise _damaged("a block of documents has no collection name") from None
 
 
-def _collection(fields: Mapping[str, Any]) -> Collection:
+def _collection(fields: Mapping[str, Any]) -> CollectionDefinition:
     described = json.loads(fields["metadata"] or "{}", object_hook=_value)  # noqa: TID251 - extended JSON
     options, indexes = described.get("options") or {}, described.get("indexes") or []
-    return Collection(
+    return CollectionDefinition(
         str(fields["db"]), str(fields["collection"]), dict(options), [*map(dict, indexes)]
     )
 

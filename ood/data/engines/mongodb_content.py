@@ -13,8 +13,8 @@ from bson.raw_bson import RawBSONDocument
 from pymongo import MongoClient
 from pymongo.errors import OperationFailure
 
-from ood.data.core.mongodb import SNAPSHOT_LOST, Job
-from ood.data.engines.mongodb_archive import Collection, Writer
+from ood.data.core.mongodb import READ_POINT_LOST, MongodbJob
+from ood.data.engines.mongodb_archive import ArchiveWriter, CollectionDefinition
 from ood.model.data.engines import MONGODB_INTERNAL
 from ood.system.program_protocol import HelperProgramError
 
@@ -22,19 +22,19 @@ Client = MongoClient[dict[str, Any]]
 
 VERSION_5, VERSION_8 = 13, 25
 """Versions of the protocol."""
-SNAPSHOT_ERRORS = frozenset({239, 246})
+READ_POINT_ERRORS = frozenset({239, 246})
 """SnapshotTooOld, after five minutes; SnapshotUnavailable, if a collection has changed."""
 RAW = CodecOptions(document_class=RawBSONDocument)
 
 
-def is_content(database: str, name: str) -> bool:
+def is_app_collection(database: str, name: str) -> bool:
     """Whether a collection is a site's, and not the server's."""
     is_system = name.startswith(("system.", "$admin.")) and name != "system.js"
     return bool(database) and database not in MONGODB_INTERNAL and not is_system
 
 
 @dataclass
-class Digest:
+class CollectionDigest:
     """The number, bytes and checksum of documents, in any order."""
 
     count: int = 0
@@ -47,10 +47,10 @@ class Digest:
         self.total += int.from_bytes(hashlib.sha256(document).digest(), "big")
 
 
-class Content:
+class DatabaseReader:
     """All databases of a site's own server, or the one that an external URL names."""
 
-    def __init__(self, client: Client, job: Job) -> None:
+    def __init__(self, client: Client, job: MongodbJob) -> None:
         self.client = client
         self.job = job
 
@@ -67,22 +67,22 @@ class Content:
             return [self.job.login.database]
         return sorted({*self.client.list_database_names()} - MONGODB_INTERNAL)
 
-    def collections(self) -> list[Collection]:
+    def collections(self) -> list[CollectionDefinition]:
         return [
             self._collection(database, found)
             for database in self.databases()
             for found in sorted(self.client[database].list_collections(), key=lambda c: c["name"])
-            if is_content(database, found["name"])
+            if is_app_collection(database, found["name"])
         ]
 
-    def _collection(self, database: str, found: Mapping[str, Any]) -> Collection:
+    def _collection(self, database: str, found: Mapping[str, Any]) -> CollectionDefinition:
         name, uuid = found["name"], found.get("info", {}).get("uuid", b"")
         indexes = (
             [] if found.get("type") == "view" else [*self.client[database][name].list_indexes()]
         )
-        return Collection(database, name, found.get("options", {}), indexes, uuid.hex())
+        return CollectionDefinition(database, name, found.get("options", {}), indexes, uuid.hex())
 
-    def label(self, collection: Collection) -> str:
+    def label(self, collection: CollectionDefinition) -> str:
         is_main = collection.database == self.job.login.database
         return collection.name if is_main else f"{collection.database}.{collection.name}"
 
@@ -104,16 +104,16 @@ class Content:
         """Yield a line for each collection, which changes with all that a dump could miss."""
         for collection in self.collections():
             definition = hashlib.sha256(collection.metadata().encode()).hexdigest()
-            content = 0 if self._has_snapshots(collection) else self.digest(collection).total
+            content = 0 if self._has_consistent_reads(collection) else self.digest(collection).total
             yield f"{self.label(collection).encode().hex()} {definition} {content:x}"
 
-    def _has_snapshots(self, collection: Collection) -> bool:
+    def _has_consistent_reads(self, collection: CollectionDefinition) -> bool:
         is_replicated = "operationTime" in self._hello
         needed = VERSION_8 if collection.options.get("capped") else VERSION_5
         return self.job.snapshot and is_replicated and self.version >= needed
 
-    def digest(self, collection: Collection) -> Digest:
-        digest = Digest()
+    def digest(self, collection: CollectionDefinition) -> CollectionDigest:
+        digest = CollectionDigest()
         for document in self._documents(collection, {}):
             digest.add(document)
         return digest
@@ -121,29 +121,31 @@ class Content:
     def dump(self, file: IO[bytes]) -> None:
         # The driver's own snapshots may be from before a write that was acknowledged with w=1.
         now = self.client.admin.command("ping").get("operationTime")
-        snapshot = {"readConcern": {"level": "snapshot", "atClusterTime": now}}
-        collections, writer = self.collections(), Writer(file)
+        read_concern = {"readConcern": {"level": "snapshot", "atClusterTime": now}}
+        collections, writer = self.collections(), ArchiveWriter(file)
         writer.begin(self.job.login.database, self.client.server_info()["version"], collections)
         try:
             for collection in collections:
-                options = snapshot if self._has_snapshots(collection) else {}
+                options = read_concern if self._has_consistent_reads(collection) else {}
                 writer.add(collection, self._documents(collection, options))
         except OperationFailure as error:
-            if error.code in SNAPSHOT_ERRORS:
+            if error.code in READ_POINT_ERRORS:
                 raise HelperProgramError(
                     "MongoDB no longer has the data as of the start of the dump",
                     "use a backup or a snapshot instead",
-                    SNAPSHOT_LOST,
+                    READ_POINT_LOST,
                 ) from None
             raise
 
-    def storage(self, collection: Collection) -> tuple[str, Mapping[str, Any]]:
+    def storage(self, collection: CollectionDefinition) -> tuple[str, Mapping[str, Any]]:
         """Return the name and the options with which commands reach the stored documents."""
         if collection.kind == "timeseries" and self.version > VERSION_8 + 1:
             return collection.name, {"rawData": True}
         return collection.storage[1], {}
 
-    def _documents(self, collection: Collection, options: Mapping[str, Any]) -> Iterable[bytes]:
+    def _documents(
+        self, collection: CollectionDefinition, options: Mapping[str, Any]
+    ) -> Iterable[bytes]:
         if collection.kind == "view":
             return
         name, raw = self.storage(collection)

@@ -12,9 +12,14 @@ import bson
 from bson.raw_bson import RawBSONDocument
 from pymongo.errors import OperationFailure
 
-from ood.data.core.mongodb import ADMIN, Answer, MongodbError, destinations
-from ood.data.engines.mongodb_archive import Collection, Namespace, Reader
-from ood.data.engines.mongodb_content import VERSION_8, Content, Digest, is_content
+from ood.data.core.mongodb import ADMIN, MongodbError, MongodbResult, map_database_names
+from ood.data.engines.mongodb_archive import ArchiveReader, CollectionDefinition, Namespace
+from ood.data.engines.mongodb_content import (
+    VERSION_8,
+    CollectionDigest,
+    DatabaseReader,
+    is_app_collection,
+)
 
 BATCH_BYTES = 8 << 20
 """Half of what a command may have, which leaves room for the numbering of its documents."""
@@ -30,32 +35,34 @@ OBSOLETE = frozenset({"v", "ns", "background", "autoIndexId", "flags"})
 """Options in older servers' dumps that mean nothing for the content."""
 
 
-class Loader:
+class ArchiveLoader:
     """Reads all of an archive before anything is changed.
 
     :raises MongodbError: it is damaged, or doesn't suit the database.
     """
 
-    def __init__(self, content: Content, archive: Reader) -> None:
+    def __init__(self, content: DatabaseReader, archive: ArchiveReader) -> None:
         self._content, self._archive = content, archive
         self._login = content.job.login
-        dumped = [found for found in archive.collections if is_content(found.database, found.name)]
+        dumped = [
+            found for found in archive.collections if is_app_collection(found.database, found.name)
+        ]
         if not dumped and not archive.main:
             raise MongodbError("the dump has no collections", "check the name after mongodump --db")
         names = {found.database for found in dumped}
-        self._names = destinations(names, archive.main, self._login, content.job.present)
+        self._names = map_database_names(names, archive.main, self._login, content.job.present)
         self._targets = {
             found.storage: replace(found, database=self._names[found.database]) for found in dumped
         }
-        self._digests: defaultdict[Namespace, Digest] = defaultdict(Digest)
+        self._digests: defaultdict[Namespace, CollectionDigest] = defaultdict(CollectionDigest)
         self._unapplied = 0
         for namespace, document in archive.documents():
             self._digests[namespace].add(document)
             if namespace == OPLOG:
                 self._unapplied += bson.decode(document).get("op") != "n"
 
-    def load(self) -> Answer:
-        empty(self._content)
+    def load(self) -> MongodbResult:
+        drop_collections(self._content)
         for namespace, collection in self._targets.items():
             options = _options(collection) | self._excess(namespace)
             self._run(collection, {"create": collection.name, **options})
@@ -73,7 +80,7 @@ class Loader:
         omissions = [f"the server has changed documents of {label}" for label in changed]
         if self._unapplied:
             omissions.append(f"the {self._unapplied} changes in the dump's oplog aren't applied")
-        return Answer(adaptations=[*self._adaptations()], omissions=omissions)
+        return MongodbResult(adaptations=[*self._adaptations()], omissions=omissions)
 
     def _excess(self, namespace: Namespace) -> dict[str, int]:
         """Return the limits that a capped collection needs while it is loaded, where they differ.
@@ -99,7 +106,7 @@ class Loader:
         if batch:
             yield current, batch
 
-    def _insert(self, collection: Collection, batch: Sequence[bytes]) -> None:
+    def _insert(self, collection: CollectionDefinition, batch: Sequence[bytes]) -> None:
         name, raw = self._content.storage(collection)
         command = {"insert": name, "documents": [*map(RawBSONDocument, batch)], **raw}
         if self._content.version >= VERSION_8:
@@ -114,12 +121,12 @@ class Loader:
                     raise
                 _run(self._content, collection.database, command)
 
-    def _run(self, collection: Collection, command: Mapping[str, Any]) -> None:
+    def _run(self, collection: CollectionDefinition, command: Mapping[str, Any]) -> None:
         with self._naming(collection):
             _run(self._content, collection.database, command)
 
     @contextmanager
-    def _naming(self, collection: Collection) -> Iterator[None]:
+    def _naming(self, collection: CollectionDefinition) -> Iterator[None]:
         try:
             yield
         except OperationFailure as error:
@@ -176,12 +183,12 @@ class Loader:
             raise MongodbError(f"the documents of {name} differ from the dump's")
 
 
-def empty(content: Content) -> None:
+def drop_collections(content: DatabaseReader) -> None:
     for collection in content.collections():
         _run(content, collection.database, {"drop": collection.name})
 
 
-def probe(content: Content) -> None:
+def check_load_privileges(content: DatabaseReader) -> None:
     """Check that the user could load the database's own dump back."""
     database = content.job.login.database
     is_bypassing = any(
@@ -208,13 +215,13 @@ def message_of(error: OperationFailure) -> str:
     return str((error.details or {}).get("errmsg", error))
 
 
-def _run(content: Content, database: str, command: Mapping[str, Any]) -> None:
+def _run(content: DatabaseReader, database: str, command: Mapping[str, Any]) -> None:
     reply = content.client[database].command({**command, **DURABLY})
     for failure in filter(None, (*reply.get("writeErrors", ()), reply.get("writeConcernError"))):
         raise OperationFailure(failure["errmsg"], failure["code"], failure)
 
 
-def _options(collection: Collection) -> dict[str, Any]:
+def _options(collection: CollectionDefinition) -> dict[str, Any]:
     options = {key: value for key, value in collection.options.items() if key not in OBSOLETE}
     if collection.kind == "timeseries":  # the server derives these, and refuses them
         options.pop("clusteredIndex", None)
@@ -225,7 +232,7 @@ def _options(collection: Collection) -> dict[str, Any]:
     return options
 
 
-def _indexes(collection: Collection) -> dict[str, dict[str, Any]]:
+def _indexes(collection: CollectionDefinition) -> dict[str, dict[str, Any]]:
     """Return the indexes that don't come with the collection, by name."""
     plain = {"collation": {"locale": "simple"}} if "collation" in collection.options else {}
     return {

@@ -19,11 +19,18 @@ import msgspec
 from pymongo import MongoClient
 from pymongo.errors import OperationFailure, PyMongoError
 
-from ood.data.core.mongodb import ADMIN, REPLICA_SET, Action, Answer, Job, MongodbError
-from ood.data.decompression import standard_input
+from ood.data.core.mongodb import (
+    ADMIN,
+    REPLICA_SET,
+    Action,
+    MongodbError,
+    MongodbJob,
+    MongodbResult,
+)
+from ood.data.decompression import decompressed_stdin
 from ood.data.engines import mongodb_loader as loader
-from ood.data.engines.mongodb_archive import Reader
-from ood.data.engines.mongodb_content import Client, Content
+from ood.data.engines.mongodb_archive import ArchiveReader
+from ood.data.engines.mongodb_content import Client, DatabaseReader
 from ood.data.logins import url_of
 from ood.model.logins import Login
 from ood.system.program_protocol import HelperProgramError
@@ -39,24 +46,24 @@ ROLES = [{"role": role, "db": ADMIN} for role in ("readWriteAnyDatabase", "dbAdm
 """The server is the site's alone, and its code may name any database."""
 
 
-def main(request: tuple[Action, Job]) -> Answer:
+def main(request: tuple[Action, MongodbJob]) -> MongodbResult:
     action, job = request
     with _reporting_errors():
         if action == "setup":
             _set_up(job)
-            return Answer()
+            return MongodbResult()
         if action == "logins":
-            return Answer(numbers=_logins(job))
+            return MongodbResult(numbers=_logins(job))
         with _open_content(job) as content:
             return _answer(action, content)
 
 
-def write_dump(request: Job) -> None:
+def write_dump(request: MongodbJob) -> None:
     with _reporting_errors(), _open_content(request) as content:
         content.dump(sys.stdout.buffer)
 
 
-def write_layout(request: Job) -> None:
+def write_layout(request: MongodbJob) -> None:
     with _reporting_errors(), _open_content(request) as content:
         sys.stdout.buffer.writelines(f"{line}\n".encode() for line in content.layout())
 
@@ -79,30 +86,30 @@ def _reporting_errors() -> Iterator[None]:
 
 
 @contextmanager
-def _open_content(job: Job) -> Iterator[Content]:
+def _open_content(job: MongodbJob) -> Iterator[DatabaseReader]:
     with _connect(job.login) as client:
-        content = Content(client, job)
+        content = DatabaseReader(client, job)
         if not job.login.external:
             _wait_for_primary(client)
         yield content
 
 
-def _answer(action: Action, content: Content) -> Answer:
+def _answer(action: Action, content: DatabaseReader) -> MongodbResult:
     if action == "load":
-        return loader.Loader(content, Reader(standard_input(MongodbError))).load()
+        return loader.ArchiveLoader(content, ArchiveReader(decompressed_stdin(MongodbError))).load()
     if action == "counts":
-        return Answer(numbers=content.counts())
+        return MongodbResult(numbers=content.counts())
     if action == "size":
-        return Answer(numbers=content.sizes())
+        return MongodbResult(numbers=content.sizes())
     if action == "compare":
-        loader.Loader(content, Reader(standard_input(MongodbError))).compare()
+        loader.ArchiveLoader(content, ArchiveReader(decompressed_stdin(MongodbError))).compare()
     elif action == "probe":
-        loader.probe(content)
+        loader.check_load_privileges(content)
     elif action == "empty":
-        loader.empty(content)
+        loader.drop_collections(content)
     else:  # unlike a ping, this needs a login
         content.client[content.job.login.database].list_collection_names()
-    return Answer()
+    return MongodbResult()
 
 
 def _connect(login: Login) -> Client:
@@ -117,14 +124,14 @@ def _connect(login: Login) -> Client:
     )
 
 
-def _connect_as_member(job: Job) -> Client:
+def _connect_as_member(job: MongodbJob) -> Client:
     options = "authSource=local&directConnection=true"
     return _connect(
         msgspec.structs.replace(job.login, user="__system", password=job.key, options=options)
     )
 
 
-def _logins(job: Job) -> dict[str, int]:
+def _logins(job: MongodbJob) -> dict[str, int]:
     """Return the number of successful logins since the server's start, by mechanism."""
     with _connect_as_member(job) as client:
         found = client.admin.command("serverStatus")["security"]["authentication"]["mechanisms"]
@@ -139,7 +146,7 @@ def _wait_for_primary(client: Client) -> None:
     raise MongodbError("MongoDB is running, but doesn't accept writes")
 
 
-def _set_up(job: Job) -> None:
+def _set_up(job: MongodbJob) -> None:
     """Make a server the only member of its replica set, and give the site's user its password."""
     login = job.login
     with _connect_as_member(job) as client:

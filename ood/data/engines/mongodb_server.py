@@ -31,7 +31,7 @@ from ood.common.system import SYSTEM_PATH
 from ood.data.clients import CONNECT_SECONDS, DatabaseError
 from ood.data.core import mongodb as settings
 from ood.data.logins import LOOPBACK, PASSWORD_BYTES
-from ood.data.serverprocess import DATA, ServerProcess, make_data, unused_port
+from ood.data.serverprocess import DATA, ServerProcess, create_server_directory, unused_port
 from ood.errors import MissingPackagesError
 from ood.model.logins import Login
 
@@ -43,7 +43,7 @@ SetUp = Callable[[Login, str], Awaitable[object]]
 """Sets up the server of a login, given its key."""
 
 
-def program(name: str, title: str) -> str:
+def program_path(name: str, title: str) -> str:
     """Return the path of one of MongoDB's programs.
 
     :raises MissingPackagesError: it isn't installed.
@@ -54,11 +54,13 @@ def program(name: str, title: str) -> str:
     release: dict[str, str] = {}
     with suppress(OSError):
         release = platform.freedesktop_os_release()
-    raise MissingPackagesError(title, (), settings.installation(release, platform.machine()))
+    raise MissingPackagesError(
+        title, (), settings.install_instructions(release, platform.machine())
+    )
 
 
-def mongod() -> str:
-    return program("mongod", "MongoDB")
+def mongod_path() -> str:
+    return program_path("mongod", "MongoDB")
 
 
 class MongodbServer:
@@ -82,7 +84,7 @@ class MongodbServer:
         self._run = partial(
             ServerProcess, reactor, clock, title="MongoDB", cause=settings.exit_cause, user=user
         )
-        live = partial(self._command, int(directory.name), *settings.REPLICATING, *options)
+        live = partial(self._command, int(directory.name), *settings.REPLICATION_OPTIONS, *options)
         self._process = self._run(directory, live)
         self._trial = self._run(directory / TRIAL, tuple)  # an earlier ood may have left one
         self._lock = DeferredLock()
@@ -90,11 +92,11 @@ class MongodbServer:
     def _command(self, port: int, *options: str) -> Sequence[str]:
         key = (self.directory / KEY).absolute()
         place = (f"--dbpath={DATA}", f"--bind_ip={LOOPBACK}", f"--port={port}", f"--keyFile={key}")
-        return (mongod(), *place, *settings.SETTINGS, *options)
+        return (mongod_path(), *place, *settings.SETTINGS, *options)
 
     def create(self) -> None:
         user = self._user()
-        make_data(self.directory, user)
+        create_server_directory(self.directory, user)
         key = secrets.token_hex(PASSWORD_BYTES).encode()
         write_file(self.directory / KEY, key, mode=PRIVATE_MODE)
         if user is not None:
@@ -119,17 +121,17 @@ class MongodbServer:
             await self.end()
             await _remove(self.directory)
 
-    async def ready(self, login: Login, *, renew: bool = False, stays: bool = True) -> None:
+    async def ready(self, login: Login, *, set_password: bool = False, stays: bool = True) -> None:
         """Wait until a site can use the server.
 
-        :param renew: whether to set the login's password even if the server has been set up.
+        :param set_password: whether to set the login's password even if the server has been set up.
         :param stays: False if a failure removes the server.
         """
         async with self._lock:
             key = self.key()
             self._finish_switch()
             await self._process.ready(partial(_is_listening, login.port), stays=stays)
-            if renew or not (self.directory / READY).exists():
+            if set_password or not (self.directory / READY).exists():
                 await self._set_up(login, key)
                 with suppress(OSError):  # the disk is full, and setting it up again does no harm
                     (self.directory / READY).touch()
@@ -148,7 +150,7 @@ class MongodbServer:
         await _remove(self.directory / PREVIOUS)
         trial = replace(login, port=unused_port())
         try:
-            make_data(directory, self._user())
+            create_server_directory(directory, self._user())
             command = partial(self._command, trial.port, settings.WITHOUT_EXPIRY)
             self._trial = self._run(directory, command)
             await self._trial.ready(partial(_is_listening, trial.port), stays=False)

@@ -18,21 +18,21 @@ from ood.data.clients import (
     COUNT_SECONDS,
     LOCK_SECONDS,
     QUERY_SECONDS,
-    Clients,
+    ClientRunner,
     DatabaseError,
+    DatabaseExistsError,
+    IDumpCommandEngine,
     IEmptyingEngine,
-    IIdentifyingEngine,
-    IInspectingEngine,
-    TakenError,
+    IServerIdentityEngine,
     client_user,
-    undoing,
+    undo_on_failure,
 )
 from ood.data.core import postgres as sql
-from ood.data.core.postgres_digest import differences
-from ood.data.core.postgres_properties import SCHEMAS, Companion
-from ood.data.dumpoutput import DumpOutput, IPipingEngine
-from ood.data.engines.postgres_background import WatchedDump
-from ood.data.engines.postgres_dumps import DUMP, Dump, write_companion
+from ood.data.core.postgres_digest import differing_objects
+from ood.data.core.postgres_properties import SCHEMAS, DumpMetadata
+from ood.data.dumpoutput import DumpOutput, IDumpStreamingEngine
+from ood.data.engines.postgres_background import BackgroundDump
+from ood.data.engines.postgres_dumps import DUMP, PostgresDump, write_metadata
 from ood.data.engines.postgres_server import (
     ADMINISTRATOR,
     PACKAGES,
@@ -40,21 +40,21 @@ from ood.data.engines.postgres_server import (
     QUERY,
     USUAL_PORT,
     ManagedPostgres,
-    Superuser,
+    SuperuserSession,
     SystemPostgres,
-    pg_dump,
-    program,
+    pg_dump_path,
+    program_path,
 )
-from ood.data.engines.postgres_staging import Staging
+from ood.data.engines.postgres_staging import StagedLoad
 from ood.data.engines.shared import SharedServerEngine
-from ood.data.logins import database_name, new_login
+from ood.data.logins import new_login, unused_database_name
 from ood.errors import OodError
 from ood.interfaces.data import (
     ICountingEngine,
     IDescribingEngine,
     ILimitingEngine,
     IMeasuringEngine,
-    IRenewingEngine,
+    IPasswordRotationEngine,
     IRetainingEngine,
 )
 from ood.model.logins import SECRET_FILE, ClientProgram, LayoutQuery, Login
@@ -66,12 +66,12 @@ __all__ = [
     "ManagedPostgres",
     "PostgresEngine",
     "SystemPostgres",
-    "program",
+    "program_path",
 ]
 
 SALT_BYTES = 16
-WAITING = f"--lock-wait-timeout={LOCK_SECONDS}s"
-ARCHIVE = ("--format=custom", "--compress=0", WAITING)
+LOCK_TIMEOUT = f"--lock-wait-timeout={LOCK_SECONDS}s"
+ARCHIVE = ("--format=custom", "--compress=0", LOCK_TIMEOUT)
 """Options of pg_dump. Its own compression is slow, and would keep backups from deduplicating."""
 DIFFERENCES_MAX = 5
 """More objects than these don't make a message more useful."""
@@ -79,15 +79,15 @@ DIFFERENCES_MAX = 5
 
 @implementer(
     ICountingEngine,
-    IPipingEngine,
+    IDumpStreamingEngine,
     IDescribingEngine,
     IEmptyingEngine,
-    IInspectingEngine,
+    IDumpCommandEngine,
     ILimitingEngine,
-    IRenewingEngine,
+    IPasswordRotationEngine,
     IRetainingEngine,
     IMeasuringEngine,
-    IIdentifyingEngine,
+    IServerIdentityEngine,
 )
 class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     name = "postgres"
@@ -99,7 +99,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     transactional = True
     log = Logger()
 
-    def __init__(self, clients: Clients, server: SystemPostgres | ManagedPostgres) -> None:
+    def __init__(self, clients: ClientRunner, server: SystemPostgres | ManagedPostgres) -> None:
         super().__init__(clients, server)
         self._background = Background()
         self._roles_lock = DeferredLock()
@@ -118,8 +118,8 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         await self._background.stop()
         await super().end()
 
-    async def _superuser(self, port: int = 0) -> Superuser:
-        return Superuser(self._clients, self._server, await self._server.reach(port))
+    async def _superuser(self, port: int = 0) -> SuperuserSession:
+        return SuperuserSession(self._clients, self._server, await self._server.reach(port))
 
     async def _prepare_all(self, logins: Sequence[Login]) -> None:
         for login in filter(self.can_stage, logins):
@@ -130,7 +130,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
                     "can't limit the connections of {login} yet: {why}", login=login, why=str(error)
                 )
 
-    async def _prepare(self, login: Login, *, create: bool = False) -> Superuser:
+    async def _prepare(self, login: Login, *, create: bool = False) -> SuperuserSession:
         """Limit a site's connections, and set up the role for ood's own.
 
         :param create: whether to create the site's role if it is missing.
@@ -140,7 +140,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         text = sql.prepare_roles(login, verifier) + sql.VERSION
         async with self._roles_lock:
             (version,) = await superuser.run(
-                (sql.new_role(login, verifier) if create else "") + text
+                (sql.create_role(login, verifier) if create else "") + text
             )
         self._versions[login.host, login.port] = int(version)
         self._prepared.add((login.port, login.user))
@@ -150,30 +150,32 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         """Return a login that works even if the site uses all of its connections."""
         if login.external or (login.port, login.user) not in self._prepared:
             return login
-        return replace(login, user=sql.own_role(login))
+        return replace(login, user=sql.maintenance_role(login))
 
     async def login(self, name: str) -> Login:
         superuser = await self._superuser()
         taken = {*await superuser.run(sql.TAKEN), *sql.RESERVED_ROLES}
-        free = database_name(name, taken, sql.NAME_BYTES_MAX)
+        free = unused_database_name(name, taken, sql.NAME_BYTES_MAX)
         if free.startswith(sql.RESERVED_PREFIX):
-            free = database_name(f"db_{name}", taken, sql.NAME_BYTES_MAX)
+            free = unused_database_name(f"db_{name}", taken, sql.NAME_BYTES_MAX)
         return new_login(self.name, superuser.port, free, free)
 
     async def create(self, login: Login) -> None:
         superuser = await self._superuser(login.port)
         if {login.database, login.user} & {*await superuser.run(sql.TAKEN)}:
-            raise TakenError(f"PostgreSQL already has a database or user {login.database}")
-        async with undoing(lambda: self.drop(login), "can't clean up the new database"):
+            raise DatabaseExistsError(f"PostgreSQL already has a database or user {login.database}")
+        async with undo_on_failure(lambda: self.drop(login), "can't clean up the new database"):
             await self._prepare(login, create=True)
-            await superuser.run(sql.new_database(login.database, await superuser.default_locale()))
-            await superuser.run(sql.hand_over(login), login.database)
+            await superuser.run(
+                sql.create_database(login.database, await superuser.default_locale())
+            )
+            await superuser.run(sql.transfer_ownership(login), login.database)
 
     async def drop(self, login: Login) -> None:
         """Remove what exists of the database, its staged and old content, and its users."""
         if not login.external:
             superuser = await self._superuser(login.port)
-            await Staging(superuser, login).drop_all()
+            await StagedLoad(superuser, login).drop_all()
             async with self._roles_lock:
                 await superuser.run(sql.drop_roles(login))
             self._prepared.discard((login.port, login.user))
@@ -185,14 +187,14 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
             await superuser.run(f"ALTER ROLE {sql.identifier(login.user)} PASSWORD '{verifier}';\n")
 
     def shell(self, login: Login) -> ClientProgram:
-        return _as_site(login, program("psql"), "--set=ON_ERROR_STOP=1")
+        return _as_app(login, program_path("psql"), "--set=ON_ERROR_STOP=1")
 
     def dumping(self, login: Login) -> ClientProgram:
-        dumper = _as_site(login, self._pg_dump(login), *ARCHIVE)
+        dumper = _as_app(login, self._pg_dump(login), *ARCHIVE)
         return replace(dumper, layout=_layout_query(login, None))
 
     def _pg_dump(self, login: Login) -> str:
-        return pg_dump(self._versions.get((login.host, login.port), 0))
+        return pg_dump_path(self._versions.get((login.host, login.port), 0))
 
     async def check(self, login: Login) -> None:
         (version,) = await self._query(login, sql.VERSION)
@@ -205,7 +207,9 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         used, limit = await superuser.run(sql.CONNECTIONS.format(role=sql.literal(login.user)))
         return int(used), int(limit)
 
-    async def _reader(self, login: Login, *options: str) -> tuple[ClientProgram, Superuser | None]:
+    async def _reader(
+        self, login: Login, *options: str
+    ) -> tuple[ClientProgram, SuperuserSession | None]:
         """Return a pg_dump that reads everything, and the superuser if it has to run as that.
 
         The site may be unable to read an administrator's tables, or rows that a policy hides.
@@ -213,7 +217,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         """
         if login.external:
             await self.check(login)
-            client = _as_site(login, self._pg_dump(login), *options)
+            client = _as_app(login, self._pg_dump(login), *options)
             return replace(client, env={**client.env, "PGTZ": "UTC"}), None
         superuser = await self._prepare(login)
         return superuser.client(self._pg_dump(login), login.database, *options), superuser
@@ -223,63 +227,65 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
 
     async def dump_into(self, login: Login, output: DumpOutput) -> Sequence[str]:
         client, superuser = await self._reader(login, *ARCHIVE)
-        companion, altered = await WatchedDump(
+        metadata, altered = await BackgroundDump(
             self._clients,
             replace(client, layout=_layout_query(login, superuser)),
             _runner(login, superuser),
             output,
-            lambda: self._companion(login, superuser),
+            lambda: self._metadata(login, superuser),
         ).run()
-        write_companion(output.file.parent, companion)
+        write_metadata(output.file.parent, metadata)
         doubts = (f"in the database {login.database}, {gap}" for gap in altered)
-        return (*_gaps(login, companion), *doubts)
+        return (*_gaps(login, metadata), *doubts)
 
     async def dump_command(self, login: Login) -> ClientProgram:
         client, superuser = await self._reader(login, *ARCHIVE)
-        companion = await self._companion(login, superuser)
-        user, gaps = _runner(login, superuser), _gaps(login, companion)
+        metadata = await self._metadata(login, superuser)
+        user, gaps = _runner(login, superuser), _gaps(login, metadata)
         layout = _layout_query(login, superuser)
         return replace(client, user=user.pw_name if user else "", gaps=gaps, layout=layout)
 
-    async def _companion(self, login: Login, superuser: Superuser | None) -> Companion:
+    async def _metadata(self, login: Login, superuser: SuperuserSession | None) -> DumpMetadata:
         if superuser is not None:
-            return await Staging(superuser, login).describe()
+            return await StagedLoad(superuser, login).describe()
         (schemas,) = await self._query(login, SCHEMAS)
-        return Companion(role=login.user, schemas=tuple(parse_json(schemas.encode())))
+        return DumpMetadata(role=login.user, schemas=tuple(parse_json(schemas.encode())))
 
     async def load(self, login: Login, directory: Path) -> Sequence[str]:
         if self.can_stage(login):
             remarks = await self.stage(login, directory)
-            async with undoing(
+            async with undo_on_failure(
                 lambda: self.unstage(login), "can't clean up the temporary database"
             ):
                 await self.switch(login, keep_old=False)
         else:
-            dump = Dump(self._clients, login, directory)
+            dump = PostgresDump(self._clients, login, directory)
             remarks = await dump.load(await dump.summary(), login)
         return remarks
 
     async def empty(self, login: Login) -> None:
-        await self._query(login, sql.emptying(LOCK_SECONDS))
+        await self._query(login, sql.empty_database(LOCK_SECONDS))
 
     def can_stage(self, login: Login) -> bool:
         return not login.external
 
     async def stage(self, login: Login, directory: Path) -> Sequence[str]:
-        staging = Staging(await self._prepare(login, create=True), login)
-        return await staging.stage(Dump(self._clients, login, directory))
+        staging = StagedLoad(await self._prepare(login, create=True), login)
+        return await staging.stage(PostgresDump(self._clients, login, directory))
 
     async def switch(self, login: Login, *, keep_old: bool) -> str:
-        return await Staging(await self._superuser(login.port), login).switch(keep_old=keep_old)
+        return await StagedLoad(await self._superuser(login.port), login).switch(keep_old=keep_old)
 
     async def unstage(self, login: Login) -> None:
-        await Staging(await self._superuser(login.port), login).discard()
+        await StagedLoad(await self._superuser(login.port), login).discard()
 
     async def staged_counts(self, login: Login) -> Mapping[str, int]:
-        return await self.counts(replace(login, database=sql.own_name("staged", login.database)))
+        return await self.counts(
+            replace(login, database=sql.auxiliary_name("staged", login.database))
+        )
 
     async def retained_name(self, login: Login) -> str:
-        return await Staging(await self._superuser(login.port), login).retained_name()
+        return await StagedLoad(await self._superuser(login.port), login).retained_name()
 
     async def retained(self, login: Login, name: str) -> Login:
         await self._prepare(login)
@@ -289,9 +295,9 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         await (await self._superuser(login.port)).run(sql.drop_database(name))
 
     async def compare(self, login: Login, directory: Path) -> None:
-        dump = Dump(self._clients, login, directory)
-        present = await dump.digest_of(*await self._reader(login, WAITING))
-        if different := differences(await dump.digest(), present):
+        dump = PostgresDump(self._clients, login, directory)
+        present = await dump.digest_of(*await self._reader(login, LOCK_TIMEOUT))
+        if different := differing_objects(await dump.digest(), present):
             more = ", and more" if len(different) > DIFFERENCES_MAX else ""
             listed = ", ".join(different[:DIFFERENCES_MAX])
             raise DatabaseError(f"the database differs from the dump in {listed}{more}")
@@ -308,7 +314,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
 
     async def counts_up_to(self, login: Login, limit: int | None) -> Mapping[str, int]:
         lines = await self._query(
-            self._for_ood(login), sql.counts(LOCK_SECONDS, limit), COUNT_SECONDS
+            self._for_ood(login), sql.count_rows(LOCK_SECONDS, limit), COUNT_SECONDS
         )
         return dict(parse_json(line.encode()) for line in lines)
 
@@ -323,32 +329,32 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         """Run a query and return its lines. It runs with the site's rights, because a database may
         contain malicious functions.
         """
-        client = _as_site(login, program("psql"), *QUERY)
+        client = _as_app(login, program_path("psql"), *QUERY)
         return await self._clients.query(client, text, client_user(login), seconds)
 
 
-def _runner(login: Login, superuser: Superuser | None) -> struct_passwd | None:
+def _runner(login: Login, superuser: SuperuserSession | None) -> struct_passwd | None:
     return client_user(login) if superuser is None else superuser.user
 
 
-def _layout_query(login: Login, superuser: Superuser | None) -> LayoutQuery:
+def _layout_query(login: Login, superuser: SuperuserSession | None) -> LayoutQuery:
     if superuser is None:
-        client = _as_site(login, program("psql"), *QUERY)
+        client = _as_app(login, program_path("psql"), *QUERY)
     else:
-        client = superuser.client(program("psql"), login.database, *QUERY)
+        client = superuser.client(program_path("psql"), login.database, *QUERY)
     return LayoutQuery(arguments=client.arguments, text=sql.LAYOUT)
 
 
-def _gaps(login: Login, companion: Companion) -> tuple[str, ...]:
+def _gaps(login: Login, metadata: DumpMetadata) -> tuple[str, ...]:
     return tuple(
         f"the replication slot {slot} of the database {login.database} can't be saved"
-        for slot in (companion.properties.slots if companion.properties else ())
+        for slot in (metadata.properties.slots if metadata.properties else ())
     )
 
 
-def _as_site(login: Login, path: str, *options: str) -> ClientProgram:
+def _as_app(login: Login, path: str, *options: str) -> ClientProgram:
     return ClientProgram(
-        arguments=(path, *options, "--no-password", f"--dbname={sql.connection(login)}"),
+        arguments=(path, *options, "--no-password", f"--dbname={sql.connection_string(login)}"),
         env={"PGPASSFILE": SECRET_FILE, "PGCONNECT_TIMEOUT": str(CONNECT_SECONDS)},
         secret=sql.password_file(login),
     )

@@ -17,11 +17,11 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.task import deferLater
 
 from ood.common.background import Background
-from ood.data.clients import Clients
+from ood.data.clients import ClientRunner
 from ood.data.core import postgres as sql
-from ood.data.core.postgres_properties import Companion
+from ood.data.core.postgres_properties import DumpMetadata
 from ood.data.dumpoutput import DumpOutput
-from ood.data.engines.alterations import undisturbed
+from ood.data.engines.alterations import dump_until_schema_stable
 from ood.errors import OodError
 from ood.model.data.altered_tables import altered_tables
 from ood.model.logins import ClientProgram
@@ -47,18 +47,18 @@ WHERE NOT waiting.granted AND dump.application_name = {name}
 """
 
 
-class WatchedDump:
+class BackgroundDump:
     """:param dumper: a pg_dump in the custom format, with its layout query.
     :param describe: reads the properties of the database that a dump lacks.
     """
 
     def __init__(
         self,
-        clients: Clients,
+        clients: ClientRunner,
         dumper: ClientProgram,
         user: struct_passwd | None,
         output: DumpOutput,
-        describe: Callable[[], Awaitable[Companion]],
+        describe: Callable[[], Awaitable[DumpMetadata]],
     ) -> None:
         assert dumper.layout is not None
         self._clients, self._user, self._output, self._describe = clients, user, output, describe
@@ -67,18 +67,18 @@ class WatchedDump:
         self._psql = replace(dumper, arguments=dumper.layout.arguments)
         self._calls: list[IDelayedCall] = []
         self._tables: Sequence[str] = ()
-        self._fixed: tuple[Companion, Sequence[str]] | None = None
+        self._fixed: tuple[DumpMetadata, Sequence[str]] | None = None
 
-    async def run(self) -> tuple[Companion, list[str]]:
+    async def run(self) -> tuple[DumpMetadata, list[str]]:
         """Write the dump; return the properties that go with it, and what it may lack."""
-        _, doubts = await undisturbed(self._attempt, self._output.file, self._layout)
+        _, doubts = await dump_until_schema_stable(self._attempt, self._output.file, self._layout)
         if self._fixed is None:
             return await self._describe(), doubts
-        (companion, before), after = self._fixed, await self._query(UNLOCKED)
+        (metadata, before), after = self._fixed, await self._query(UNLOCKED)
         # A DROP SCHEMA has waited for the locks on its tables.
         remaining = {line.split()[1] for line in after}
         altered = altered_tables((line for line in before if line.split()[1] in remaining), after)
-        return companion, [
+        return metadata, [
             f"the {name} was altered during the dump, so its rows may be incomplete"
             for name in altered
         ]

@@ -12,76 +12,76 @@ from twisted.internet.defer import Deferred
 from ood.data.clients import (
     CONNECT_SECONDS,
     LOCK_SECONDS,
-    Clients,
+    ClientRunner,
     DatabaseError,
-    UncertainError,
+    InterruptedLoadError,
     account_of,
     client_user,
     open_dump,
 )
 from ood.data.core import postgres as sql
-from ood.data.core.postgres_outline import Summary
-from ood.data.core.postgres_properties import Companion
-from ood.data.engines.postgres_loader import Load
-from ood.data.engines.postgres_program import PROGRAM, Answer, Job
-from ood.data.engines.postgres_server import Superuser, program
-from ood.model.copies import Adaptation
+from ood.data.core.postgres_outline import DumpSummary
+from ood.data.core.postgres_properties import DumpMetadata
+from ood.data.engines.postgres_loader import LoadOptions
+from ood.data.engines.postgres_program import PROGRAM, DumpJob, DumpJobResult
+from ood.data.engines.postgres_server import SuperuserSession, program_path
+from ood.model.copies import AdaptationRemark
 from ood.model.logins import ClientProgram, Login
 from ood.system.program_protocol import HelperProgramError
 from ood.system.subprograms import ProgramCrashError
 
-DUMP, COMPANION = "postgres.dump", "postgres.json"
+DUMP, METADATA = "postgres.dump", "postgres.json"
 KEEPALIVE_SECONDS = 60
 """Silence after which TCP probes a server, so that a load notices one that has vanished."""
 
 
-def write_companion(directory: Path, companion: Companion) -> None:
+def write_metadata(directory: Path, metadata: DumpMetadata) -> None:
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-    with open(os.open(directory / COMPANION, flags, 0o600), "wb") as file:
-        file.write(msgspec.json.encode(companion))
+    with open(os.open(directory / METADATA, flags, 0o600), "wb") as file:
+        file.write(msgspec.json.encode(metadata))
 
 
-class Dump:
+class PostgresDump:
     """:param login: of the site that it is read for.
-    :ivar companion: None unless ood has written the dump, and is new enough.
+    :ivar metadata: None unless ood has written the dump, and is new enough.
     """
 
-    def __init__(self, clients: Clients, login: Login, directory: Path) -> None:
+    def __init__(self, clients: ClientRunner, login: Login, directory: Path) -> None:
         self._clients = clients
         self._login = login
         self._path = directory / DUMP
-        self.companion = None
-        if (path := directory / COMPANION).exists():
+        self.metadata = None
+        if (path := directory / METADATA).exists():
             try:
-                self.companion = msgspec.json.decode(path.read_bytes(), type=Companion)  # noqa: TID251 - ood's own record
+                self.metadata = msgspec.json.decode(path.read_bytes(), type=DumpMetadata)  # noqa: TID251 - ood's own record
             except (OSError, msgspec.MsgspecError) as error:
-                raise DatabaseError(f"the dump's {COMPANION} is damaged: {error}") from None
+                raise DatabaseError(f"the dump's {METADATA} is damaged: {error}") from None
 
-    async def summary(self) -> Summary:
+    async def summary(self) -> DumpSummary:
         """Read the whole dump without a server.
 
         :raises DatabaseError: it isn't the whole dump of one database.
         """
-        summary = (await self._read(Job(restore=program("pg_restore")))).summary
+        summary = (await self._read(DumpJob(restore=program_path("pg_restore")))).summary
         assert summary is not None
         return summary
 
-    def former_role(self, summary: Summary) -> str:
+    def former_role(self, summary: DumpSummary) -> str:
         """Return the role in the dump whose place the site's role takes."""
-        if self.companion is not None:
-            return self.companion.role
+        if self.metadata is not None:
+            return self.metadata.role
         known = self._login.user in summary.owners or not summary.owners
         return self._login.user if known else summary.owners[0]
 
     async def load(
-        self, summary: Summary, target: Login, superuser: Superuser | None = None
+        self, summary: DumpSummary, target: Login, superuser: SuperuserSession | None = None
     ) -> Sequence[str]:
         """Run the dump; return remarks.
 
         :param superuser: has prepared ``target`` as a new database; None: it is the live one.
         """
-        load = Load(
-            connection=sql.connection(
+        load = LoadOptions(
+            connection=sql.connection_string(
                 target,
                 password=target.password,
                 connect_timeout=str(CONNECT_SECONDS),
@@ -92,17 +92,17 @@ class Dump:
             in_place=superuser is None,
             lock_seconds=LOCK_SECONDS,
             name=self._login.database,
-            has_properties=bool(superuser and self.companion and self.companion.properties),
+            has_properties=bool(superuser and self.metadata and self.metadata.properties),
             administrator="psql" if superuser is None else superuser.command,
         )
-        answer = await self._read(Job(restore=program("pg_restore"), load=load))
-        return [*map(Adaptation, answer.adaptations), *answer.omissions]
+        answer = await self._read(DumpJob(restore=program_path("pg_restore"), load=load))
+        return [*map(AdaptationRemark, answer.adaptations), *answer.omissions]
 
     async def digest(self) -> Mapping[str, str]:
         return (await self._read(self._digest_job())).digest
 
     async def digest_of(
-        self, dumping: ClientProgram, superuser: Superuser | None
+        self, dumping: ClientProgram, superuser: SuperuserSession | None
     ) -> Mapping[str, str]:
         """Return the digest, comparable to :meth:`digest`, of the SQL that a program prints."""
         user = client_user(self._login) if superuser is None else superuser.user
@@ -121,18 +121,20 @@ class Dump:
             raise
         return (await reader).digest
 
-    def _digest_job(self) -> Job:
-        return Job(restore=program("pg_restore"), digest=True, zoned=self.companion is not None)
+    def _digest_job(self) -> DumpJob:
+        return DumpJob(
+            restore=program_path("pg_restore"), digest=True, zoned=self.metadata is not None
+        )
 
-    async def _read(self, job: Job) -> Answer:
+    async def _read(self, job: DumpJob) -> DumpJobResult:
         with open_dump(self._path, "loading the dump" if job.load else "checking the dump") as dump:
             return await self._run(job, dump.fileno())
 
-    async def _run(self, job: Job, stdin: int) -> Answer:
+    async def _run(self, job: DumpJob, stdin: int) -> DumpJobResult:
         account = account_of(client_user(self._login))
         try:
             return await self._clients.call(PROGRAM, job, account, stdin=stdin)
         except HelperProgramError as error:
             if isinstance(error, ProgramCrashError) and job.load and job.load.in_place:
-                raise UncertainError(f"the load was interrupted: {error.message}") from None
+                raise InterruptedLoadError(f"the load was interrupted: {error.message}") from None
             raise DatabaseError(error.message, error.hint) from None

@@ -7,20 +7,20 @@ from pathlib import Path
 
 from zope.interface import implementer
 
-from ood.data.clients import Clients
+from ood.data.clients import ClientRunner
 from ood.data.core import postgres as sql
-from ood.data.core.postgres_properties import ADDITIONS, Additions, create_additions
+from ood.data.core.postgres_properties import ADDITIONS, AdminObjects, create_admin_objects
 from ood.data.engines.postgres import PostgresEngine
 from ood.data.engines.postgres_server import (
     ManagedPostgres,
-    Superuser,
+    SuperuserSession,
     SystemPostgres,
-    nearest_server,
-    program,
+    nearest_installed_version,
+    program_path,
 )
 from ood.data.engines.postgres_staging import TEMPLATE
-from ood.data.engines.shared import InstanceServer
-from ood.interfaces.data import IActivityEngine, IInstance, ISharedEngine
+from ood.data.engines.shared import CloneServer
+from ood.interfaces.data import IActivityEngine, ICloneEngine, ISharedEngine
 from ood.model.logins import Login, ServerProfile
 
 FIRST_PORT = 15450
@@ -49,13 +49,13 @@ SELECT coalesce(sum(calls), 0) FROM public.pg_stat_statements WHERE userid = to_
 """Leaves out the check of a login, which is all that ood runs without its own role."""
 
 
-class ClonesPostgres(InstanceServer, ManagedPostgres):
+class PostgresCloneServer(CloneServer, ManagedPostgres):
     usual_port = FIRST_PORT
 
     def init_command(self) -> tuple[str, ...]:
         profile, (_, *options) = self.profile, super().init_command()
         locale = [f"--locale={profile.locale}"] if profile.locale else []
-        return (program("initdb", profile.version), *options, *locale, "--wal-segsize=4")
+        return (program_path("initdb", profile.version), *options, *locale, "--wal-segsize=4")
 
     def command(self) -> Sequence[str]:
         settings = {**self.profile.settings, **SMALL}
@@ -63,9 +63,9 @@ class ClonesPostgres(InstanceServer, ManagedPostgres):
         return (*super().command(), *(f"--{name}={value}" for name, value in settings.items()))
 
 
-@implementer(IInstance, IActivityEngine)
-class PostgresInstance(PostgresEngine):
-    _server: ClonesPostgres
+@implementer(ICloneEngine, IActivityEngine)
+class PostgresCloneEngine(PostgresEngine):
+    _server: PostgresCloneServer
 
     async def set_up(self, profile: ServerProfile) -> None:
         await self._server.adopt(profile)
@@ -76,7 +76,10 @@ class PostgresInstance(PostgresEngine):
 
     async def activity(self, login: Login) -> int:
         superuser = await self._prepare(login)
-        own, role = sql.identifier(sql.own_role(login)), sql.literal(sql.identifier(login.user))
+        own, role = (
+            sql.identifier(sql.maintenance_role(login)),
+            sql.literal(sql.identifier(login.user)),
+        )
         async with self._roles_lock:
             (calls,) = await superuser.run(
                 f"ALTER ROLE {own} SET {COUNTERS}.track = 'none';\n{STATEMENTS.format(role=role)}"
@@ -85,7 +88,7 @@ class PostgresInstance(PostgresEngine):
 
 
 @implementer(ISharedEngine)
-class SharedPostgres(PostgresEngine):
+class PostgresProductionEngine(PostgresEngine):
     """Production's server.
 
     :param for_clones: returns the server in a directory.
@@ -93,15 +96,15 @@ class SharedPostgres(PostgresEngine):
 
     def __init__(
         self,
-        clients: Clients,
+        clients: ClientRunner,
         server: SystemPostgres | ManagedPostgres,
-        for_clones: Callable[[Path], ClonesPostgres],
+        for_clones: Callable[[Path], PostgresCloneServer],
     ) -> None:
         super().__init__(clients, server)
         self._for_clones = for_clones
 
-    def instance(self, directory: Path) -> IInstance:
-        return PostgresInstance(self._clients, self._for_clones(directory))
+    def instance(self, directory: Path) -> ICloneEngine:
+        return PostgresCloneEngine(self._clients, self._for_clones(directory))
 
     async def profile(self, original: Login | None) -> ServerProfile:
         ports = self._server.ports()
@@ -110,7 +113,7 @@ class SharedPostgres(PostgresEngine):
         version = local_version = await local.version() if local else 0
         if original is not None and (original.external or not port):
             version = int((await self._query(original, sql.VERSION))[0])
-        version = nearest_server(version)
+        version = nearest_installed_version(version)
         if local is None or version != local_version:
             return ServerProfile(version=str(version))
         return ServerProfile(
@@ -120,14 +123,14 @@ class SharedPostgres(PostgresEngine):
             script=await self._additions(local),
         )
 
-    async def _additions(self, local: Superuser) -> str:
+    async def _additions(self, local: SuperuserSession) -> str:
         """Return statements for the administrator's extensions, and the roles that grants name."""
         roles = await local.read(set[str], ROLES) or set()
-        pairs = [{role, sql.own_name(sql.OWN_ROLE, role)} for role in roles]
+        pairs = [{role, sql.auxiliary_name(sql.OWN_ROLE, role)} for role in roles]
         by_hand = roles.difference(*(pair for pair in pairs if pair <= roles))
-        offered = await local.read(Additions, ADDITIONS, TEMPLATE) or Additions()
+        offered = await local.read(AdminObjects, ADDITIONS, TEMPLATE) or AdminObjects()
         statements = (
-            *(sql.role_if_missing(role, "NOLOGIN") for role in sorted(by_hand)),
-            *create_additions(Additions(extensions=offered.extensions), self._server.role),
+            *(sql.create_role_if_missing(role, "NOLOGIN") for role in sorted(by_hand)),
+            *create_admin_objects(AdminObjects(extensions=offered.extensions), self._server.role),
         )
         return "\n".join(statements)

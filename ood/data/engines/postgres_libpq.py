@@ -48,7 +48,7 @@ class ServerError(Exception):
         self.in_function = in_function
 
 
-class Connection:
+class LibpqConnection:
     """Lasts until the process ends.
 
     :raises ServerError: from all methods.

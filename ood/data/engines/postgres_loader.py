@@ -11,10 +11,10 @@ import msgspec
 
 from ood.data.core import postgres as sql
 from ood.data.core import postgres_statements as statements
-from ood.data.core.postgres_lexer import DumpError, Item, Rows, Statement
-from ood.data.core.postgres_outline import Outline, Summary
-from ood.data.core.postgres_statements import Kind, name_after, shown
-from ood.data.engines.postgres_libpq import Connection, ServerError
+from ood.data.core.postgres_lexer import CopyData, DumpError, DumpItem, Statement
+from ood.data.core.postgres_outline import DumpOutline, DumpSummary
+from ood.data.core.postgres_statements import StatementKind, name_after, statement_excerpt
+from ood.data.engines.postgres_libpq import LibpqConnection, ServerError
 
 REMARKS_MAX = 20
 """More would hide the result of the command."""
@@ -39,7 +39,7 @@ _UNNAMED_EQUALITY = re.compile(rb"IS DISTINCT FROM |NULLIF\(| USING \(|\bCASE (?
 _WITHOUT_PATH = "SELECT PG_CATALOG . SET_CONFIG ( 'SEARCH_PATH' , '' "
 
 
-class Load(msgspec.Struct, frozen=True, kw_only=True):
+class LoadOptions(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar connection: libpq's connection string, with the password.
     :ivar former_role: the role that the site's takes the place of.
     :ivar in_place: whether the database is the live one, whose content one transaction replaces.
@@ -49,7 +49,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     connection: str
-    summary: Summary
+    summary: DumpSummary
     former_role: str
     in_place: bool
     lock_seconds: int
@@ -58,10 +58,10 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     administrator: str
 
 
-class Loader:
-    def __init__(self, load: Load) -> None:
+class DumpLoader:
+    def __init__(self, load: LoadOptions) -> None:
         self._load = load
-        self._server = server = Connection(load.connection)
+        self._server = server = LibpqConnection(load.connection)
         self._roles = frozenset(server.column("SELECT rolname FROM pg_roles"))
         self._superusers = frozenset(server.column("SELECT rolname FROM pg_roles WHERE rolsuper"))
         (self._role,) = server.column("SELECT current_user")
@@ -72,21 +72,21 @@ class Loader:
         self._old_large_objects: set[str] = set()
         self._lacks_path = self._has_lent_path = self._copying = False
 
-    def run(self, items: Iterable[Item]) -> tuple[list[str], list[str]]:
+    def run(self, items: Iterable[DumpItem]) -> tuple[list[str], list[str]]:
         """Load a dump; return remarks on what was adapted, and on what was left out.
 
         :raises DumpError: it can't be loaded exactly.
         """
         self._begin()
-        outline, statement = Outline(), Statement(b"")
+        outline, statement = DumpOutline(), Statement(b"")
         try:
             for item in outline.follow(items):
-                if isinstance(item, Rows):
+                if isinstance(item, CopyData):
                     self._copy(item.data)
                     continue
                 statement, kind = item
                 wanted = outline.database == self._load.summary.database
-                if wanted or kind in {Kind.SETTING, Kind.PROPERTY}:
+                if wanted or kind in {StatementKind.SETTING, StatementKind.PROPERTY}:
                     self._apply(statement, kind)
         except ServerError as error:
             raise self._explained(statement, error) from None
@@ -100,7 +100,7 @@ class Loader:
         server = self._server
         if self._load.in_place:
             server.run("BEGIN READ WRITE")
-        for setting in sql.load_settings(self._load.lock_seconds):
+        for setting in sql.load_session_statements(self._load.lock_seconds):
             self._attempt(setting, {NO_OBJECT})
         if not self._load.in_place:
             server.run("SET synchronous_commit = off")  # the switch's commit covers all before it
@@ -143,8 +143,8 @@ class Loader:
     def _attempt(self, text: bytes | str, tolerated: Collection[str]) -> ServerError | None:
         """Run a statement; return its error if that is tolerated."""
         server = self._server
-        guarded = server.in_transaction
-        if guarded:
+        has_savepoint = server.in_transaction
+        if has_savepoint:
             server.run("SAVEPOINT ood")
         failure = None
         try:
@@ -153,39 +153,41 @@ class Loader:
             if error.state not in tolerated:
                 raise
             failure = error
-            if guarded:
+            if has_savepoint:
                 server.run("ROLLBACK TO ood")
-        if guarded:
+        if has_savepoint:
             server.run("RELEASE ood")
         return failure
 
-    def _apply(self, statement: Statement, kind: Kind) -> None:
+    def _apply(self, statement: Statement, kind: StatementKind) -> None:
         text = statement.text
-        self._lend_path(wanted=kind is Kind.ROWS or _UNNAMED_EQUALITY.search(text) is not None)
+        self._lend_path(
+            wanted=kind is StatementKind.ROWS or _UNNAMED_EQUALITY.search(text) is not None
+        )
         match kind:
-            case Kind.ROWS:
+            case StatementKind.ROWS:
                 self._insert(statement)
-            case Kind.SETTING:
+            case StatementKind.SETTING:
                 self._attempt(text, {NO_OBJECT})  # of another version
                 if "SEARCH_PATH" in statement.head:
                     self._lacks_path = statement.head.startswith(_WITHOUT_PATH)
-            case Kind.BEGIN | Kind.COMMIT if not self._load.in_place:
+            case StatementKind.BEGIN | StatementKind.COMMIT if not self._load.in_place:
                 self._server.run(kind.name)
-            case Kind.PROPERTY if not self._load.has_properties:
+            case StatementKind.PROPERTY if not self._load.has_properties:
                 self._set_property(statement)
-            case Kind.OWNER:
+            case StatementKind.OWNER:
                 self._replace_owner(statement)
-            case Kind.PRIVILEGE | Kind.POLICY | Kind.ADMINISTRATIVE:
+            case StatementKind.PRIVILEGE | StatementKind.POLICY | StatementKind.ADMINISTRATIVE:
                 self._apply_for_roles(statement, kind)
-            case Kind.DROP:
+            case StatementKind.DROP:
                 self._attempt(text, MISSING)
-            case Kind.COMMENT:
+            case StatementKind.COMMENT:
                 self._attempt(text, {DENIED, *MISSING})  # on an extension, or on what was left out
-            case Kind.SCHEMA:
+            case StatementKind.SCHEMA:
                 self._attempt(statements.without_authorization(statement), DUPLICATE)
-            case Kind.EXTENSION:
+            case StatementKind.EXTENSION:
                 self._attempt(text, DUPLICATE)
-            case Kind.DEFINITION | Kind.OTHER:
+            case StatementKind.DEFINITION | StatementKind.OTHER:
                 self._define(statement)
 
     def _lend_path(self, *, wanted: bool) -> None:
@@ -199,7 +201,10 @@ class Loader:
             self._has_lent_path = wanted
 
     def _insert(self, statement: Statement) -> None:
-        if self._kept_tables and shown(statement).rpartition(" ")[2] in self._kept_tables:
+        if (
+            self._kept_tables
+            and statement_excerpt(statement).rpartition(" ")[2] in self._kept_tables
+        ):
             return
         if statement.has_rows:
             self._server.begin_copy(statement.text)
@@ -237,7 +242,9 @@ class Loader:
         return False
 
     def _leave_out(self, statement: Statement) -> None:
-        self._omissions[f"left out, because it needs an administrator: {shown(statement)}"] = None
+        self._omissions[
+            f"left out, because it needs an administrator: {statement_excerpt(statement)}"
+        ] = None
 
     def _translate(self, role: str) -> str | None:
         if role == self._load.former_role:
@@ -245,24 +252,24 @@ class Loader:
         if role in self._roles:
             return sql.identifier(role)
         if role not in self._load.summary.owners:
-            self._adaptations[sql.missing_role(role)] = None
+            self._adaptations[sql.missing_role_remark(role)] = None
         return None
 
-    def _apply_for_roles(self, statement: Statement, kind: Kind) -> None:
+    def _apply_for_roles(self, statement: Statement, kind: StatementKind) -> None:
         text: bytes | None = statement.text
-        if kind is not Kind.ADMINISTRATIVE or " USER MAPPING " in statement.head:
-            text = statements.with_roles(statement, self._translate)
+        if kind is not StatementKind.ADMINISTRATIVE or " USER MAPPING " in statement.head:
+            text = statements.translate_roles(statement, self._translate)
         if text is None:
             return
-        if kind is Kind.POLICY:
+        if kind is StatementKind.POLICY:
             self._server.run(text)
-        elif kind is Kind.ADMINISTRATIVE:
+        elif kind is StatementKind.ADMINISTRATIVE:
             error = self._attempt(text, {DENIED, INVALID_VALUE, *MISSING, *DUPLICATE})
             if error and error.state not in DUPLICATE and not self._is_published(statement):
                 self._leave_out(statement)
         else:
             if self._server.version < MAINTAIN_VERSION:
-                text = statements.without_maintain(text)
+                text = statements.without_maintain_privilege(text)
             # Privileges on an administrator's extension were granted with the extension.
             if self._attempt(text, {DENIED, *MISSING}) and statement.head.startswith("ALTER "):
                 self._leave_out(statement)
@@ -277,7 +284,7 @@ class Loader:
         """Keep another role's object usable for it. Ownership would let code from the dump run with
         that role's rights.
         """
-        target, owner = statements.owner_of(statement)
+        target, owner = statements.parse_owner_change(statement)
         grantable = _GRANTABLE.fullmatch(target)
         if owner in {self._load.former_role, self._role} or owner not in self._roles:
             return
@@ -305,7 +312,7 @@ class Loader:
                 return
             scope = f" IN DATABASE {database}" if named is None else ""
             changes.append((tokens[2].start, tokens[2].end, sql.identifier(self._role) + scope))
-        text = statements.replaced(statement, changes)
+        text = statements.replace_spans(statement, changes)
         if self._attempt(text, {DENIED, NO_OBJECT, INVALID_VALUE}):
             self._leave_out(statement)
 
@@ -314,7 +321,7 @@ class Loader:
         extension = statement.head.startswith("CREATE EXTENSION ")
         if extension and (name := name_after(statement, "EXTENSION")):
             if error.state in NOT_INSTALLED:
-                return not_installed(name.name, self._server.version)
+                return missing_extension_error(name.name, self._server.version)
             if error.state == DENIED:
                 create = quote(f"CREATE EXTENSION {name.text} CASCADE")
                 command = f"{load.administrator} {quote(load.name)} -c {create}"
@@ -330,7 +337,7 @@ class Loader:
                 f"the dump is from PostgreSQL {load.summary.version}, and may use features that "
                 f"this server's version {self._server.version} lacks"
             )
-        where = f"line {statement.line} of the dump ({shown(statement)})"
+        where = f"line {statement.line} of the dump ({statement_excerpt(statement)})"
         return DumpError(f"PostgreSQL refuses {where}: {error}", hint)
 
 
@@ -341,7 +348,7 @@ def _shortened(remarks: Iterable[str]) -> list[str]:
     return listed
 
 
-def not_installed(extension: str, version: int) -> DumpError:
+def missing_extension_error(extension: str, version: int) -> DumpError:
     return DumpError(
         f"the dump needs the extension {extension}, which isn't installed",
         f"find its package: apt search {quote(f'postgresql-{version}-.*{extension}')}",

@@ -16,12 +16,12 @@ from typing import IO
 
 import msgspec
 
-from ood.data.core.postgres_digest import digest
-from ood.data.core.postgres_lexer import DumpError, Item, Lexer
-from ood.data.core.postgres_outline import Outline, Summary
-from ood.data.decompression import standard_input
+from ood.data.core.postgres_digest import digest_dump
+from ood.data.core.postgres_lexer import DumpError, DumpItem, Lexer
+from ood.data.core.postgres_outline import DumpOutline, DumpSummary
+from ood.data.decompression import decompressed_stdin
 from ood.data.engines.postgres_libpq import ServerError
-from ood.data.engines.postgres_loader import Load, Loader
+from ood.data.engines.postgres_loader import DumpLoader, LoadOptions
 from ood.data.relayprogram import PIECE_BYTES
 from ood.system.program_protocol import HelperProgram, HelperProgramError
 
@@ -34,32 +34,32 @@ WRITERS = {15: 16, 16: 17}
 """The first version of pg_dump that writes each minor version of the archive format."""
 
 
-class Job(msgspec.Struct, frozen=True, kw_only=True):
+class DumpJob(msgspec.Struct, frozen=True, kw_only=True):
     """Without ``load`` or ``digest``, the dump is only summarised.
 
     :ivar restore: path of pg_restore.
-    :ivar zoned: see :func:`~ood.data.core.postgres_digest.digest`.
+    :ivar zoned: see :func:`~ood.data.core.postgres_digest.digest_dump`.
     """
 
     restore: str
-    load: Load | None = None
+    load: LoadOptions | None = None
     digest: bool = False
     zoned: bool = True
 
 
-class Answer(msgspec.Struct, frozen=True, kw_only=True):
+class DumpJobResult(msgspec.Struct, frozen=True, kw_only=True):
     """The summary and digest of a dump, or the remarks on its load."""
 
-    summary: Summary | None = None
+    summary: DumpSummary | None = None
     adaptations: list[str] = []
     omissions: list[str] = []
     digest: dict[str, str] = {}
 
 
-PROGRAM = HelperProgram("the process that reads the dump", __name__, Job, Answer)
+PROGRAM = HelperProgram("the process that reads the dump", __name__, DumpJob, DumpJobResult)
 
 
-def main(request: Job) -> Answer:
+def main(request: DumpJob) -> DumpJobResult:
     try:
         return _do(request)
     except DumpError as error:
@@ -68,20 +68,20 @@ def main(request: Job) -> Answer:
         raise HelperProgramError(f"PostgreSQL: {error}") from None
 
 
-def _do(job: Job) -> Answer:
-    items = _items(job.restore, standard_input(DumpError))
+def _do(job: DumpJob) -> DumpJobResult:
+    items = _items(job.restore, decompressed_stdin(DumpError))
     if job.load is not None:
-        adaptations, omissions = Loader(job.load).run(items)
-        return Answer(adaptations=adaptations, omissions=omissions)
-    outline = Outline()
+        adaptations, omissions = DumpLoader(job.load).run(items)
+        return DumpJobResult(adaptations=adaptations, omissions=omissions)
+    outline = DumpOutline()
     statements = outline.follow(items)
-    sums = digest(statements, zoned=job.zoned) if job.digest else {}
+    sums = digest_dump(statements, zoned=job.zoned) if job.digest else {}
     for _ in statements:
         pass
-    return Answer(summary=outline.summary(), digest=sums)
+    return DumpJobResult(summary=outline.summary(), digest=sums)
 
 
-def _items(restore: str, dump: IO[bytes]) -> Iterator[Item]:
+def _items(restore: str, dump: IO[bytes]) -> Iterator[DumpItem]:
     if dump is not sys.stdin.buffer:  # a snapshot's compressed archive
         header = dump.read(HEADER_BYTES)
         dump.seek(0)
@@ -136,7 +136,7 @@ class _Feeder(Thread):
 
 def _restored(
     restore: str, kind: str, header: bytes, feeder: _Feeder | None = None
-) -> Iterator[Item]:
+) -> Iterator[DumpItem]:
     """Yield an archive's SQL. pg_restore only converts it, and has no connection."""
     with open(os.memfd_create("errors"), "rb") as errors:
         command = (restore, f"--format={kind}", "--create", "--file=-")

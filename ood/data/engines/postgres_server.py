@@ -16,12 +16,12 @@ import msgspec
 
 from ood.common.atomic import replace_file
 from ood.common.clock import wall_time
-from ood.common.signing import self_signed
-from ood.data.clients import Clients
+from ood.common.signing import make_self_signed_pem
+from ood.data.clients import ClientRunner
 from ood.data.core import postgres as sql
-from ood.data.engines.shared import ManagedServer, Server
+from ood.data.engines.shared import ManagedServer, SharedServer
 from ood.data.logins import LOOPBACK
-from ood.data.serverprocess import account
+from ood.data.serverprocess import package_user
 from ood.errors import MissingPackagesError, UnavailableError
 from ood.model.logins import ClientProgram
 
@@ -55,7 +55,7 @@ def _installed(name: str) -> dict[int, str]:
     return found
 
 
-def program(name: str, version: str = "") -> str:
+def program_path(name: str, version: str = "") -> str:
     """Return one of PostgreSQL's programs, by default of the newest version.
 
     :raises MissingPackagesError: it isn't installed.
@@ -66,13 +66,13 @@ def program(name: str, version: str = "") -> str:
     return found[int(version) if version else max(found)]
 
 
-def nearest_server(version: int) -> int:
+def nearest_installed_version(version: int) -> int:
     """Return the oldest installed version from this one on; for 0, or without one, the newest."""
     found = _installed("postgres")
     return min((number for number in found if number >= version > 0), default=max(found))
 
 
-def pg_dump(version: int) -> str:
+def pg_dump_path(version: int) -> str:
     """Return the pg_dump of a server's version, or else the next newer one.
 
     :param version: 0 if it is unknown.
@@ -86,7 +86,7 @@ def pg_dump(version: int) -> str:
     return found[min(suitable)]
 
 
-class SystemPostgres(Server):
+class SystemPostgres(SharedServer):
     """The server of Debian's package; root switches to its administrator."""
 
     sockets = SOCKETS
@@ -94,7 +94,7 @@ class SystemPostgres(Server):
 
     @property
     def user(self) -> pwd.struct_passwd:
-        return account(ADMINISTRATOR, "PostgreSQL", PACKAGES)
+        return package_user(ADMINISTRATOR, "PostgreSQL", PACKAGES)
 
     def ports(self) -> list[int]:
         return [int(path.suffix[1:]) for path in self.sockets.glob(".s.PGSQL.*[0-9]")]
@@ -104,7 +104,7 @@ class SystemPostgres(Server):
 
         :param port: selects one of several servers; 0 means the default.
         """
-        program("postgres")
+        program_path("postgres")
         found = self.ports()
         if port in found:
             return port
@@ -132,7 +132,7 @@ class ManagedPostgres(ManagedServer):
     def init_command(self) -> tuple[str, ...]:
         options = ("--auth-local=peer", "--auth-host=scram-sha-256", "--encoding=UTF8")
         others = ("--locale=C.UTF-8", f"--username={self.role}", "--no-instructions")
-        return (program("initdb"), *options, *others, f"--pgdata={self.data}")
+        return (program_path("initdb"), *options, *others, f"--pgdata={self.data}")
 
     def command(self) -> Sequence[str]:
         """Return the server's command, in the version that has created the data directory."""
@@ -145,7 +145,7 @@ class ManagedPostgres(ManagedServer):
             **self._offer_tls(),
         }
         words = [word for key, value in settings.items() for word in ("-c", f"{key}={value}")]
-        return (program("postgres", version), "-D", str(self.data), *words)
+        return (program_path("postgres", version), "-D", str(self.data), *words)
 
     def _offer_tls(self) -> dict[str, str]:
         """Write a self-signed certificate, as Debian's server has; return the settings for it.
@@ -154,7 +154,7 @@ class ManagedPostgres(ManagedServer):
         """
         path = self.directory / CERTIFICATE
         try:
-            pem = self_signed("localhost", wall_time(), CERTIFICATE_LIFETIME)
+            pem = make_self_signed_pem("localhost", wall_time(), CERTIFICATE_LIFETIME)
             replace_file(path, pem, durable=False)
             if (user := self.user) is not None:
                 os.chown(path, user.pw_uid, user.pw_gid, follow_symlinks=False)
@@ -163,14 +163,14 @@ class ManagedPostgres(ManagedServer):
         return {"ssl": "on", "ssl_cert_file": str(path), "ssl_key_file": str(path)}
 
     def ping_command(self) -> tuple[str, ...]:
-        return (program("pg_isready"), f"--host={self.sockets}", f"--port={self.port}")
+        return (program_path("pg_isready"), f"--host={self.sockets}", f"--port={self.port}")
 
 
-class Superuser:
+class SuperuserSession:
     """Works on a running server. It runs only ood's own statements, never those of a dump."""
 
     def __init__(
-        self, clients: Clients, server: SystemPostgres | ManagedPostgres, port: int
+        self, clients: ClientRunner, server: SystemPostgres | ManagedPostgres, port: int
     ) -> None:
         self._clients = clients
         self._server = server
@@ -187,7 +187,7 @@ class Superuser:
         )
         return ClientProgram(
             arguments=(path, *options, *connection, f"--dbname={database}"),
-            env={"PGOPTIONS": sql.options(sql.ADMINISTRATION), "PGTZ": "UTC"},
+            env={"PGOPTIONS": sql.format_pgoptions(sql.ADMINISTRATION), "PGTZ": "UTC"},
         )
 
     @property
@@ -200,7 +200,7 @@ class Superuser:
         return shlex.join(words)
 
     async def run(self, text: str, database: str = ADMINISTRATION) -> Sequence[str]:
-        client = self.client(program("psql"), database, *QUERY)
+        client = self.client(program_path("psql"), database, *QUERY)
         return await self._clients.query(client, text, self.user)
 
     async def read(self, kind: type[T], query: str, database: str = ADMINISTRATION) -> T | None:

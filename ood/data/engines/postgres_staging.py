@@ -18,17 +18,17 @@ from typing import TypeVar
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
-from ood.data.clients import DatabaseError, undoing
+from ood.data.clients import DatabaseError, undo_on_failure
 from ood.data.core import postgres as sql
 from ood.data.core import postgres_properties as properties
 from ood.data.core.postgres import identifier, literal
-from ood.data.core.postgres_outline import Summary
-from ood.data.core.postgres_properties import Additions, Companion, Locale, Properties
+from ood.data.core.postgres_outline import DumpSummary
+from ood.data.core.postgres_properties import AdminObjects, DatabaseProperties, DumpMetadata, Locale
 from ood.data.databases import SCRATCH
-from ood.data.engines.postgres_dumps import Dump
-from ood.data.engines.postgres_loader import not_installed
-from ood.data.engines.postgres_server import Superuser
-from ood.model.copies import Adaptation
+from ood.data.engines.postgres_dumps import PostgresDump
+from ood.data.engines.postgres_loader import missing_extension_error
+from ood.data.engines.postgres_server import SuperuserSession
+from ood.model.copies import AdaptationRemark
 from ood.model.logins import Login
 
 T = TypeVar("T")
@@ -44,14 +44,14 @@ SELECT pg_sleep(0.05);
 """Goes by id and name, so that it spares those who connect once the names have changed."""
 
 
-class Staging:
+class StagedLoad:
     """The databases that belong to one site's login."""
 
-    def __init__(self, superuser: Superuser, login: Login) -> None:
+    def __init__(self, superuser: SuperuserSession, login: Login) -> None:
         self._superuser = superuser
         self._login = login
         self._loading, self._staged, self._replaced, self._old = (
-            sql.own_name(purpose, login.database)
+            sql.auxiliary_name(purpose, login.database)
             for purpose in ("loading", "staged", "replaced", "old")
         )
 
@@ -70,54 +70,59 @@ class Staging:
     async def discard(self) -> None:
         await self._drop(self._loading, self._staged)
 
-    async def describe(self) -> Companion:
+    async def describe(self) -> DumpMetadata:
         """Return what the live database, or the last old one, has besides its content."""
         login, found = self._login, await self._properties()
         noted = await self._noted_settings() if login.database.startswith(OLD_PREFIX) else None
         if found is not None and noted is not None:
             found = replace(found, role_settings=noted)
         additions = await self._additions(login.database)
-        return Companion(role=login.user, properties=found, additions=additions)
+        return DumpMetadata(role=login.user, properties=found, additions=additions)
 
-    async def _properties(self) -> Properties | None:
+    async def _properties(self) -> DatabaseProperties | None:
         login = self._login
         names = {"role": literal(login.user), "database": literal(login.database)}
-        return await self._superuser.read(Properties, properties.PROPERTIES.format(**names))
+        return await self._superuser.read(DatabaseProperties, properties.PROPERTIES.format(**names))
 
-    async def _additions(self, database: str) -> Additions:
-        return await self._superuser.read(Additions, properties.ADDITIONS, database) or Additions()
+    async def _additions(self, database: str) -> AdminObjects:
+        return (
+            await self._superuser.read(AdminObjects, properties.ADDITIONS, database)
+            or AdminObjects()
+        )
 
-    async def stage(self, dump: Dump) -> Sequence[str]:
+    async def stage(self, dump: PostgresDump) -> Sequence[str]:
         await self.discard()
         with suppress(DatabaseError):  # left by an interrupted switch, and in nobody's way yet
             await self._drop(self._replaced)
         summary = await dump.summary()
-        async with undoing(self.discard, "can't clean up the temporary database"):
+        async with undo_on_failure(self.discard, "can't clean up the temporary database"):
             return await self._fill(dump, summary)
 
-    async def _fill(self, dump: Dump, summary: Summary) -> Sequence[str]:
+    async def _fill(self, dump: PostgresDump, summary: DumpSummary) -> Sequence[str]:
         login, live = self._login, await self._properties()
-        saved = dump.companion.properties if dump.companion else None
+        saved = dump.metadata.properties if dump.metadata else None
         wanted = saved or live
         additions = await self._wanted_additions(dump, summary)
         roles = await self._roles(dump.former_role(summary), live)
         grants = [grant for known in (saved, live) if known for grant in known.grants]
-        granting = [*properties.grant([*grants, *additions.grants], self._loading, roles)]
+        granting = [
+            *properties.grant_statements([*grants, *additions.grants], self._loading, roles)
+        ]
 
         remarks = await self._create(_wanted_locale(saved, live, summary), live)
         await self._in_loading(  # the site can't enter before the extensions' scripts have run
-            sql.hand_over(replace(login, database=self._loading)),
-            *properties.create_additions(additions, login.user),
-            properties.configuration_tables(login.user, writable=True),
+            sql.transfer_ownership(replace(login, database=self._loading)),
+            *properties.create_admin_objects(additions, login.user),
+            properties.set_extension_table_access(login.user, writable=True),
             *granting,
         )
         if wanted is not None:
             remarks += await self._configure(wanted, roles)
         remarks += await self._postpone(saved)
-        loader = replace(login, database=self._loading, user=sql.own_role(login))
+        loader = replace(login, database=self._loading, user=sql.maintenance_role(login))
         remarks += await dump.load(summary, loader, self._superuser)
         await self._in_loading(
-            properties.configuration_tables(login.user, writable=False),
+            properties.set_extension_table_access(login.user, writable=False),
             *granting,
             *await self._search_path(dump, summary),
             f"ALTER DATABASE {identifier(self._loading)}"
@@ -126,18 +131,18 @@ class Staging:
         await self._rename([self._loading], _renaming(self._loading, self._staged))
 
         missing = {grant.role for grant in grants} - {*roles, properties.EVERYBODY}
-        remarks += (Adaptation(sql.missing_role(role)) for role in sorted(missing))
+        remarks += (AdaptationRemark(sql.missing_role_remark(role)) for role in sorted(missing))
         remarks += [
             f"the replication slot {slot} can't follow the new content: create it again"
             for slot in (live.slots if live else ())
         ]
         return list(dict.fromkeys(remarks))
 
-    async def _search_path(self, dump: Dump, summary: Summary) -> list[str]:
+    async def _search_path(self, dump: PostgresDump, summary: DumpSummary) -> list[str]:
         """Return what makes the site find its tables in the schemas where the dump's role did."""
         former, schemas = (
             dump.former_role(summary),
-            dump.companion.schemas if dump.companion else (),
+            dump.metadata.schemas if dump.metadata else (),
         )
         if {*schemas} - {"public"}:
             setting = f"search_path={', '.join(map(identifier, schemas))}"
@@ -156,9 +161,9 @@ class Staging:
         """Return the indexes of the statements that fail: another server may lack a setting."""
         if not statements:
             return set()
-        return set(map(int, await self._superuser.run(sql.attempts(statements, ending))))
+        return set(map(int, await self._superuser.run(sql.try_each(statements, ending))))
 
-    async def _configure(self, wanted: Properties, roles: Mapping[str, str]) -> list[str]:
+    async def _configure(self, wanted: DatabaseProperties, roles: Mapping[str, str]) -> list[str]:
         """Give the new database its comment and settings; return remarks."""
         if wanted.comment is not None:
             name = identifier(self._loading)
@@ -173,7 +178,7 @@ class Staging:
             _left_out(settings[index][1]) for index in await self._refused(statements, "COMMIT")
         ]
 
-    async def _postpone(self, saved: Properties | None) -> list[str]:
+    async def _postpone(self, saved: DatabaseProperties | None) -> list[str]:
         """Try the settings of the site's role, and note them for the switch; return remarks."""
         settings = saved.role_settings if saved else ()
         statements = [
@@ -182,59 +187,61 @@ class Staging:
         refused = await self._refused(statements, "ROLLBACK")
         valid = [setting for index, setting in enumerate(settings) if index not in refused]
         note = "NULL" if saved is None else literal(json.dumps(valid))
-        own = identifier(sql.own_role(self._login))
+        own = identifier(sql.maintenance_role(self._login))
         await self._superuser.run(f"COMMENT ON ROLE {own} IS {note};")
         return [_left_out(settings[index]) for index in refused]
 
-    async def _create(self, wanted: Locale | None, live: Properties | None) -> list[str]:
+    async def _create(self, wanted: Locale | None, live: DatabaseProperties | None) -> list[str]:
         """Create the database in the wanted locale, or else in the usual one; return remarks."""
         superuser = self._superuser
         for locale in filter(None, (wanted, live.locale if live else None)):
             with suppress(DatabaseError):  # the last attempt reports other causes
                 await superuser.run(
-                    sql.new_database(self._loading, properties.locale_options(locale))
+                    sql.create_database(self._loading, properties.locale_options(locale))
                 )
                 if locale == wanted:
                     return []
                 break
         else:
-            await superuser.run(sql.new_database(self._loading, await superuser.default_locale()))
+            await superuser.run(
+                sql.create_database(self._loading, await superuser.default_locale())
+            )
         if wanted is None:
             return []
         return [
-            Adaptation(
+            AdaptationRemark(
                 f"this server lacks the locale {wanted.name or wanted.collate}, so text may be "
                 "sorted differently; to add locales: sudo dpkg-reconfigure locales"
             )
         ]
 
-    async def _wanted_additions(self, dump: Dump, summary: Summary) -> Additions:
+    async def _wanted_additions(self, dump: PostgresDump, summary: DumpSummary) -> AdminObjects:
         """Return what the administrator has added, now or when ood made the dump.
 
         :raises OodError: an extension isn't installed.
         """
-        found = [dump.companion.additions] if dump.companion else []
+        found = [dump.metadata.additions] if dump.metadata else []
         with suppress(DatabaseError):  # it is damaged or gone
             found.append(await self._additions(self._origin(dump, summary)))
         if summary.extensions:
             offered = (await self._additions(TEMPLATE)).extensions
             needed = [extension for extension in offered if extension.name in summary.extensions]
-            found.append(Additions(extensions=tuple(needed)))
-        additions = properties.merged(found)
+            found.append(AdminObjects(extensions=tuple(needed)))
+        additions = properties.merge_admin_objects(found)
         if additions.extensions:
             available = await self._superuser.run("SELECT name FROM pg_available_extensions;")
             for extension in additions.extensions:
                 if extension.name not in available:
-                    raise not_installed(extension.name, await self._superuser.version())
+                    raise missing_extension_error(extension.name, await self._superuser.version())
         return additions
 
-    def _origin(self, dump: Dump, summary: Summary) -> str:
+    def _origin(self, dump: PostgresDump, summary: DumpSummary) -> str:
         """Return the live database. A test stands in for a restore over the one in the dump."""
         is_test = self._login.database.startswith(SCRATCH.replace("-", "_"))
-        unknown = is_test and dump.companion is None and summary.database.isidentifier()
+        unknown = is_test and dump.metadata is None and summary.database.isidentifier()
         return summary.database if unknown else self._login.database
 
-    async def _roles(self, former: str, live: Properties | None) -> Mapping[str, str]:
+    async def _roles(self, former: str, live: DatabaseProperties | None) -> Mapping[str, str]:
         """Return the present names of the roles that may get access.
 
         A role of the dump may share its name with another site's on this machine, which only counts
@@ -243,8 +250,8 @@ class Staging:
         query = "SELECT jsonb_agg(rolname) FROM pg_roles"
         names = {*(await self._superuser.read(list[str], query) or ())}
         admitted = {self._login.user, *(grant.role for grant in (live.grants if live else ()))}
-        sites = {name for name in names if sql.own_name(sql.OWN_ROLE, name) in names}
-        return {name: name for name in names - (sites - admitted)} | {former: self._login.user}
+        app_roles = {name for name in names if sql.auxiliary_name(sql.OWN_ROLE, name) in names}
+        return {name: name for name in names - (app_roles - admitted)} | {former: self._login.user}
 
     def _kept(self, existing: Mapping[str, str]) -> str:
         """Name the old database after its successor, so that a repeated switch finds it."""
@@ -268,7 +275,7 @@ class Staging:
         return kept if kept in await self._existing() else ""
 
     async def _noted_settings(self) -> tuple[str, ...] | None:
-        own = literal(identifier(sql.own_role(self._login)))
+        own = literal(identifier(sql.maintenance_role(self._login)))
         query = f"SELECT shobj_description(to_regrole({own}), 'pg_authid')"
         return await self._superuser.read(tuple[str, ...], query)
 
@@ -280,7 +287,7 @@ class Staging:
         role, live = self._login.user, await self._properties()
         note = "NULL" if live is None else literal(json.dumps(live.role_settings))
         statements = (
-            f"COMMENT ON ROLE {identifier(sql.own_role(self._login))} IS {note};",
+            f"COMMENT ON ROLE {identifier(sql.maintenance_role(self._login))} IS {note};",
             f"ALTER ROLE {identifier(role)} RESET ALL;",
             *(properties.set_setting(setting, role=role) for setting in settings),
         )
@@ -320,7 +327,7 @@ def _renaming(old: str, new: str) -> str:
 
 
 def _wanted_locale(
-    saved: Properties | None, live: Properties | None, summary: Summary
+    saved: DatabaseProperties | None, live: DatabaseProperties | None, summary: DumpSummary
 ) -> Locale | None:
     """A foreign dump doesn't change a database to an encoding with fewer characters."""
     if saved is not None:

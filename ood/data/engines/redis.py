@@ -24,20 +24,20 @@ from twisted.internet.threads import deferToThread
 from zope.interface import implementer
 
 from ood.common.atomic import FULL_ERRORS, PRIVATE_MODE, sync_directory, write_file
-from ood.common.daemons import running_in
+from ood.common.daemons import find_daemon
 from ood.common.system import SYSTEM_PATH
 from ood.data.clients import (
     COUNT_SECONDS,
     QUERY_SECONDS,
-    Clients,
+    ClientRunner,
     DatabaseError,
-    IIdentifyingEngine,
+    DatabaseExistsError,
+    IServerIdentityEngine,
     NotLoadableError,
-    TakenError,
     client_user,
     open_dump,
-    undoing,
-    unprivileged,
+    undo_on_failure,
+    unprivileged_user,
 )
 from ood.data.contents.cloning import FileCopier
 from ood.data.core import redis as commands
@@ -46,13 +46,13 @@ from ood.data.serverprocess import (
     DATA,
     POLL_SECONDS,
     ServerProcess,
-    account,
+    create_server_directory,
     free_server_port,
-    make_data,
+    package_user,
     unused_port,
 )
 from ood.errors import MissingPackagesError, UnavailableError
-from ood.interfaces.data import IMeasuringEngine, IRenewingEngine, IStagingEngine
+from ood.interfaces.data import IMeasuringEngine, IPasswordRotationEngine, IStagingEngine
 from ood.model.logins import SECRET_FILE, ClientProgram, Login
 
 NAMES = ("redis", "valkey")
@@ -61,7 +61,7 @@ USUAL_PORT = 6379
 CONFIGURATION = "redis.conf"
 PROMPT_DUMPS = ("--repl-diskless-sync-delay", "0")
 """By default, each dump waits 5 seconds for other replicas, and visitors may wait for the dump."""
-SNAPSHOT = "dump.rdb"
+DATA_FILE = "dump.rdb"
 TRIAL, STAGED = "trial.rdb", "staged.rdb"
 """A dump that a second server is reading, and one that it has read completely."""
 BEFORE = "before.rdb"
@@ -72,7 +72,7 @@ GROUP_PASSAGE_MODE = 0o710
 _KEYS = re.compile(r"(db\d+):keys=(\d+),expires=(\d+)")
 
 
-def find(program: str, names: Sequence[str] = NAMES) -> str:
+def program_path(program: str, names: Sequence[str] = NAMES) -> str:
     """Return the path of a program such as ``cli``.
 
     :raises MissingPackagesError: it isn't installed.
@@ -84,7 +84,7 @@ def find(program: str, names: Sequence[str] = NAMES) -> str:
     return path
 
 
-@implementer(IRenewingEngine, IStagingEngine, IMeasuringEngine, IIdentifyingEngine)
+@implementer(IPasswordRotationEngine, IStagingEngine, IMeasuringEngine, IServerIdentityEngine)
 class RedisEngine:
     """:param directory: directory of the servers; each has a subdirectory named after its port.
     :param user: their user; None means the service's user, or for root the package's.
@@ -105,7 +105,7 @@ class RedisEngine:
         self._clock = clock
         self._directory = directory
         self._user_name = user
-        self._clients = Clients(reactor)
+        self._clients = ClientRunner(reactor)
         self._servers: dict[int, ServerProcess] = {}
 
     def _program(self) -> str:
@@ -113,8 +113,8 @@ class RedisEngine:
         for data in self._directory.glob(f"*/{DATA}"):
             with suppress(OSError, KeyError):
                 if (owner := data.owner()) in NAMES:
-                    return find("server", (owner,))
-        return find("server", NAMES)
+                    return program_path("server", (owner,))
+        return program_path("server", NAMES)
 
     def _user(self) -> pwd.struct_passwd | None:
         """Return the servers' user, with another group than its usual one.
@@ -122,16 +122,16 @@ class RedisEngine:
         The package's own server has the same user and no password, and before Redis 7 any client
         can make it read a file. The group keeps it from these servers' files and processes.
         """
-        nobody = unprivileged()
+        nobody = unprivileged_user()
         if nobody is None:
             return None
         name = self._user_name or os.path.basename(self._program()).partition("-")[0]
-        user = account(name, self.title, self.packages)
+        user = package_user(name, self.title, self.packages)
         return pwd.struct_passwd((*user[:3], nobody.pw_gid, *user[4:]))
 
     def _close_directory(self) -> None:
         """Let only the servers' group enter their directory."""
-        nobody = unprivileged()
+        nobody = unprivileged_user()
         if nobody is not None and self._directory.exists():
             os.chown(self._directory, -1, nobody.pw_gid)
             self._directory.chmod(GROUP_PASSAGE_MODE)
@@ -152,8 +152,8 @@ class RedisEngine:
     def _undo_load(self, server_directory: Path) -> None:
         """Restore the previous data if ood was killed before the server had loaded a dump."""
         before = server_directory / BEFORE
-        if before.exists() and running_in(self._reactor, server_directory) is None:
-            before.replace(server_directory / DATA / SNAPSHOT)
+        if before.exists() and find_daemon(self._reactor, server_directory) is None:
+            before.replace(server_directory / DATA / DATA_FILE)
         before.unlink(missing_ok=True)
 
     async def leave(self) -> None:
@@ -205,9 +205,9 @@ class RedisEngine:
         """Create a server for a site."""
         server_directory, user = self._server_directory(login), self._user()
         if server_directory.exists():
-            raise TakenError(f"there is already a server on port {login.port}")
-        async with undoing(lambda: self.drop(login), "can't clean up the new database"):
-            make_data(server_directory, user)
+            raise DatabaseExistsError(f"there is already a server on port {login.port}")
+        async with undo_on_failure(lambda: self.drop(login), "can't clean up the new database"):
+            create_server_directory(server_directory, user)
             self._close_directory()
             self._configure(login)
             await self._ready(login, stays=False)
@@ -216,7 +216,7 @@ class RedisEngine:
         configuration, user = self._server_directory(login) / CONFIGURATION, self._user()
         fresh = configuration.with_suffix(".new")
         fresh.unlink(missing_ok=True)
-        write_file(fresh, commands.configuration(login).encode(), mode=PRIVATE_MODE)
+        write_file(fresh, commands.server_configuration(login).encode(), mode=PRIVATE_MODE)
         if user is not None:
             os.chown(fresh, user.pw_uid, user.pw_gid)
         fresh.replace(configuration)
@@ -240,7 +240,7 @@ class RedisEngine:
         user = ("--user", login.user) if login.user else ()
         # A server without a password refuses an empty one.
         env = {"REDISCLI_AUTH": login.password} if login.password or login.user else {}
-        return ClientProgram(arguments=(find("cli"), *connection, *user), env=env)
+        return ClientProgram(arguments=(program_path("cli"), *connection, *user), env=env)
 
     def dumping(self, login: Login) -> ClientProgram:
         shell = self.shell(login)
@@ -315,7 +315,7 @@ class RedisEngine:
     async def switch(self, login: Login, *, keep_old: bool) -> str:
         """Restart a site's server with the staged dump; one rename decides which data it has."""
         server_directory = self._server_directory(login)
-        staged, snapshot = server_directory / STAGED, server_directory / DATA / SNAPSHOT
+        staged, data_file = server_directory / STAGED, server_directory / DATA / DATA_FILE
         kept = sorted(server_directory.glob(REPLACED.format("*")))
         if staged.exists():
             await self._server(login).end()  # it saves its data first
@@ -324,12 +324,12 @@ class RedisEngine:
                     f"ood has lost track of the Redis on port {login.port}, and can't restart it",
                     "stop that process",
                 )
-            if keep_old and os.path.lexists(snapshot):
+            if keep_old and os.path.lexists(data_file):
                 kept.append(server_directory / REPLACED.format(staged.stat().st_mtime_ns))
                 kept[-1].unlink(missing_ok=True)
-                os.link(snapshot, kept[-1], follow_symlinks=False)
-            staged.replace(snapshot)
-            sync_directory(snapshot.parent)
+                os.link(data_file, kept[-1], follow_symlinks=False)
+            staged.replace(data_file)
+            sync_directory(data_file.parent)
             sync_directory(server_directory)
         await self.check(login)
         return str(kept[-1]) if keep_old and kept else ""
@@ -391,7 +391,9 @@ class RedisEngine:
                 try:
                     await running
                 except DatabaseError as error:
-                    raise DatabaseError(*commands.refusal(error.stderr or error.message)) from None
+                    raise DatabaseError(
+                        *commands.explain_load_failure(error.stderr or error.message)
+                    ) from None
                 raise DatabaseError("Redis was stopped while it read the dump")
             yield login
             await self._query(login, "SHUTDOWN NOSAVE")

@@ -14,9 +14,9 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.atomic import replace_file
-from ood.common.ports import first_port
-from ood.data.clients import Clients, DatabaseError
-from ood.data.serverprocess import DATA, ServerProcess, account, make_data
+from ood.common.ports import first_port_to_try
+from ood.data.clients import ClientRunner, DatabaseError
+from ood.data.serverprocess import DATA, ServerProcess, create_server_directory, package_user
 from ood.errors import UnavailableError
 from ood.model.logins import ClientProgram, Login, ServerProfile
 from ood.net.listen import port_is_free
@@ -28,7 +28,7 @@ PORT_ATTEMPTS = 3
 """Ports to try for a new server: another program may take one before the server listens."""
 
 
-class Server:
+class SharedServer:
     """A server for all sites. These methods do nothing for one that systemd manages."""
 
     def start(self) -> None:
@@ -41,7 +41,7 @@ class Server:
         """Stop the server."""
 
 
-class ManagedServer(Server, ABC):
+class ManagedServer(SharedServer, ABC):
     """A server that ood runs itself, below its home.
 
     :param directory: directory of all its files.
@@ -56,7 +56,7 @@ class ManagedServer(Server, ABC):
     def __init__(
         self, reactor: Any, clock: IReactorTime, directory: Path, user: str | None = None
     ) -> None:
-        self._clients = Clients(reactor)
+        self._clients = ClientRunner(reactor)
         self._user = user
         self.directory = directory
         self.data = directory / DATA
@@ -73,7 +73,7 @@ class ManagedServer(Server, ABC):
 
     @property
     def user(self) -> pwd.struct_passwd | None:
-        return None if self._user is None else account(self._user, self.title, self.packages)
+        return None if self._user is None else package_user(self._user, self.title, self.packages)
 
     @property
     def port(self) -> int:
@@ -102,7 +102,7 @@ class ManagedServer(Server, ABC):
     async def _initialise(self) -> None:
         creation = self.init_command()
         user = self.user
-        make_data(self.directory, user)
+        create_server_directory(self.directory, user)
         await self._clients.run(ClientProgram(arguments=creation), user=user)
         for _ in range(PORT_ATTEMPTS):
             port = self._free_port()
@@ -120,7 +120,7 @@ class ManagedServer(Server, ABC):
         """Return a port that isn't that of another server, even a stopped one."""
         others = (path for path in self.directory.parent.iterdir() if path != self.directory)
         taken = {(path / PORT).read_bytes() for path in others if os.path.isfile(path / PORT)}
-        ports = filter(port_is_free, range(first_port(self.usual_port), 65536))
+        ports = filter(port_is_free, range(first_port_to_try(self.usual_port), 65536))
         return next(port for port in ports if b"%d" % port not in taken)
 
     async def _responds(self) -> bool:
@@ -146,7 +146,7 @@ class ManagedServer(Server, ABC):
         """Return a command that succeeds if the server responds."""
 
 
-class InstanceServer(ManagedServer):
+class CloneServer(ManagedServer):
     """A small server for clones."""
 
     @property
@@ -170,11 +170,11 @@ class InstanceServer(ManagedServer):
         await self.reach()
 
 
-S = TypeVar("S", bound=Server)
+S = TypeVar("S", bound=SharedServer)
 
 
 class SharedServerEngine(Generic[S]):
-    def __init__(self, clients: Clients, server: S) -> None:
+    def __init__(self, clients: ClientRunner, server: S) -> None:
         self._clients = clients
         self._server = server
 

@@ -38,7 +38,7 @@ class NoArchiveError(ArchiveError):
 
 
 @dataclass(frozen=True)
-class Entry:
+class ArchiveEntry:
     """A file, a directory or a link.
 
     :ivar name: its path with slashes, as in the archive.

@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import IO, Any
 
-from ood.deploy.archives.entry import ArchiveError, Entry, NoArchiveError
+from ood.deploy.archives.entry import ArchiveEntry, ArchiveError, NoArchiveError
 from ood.text.encoding import TextError, decode
 
 HEAD_BYTES = 512
@@ -70,18 +70,18 @@ _FOREIGN = re.compile(rb"[\x80-\xff]{3}")
 """Byte sequences that can't be part of a word in any Western European code page."""
 
 
-def entries(file: IO[bytes]) -> Iterator[Entry]:
+def read_entries(file: IO[bytes]) -> Iterator[ArchiveEntry]:
     """Yield the entries of the archive ``file`` in order.
 
     :raises NoArchiveError: it isn't an archive; the message says what it is.
     :raises ArchiveError: it is damaged, or needs a program that isn't installed.
     """
-    with reporting_damage():
+    with translate_archive_errors():
         yield from _entries(file)
 
 
 @contextmanager
-def reporting_damage() -> Iterator[None]:
+def translate_archive_errors() -> Iterator[None]:
     """Translate errors of decompression, which reading an entry's content can raise, too."""
     try:
         yield
@@ -95,17 +95,17 @@ def reporting_damage() -> Iterator[None]:
 def is_archive(file: IO[bytes]) -> bool:
     """Whether ``file`` can be read as an archive; rewinds it."""
     try:
-        next(entries(file), None)
+        next(read_entries(file), None)
     except ArchiveError:
         return False
     file.seek(0)
     return True
 
 
-def _entries(file: IO[bytes]) -> Iterator[Entry]:
+def _entries(file: IO[bytes]) -> Iterator[ArchiveEntry]:
     if is_zip(file):
         return _zip_entries(file)
-    content, head = uncompressed(file)
+    content, head = open_uncompressed(file)
     if not is_tar(head):
         raise _not_an_archive(head, compressed=content is not file)
     return tar_entries(content, compressed=content is not file)
@@ -118,7 +118,7 @@ def is_zip(file: IO[bytes]) -> bool:
     return head.startswith(_ZIP)
 
 
-def uncompressed(file: IO[bytes], *, on_disk: bool = True) -> tuple[IO[bytes], bytes]:
+def open_uncompressed(file: IO[bytes], *, on_disk: bool = True) -> tuple[IO[bytes], bytes]:
     """Return the content of a file that may be compressed, and its first bytes.
 
     :param on_disk: whether it is a real file, which other programs can read, too.
@@ -143,7 +143,7 @@ def _peeked(stream: Any) -> tuple[IO[bytes], bytes]:
     return buffered, buffered.peek(HEAD_BYTES)[:HEAD_BYTES]
 
 
-def foreign_kind(head: bytes) -> str:
+def unsupported_format(head: bytes) -> str:
     """Return the name of a well-known format that ood can't read, such as "a RAR archive"."""
     if _PAGE.match(head):
         return "a web page"
@@ -196,7 +196,7 @@ def is_tar(head: bytes) -> bool:
 
 def _not_an_archive(head: bytes, *, compressed: bool) -> NoArchiveError:
     """Return the error that names the type of a file that isn't an archive."""
-    kind = foreign_kind(head)
+    kind = unsupported_format(head)
     hint = "pack it as .zip or .tar.gz"
     if not head:
         kind, hint = "empty", "check that it was copied or downloaded completely"
@@ -207,7 +207,7 @@ def _not_an_archive(head: bytes, *, compressed: bool) -> NoArchiveError:
     return NoArchiveError(f"it is {kind}", hint)
 
 
-def tar_entries(content: IO[bytes], *, compressed: bool) -> Iterator[Entry]:
+def tar_entries(content: IO[bytes], *, compressed: bool) -> Iterator[ArchiveEntry]:
     """Yield the entries of a tar archive, and check that it is complete."""
     with tarfile.open(
         fileobj=content, mode="r|", encoding="utf-8", errors="surrogateescape"
@@ -216,13 +216,13 @@ def tar_entries(content: IO[bytes], *, compressed: bool) -> Iterator[Entry]:
             name = _tar_name(member.name)
             metadata = {"mode": member.mode, "modified": float(member.mtime)}
             if member.isdir():
-                yield Entry(f"{name}/", mode=member.mode)
+                yield ArchiveEntry(f"{name}/", mode=member.mode)
             elif member.issym():
-                yield Entry(name, link=_tar_name(member.linkname))
+                yield ArchiveEntry(name, link=_tar_name(member.linkname))
             elif member.islnk():
-                yield Entry(name, same_as=_tar_name(member.linkname))
+                yield ArchiveEntry(name, same_as=_tar_name(member.linkname))
             elif member.isfile():
-                yield Entry(name, file.extractfile(member), **metadata)  # type: ignore[arg-type]
+                yield ArchiveEntry(name, file.extractfile(member), **metadata)  # type: ignore[arg-type]
             else:
                 raise ArchiveError(f"{name} is a device or a pipe", "leave it out")
         end = file.offset
@@ -244,16 +244,16 @@ def _tar_name(name: str) -> str:
         return name  # the code page is unknown, so the bytes stay unchanged
 
 
-def _zip_entries(file: IO[bytes]) -> Iterator[Entry]:
+def _zip_entries(file: IO[bytes]) -> Iterator[ArchiveEntry]:
     with zipfile.ZipFile(file) as archive:
         for info in archive.infolist():
             name, mode = _zip_name(info), info.external_attr >> 16
             if info.flag_bits & 1:
                 raise ArchiveError("it is protected by a password", "pack it without one")
             if name.endswith("/"):
-                yield Entry(name)
+                yield ArchiveEntry(name)
             elif stat.S_ISLNK(mode):
-                yield Entry(name, link=os.fsdecode(archive.read(info)))
+                yield ArchiveEntry(name, link=os.fsdecode(archive.read(info)))
             else:
                 moment = time.mktime((*info.date_time, 0, 0, -1))
                 try:
@@ -262,7 +262,7 @@ def _zip_entries(file: IO[bytes]) -> Iterator[Entry]:
                     problem = f"{name} uses a compression method that only Windows supports"
                     raise ArchiveError(problem, "pack it as .tar.gz, or with 7-Zip") from None
                 with content:
-                    yield Entry(name, content, stat.S_IMODE(mode) or None, moment)
+                    yield ArchiveEntry(name, content, stat.S_IMODE(mode) or None, moment)
 
 
 def _zip_name(info: zipfile.ZipInfo) -> str:

@@ -8,8 +8,8 @@ from typing import IO
 
 from ood.deploy.archives.download import download
 from ood.deploy.archives.entry import NO_ARCHIVE, ArchiveError, NoArchiveError, UnpackRequest
-from ood.deploy.archives.formats import entries, is_archive, reporting_damage
-from ood.deploy.archives.tree import Tree
+from ood.deploy.archives.formats import is_archive, read_entries, translate_archive_errors
+from ood.deploy.archives.tree import Extractor
 from ood.system.program_protocol import FAILED, HelperProgramError
 
 MEMORY_BYTES_MAX = 1 << 30
@@ -43,21 +43,21 @@ def unpack(archive: IO[bytes], root: str, keep: str) -> None:
 
     :raises ArchiveError: it is damaged, dangerous, or no archive.
     """
-    fill(archive, root, keep)
+    extract(archive, root, keep)
     names = os.listdir(root)
     within = f"{root}/{names[0]}"
     if len(names) == 1 and os.path.isfile(within) and not os.path.islink(within):
         file = open(within, "rb")  # noqa: SIM115 - it is closed where it is read
         if is_archive(file):
             os.unlink(within)
-            fill(file, root, keep)
+            extract(file, root, keep)
         file.close()
 
 
-def fill(archive: IO[bytes], root: str, keep: str = "") -> None:
+def extract(archive: IO[bytes], root: str, keep: str = "") -> None:
     """Write an archive's content into the directory ``root``."""
-    tree = Tree(root)
-    with archive, reporting_damage():
-        for entry in entries(archive):
+    tree = Extractor(root)
+    with archive, translate_archive_errors():
+        for entry in read_entries(archive):
             tree.add(entry)
     tree.finish(keep)

@@ -13,7 +13,7 @@ import unicodedata
 from typing import IO
 
 from ood.common.clock import REAL_TIMES_BEGIN
-from ood.deploy.archives.entry import ArchiveError, Entry
+from ood.deploy.archives.entry import ArchiveEntry, ArchiveError
 
 ENTRIES_MAX = 1_000_000
 """Maximum number of files: the largest node_modules have several hundred thousand."""
@@ -30,7 +30,7 @@ _PROGRAM = (b"#!", b"\x7fELF")
 _ASIDE = ".ood-unpacked"
 
 
-class Tree:
+class Extractor:
     """A directory that is filled from an archive.
 
     :param root: the directory, which exists and is empty.
@@ -43,7 +43,7 @@ class Tree:
         self._entries = 0
         self._bytes = 0
 
-    def add(self, entry: Entry) -> None:
+    def add(self, entry: ArchiveEntry) -> None:
         """Write an entry.
 
         :raises ArchiveError: it would be outside the directory, or a limit is exceeded.
@@ -93,7 +93,7 @@ class Tree:
             problem = f"{path} is a hard link to {other}, which is not in the archive"
             raise ArchiveError(problem) from None
 
-    def _write(self, path: str, entry: Entry, content: IO[bytes]) -> None:
+    def _write(self, path: str, entry: ArchiveEntry, content: IO[bytes]) -> None:
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
         with open(os.open(f"{self._root}/{path}", flags, 0o600), "wb") as file:
             piece = content.read(PIECE_BYTES)

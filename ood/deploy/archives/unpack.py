@@ -25,7 +25,7 @@ _FOR_DOWNLOADS = re.compile(r"SSL_CERT_(FILE|DIR)|(https?|no|all)_proxy|(HTTPS?|
 
 
 @dataclass(frozen=True)
-class Archive:
+class ArchiveLocation:
     """An archive's location.
 
     :ivar location: the path of a file, or a URL that begins with ``https://``.
@@ -51,7 +51,7 @@ def downloader_environment(env: Mapping[str, str]) -> dict[str, str]:
 
 async def unpack(
     runner: Runner,
-    archive: Archive,
+    archive: ArchiveLocation,
     target: str,
     account: SystemUser,
     env: Mapping[str, str],
@@ -79,7 +79,7 @@ async def unpack(
 
 
 @contextmanager
-def _opened(archive: Archive) -> Iterator[int | None]:
+def _opened(archive: ArchiveLocation) -> Iterator[int | None]:
     """Open the unpacker's input, which the app's user may not be allowed to open."""
     if archive.remote:
         yield None

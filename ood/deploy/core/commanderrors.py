@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
-from ood.errors import Hint, ReleaseError, Remedy, without_logins
-from ood.text.cutting import cut
+from ood.errors import Hint, ReleaseError, Remedy, mask_credentials
+from ood.text.cutting import truncate
 from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
 
@@ -330,7 +330,7 @@ class CommandErrors:
         return Explanation(cause, hint, kind, detail)
 
 
-class PrintedError:
+class ErrorLineFinder:
     """Finds an error in the output of a command, which may end well nevertheless.
 
     :ivar text: the first line that names one, or else the first that reports a failure.
@@ -342,7 +342,7 @@ class PrintedError:
         self._is_named = False
 
     def take(self, line: str) -> None:
-        text = cut(without_logins(without_colours(line)).strip(), PRINTED_LENGTH_MAX)
+        text = truncate(mask_credentials(without_colours(line)).strip(), PRINTED_LENGTH_MAX)
         if text.startswith(("> ", "npm notice")) or "warn" in text.lower():  # npm shows the script
             return
         self.last = text or self.last

@@ -9,10 +9,10 @@ _ENDS_WITH_PUSH = re.compile(r"\bdrizzle-kit push(?: [^&;|>]*)?\Z")
 _DONE = re.compile(r"Changes applied|No changes detected")
 
 
-def pushes(command: str) -> bool:
+def is_push(command: str) -> bool:
     return "drizzle-kit push" in command
 
 
-def has_given_up(command: str, output: Iterable[str]) -> bool:
+def is_unconfirmed_push(command: str, output: Iterable[str]) -> bool:
     """Whether a command is a push whose output doesn't confirm that the tables match."""
     return _ENDS_WITH_PUSH.search(command) is not None and not any(map(_DONE.search, output))

@@ -30,7 +30,7 @@ REGISTRY_PORTS_MAX = 16
 """Each takes a firewall rule, and a project could name thousands."""
 
 
-def referenced(settings: Iterable[str]) -> set[str]:
+def referenced_variables(settings: Iterable[str]) -> set[str]:
     """Return the variables that the texts of package managers' settings use."""
     return {name for text in settings for name in _REFERENCE.findall(text)}
 
@@ -40,7 +40,7 @@ def registry_ports(env: Mapping[str, str], settings: Collection[str]) -> frozens
 
     :param settings: the texts of package managers' settings, and the URL of the app's source.
     """
-    variables = install_variables(env, referenced(settings), ())
+    variables = install_variables(env, referenced_variables(settings), ())
     ports = (port for text in (*settings, *variables.values()) for port in _URL_PORT.findall(text))
     return frozenset(sorted({int(port) for port in ports if is_port(port)})[:REGISTRY_PORTS_MAX])
 

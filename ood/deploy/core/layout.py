@@ -6,21 +6,26 @@ import re
 from collections.abc import Collection
 from typing import NamedTuple
 
-from ood.detect.core.framework_caches import cache_test
+from ood.detect.core.framework_caches import cache_predicate
 from ood.model.data.persistent_files import CODE, DATABASES, MANIFESTS, PACKAGES
 
 PACKAGES_CACHE = f"{PACKAGES}/.cache"
 """The only place among the packages where a site can create files."""
-EDITED = (".md", ".css")
+EDITABLE_SUFFIXES = (".md", ".css")
 """Suffixes of sources that sites rewrite: a wiki's pages, style sheets that Sass compiles."""
-SEALED = (*(suffix for suffix in CODE if suffix not in EDITED), ".node", ".wasm", ".so")
+READ_ONLY_SUFFIXES = (
+    *(suffix for suffix in CODE if suffix not in EDITABLE_SUFFIXES),
+    ".node",
+    ".wasm",
+    ".so",
+)
 
 _PACKAGES_CACHES = re.compile(rf"(?:^|/){PACKAGES}/\.(?:astro|cache|vite|vite-temp)/")
 _GENERATED = re.compile(r"(?:^|/)\.(?:next|nuxt|output|svelte-kit)/.*\.(?:json|css)\Z", re.DOTALL)
 """What else frameworks' builds write, and their servers obey or send."""
 
 
-class Layout(NamedTuple):
+class ReleaseLayout(NamedTuple):
     """:ivar code: the paths that a confined site can't change.
     :ivar others: paths that it can change, unless they are programs.
     """
@@ -29,14 +34,14 @@ class Layout(NamedTuple):
     others: frozenset[str]
 
 
-def layout_of(shipped: Collection[str], *, static: bool) -> Layout:
+def layout_of(shipped: Collection[str], *, static: bool) -> ReleaseLayout:
     """Sort the files that came with a release; empty directories end with a slash.
 
     :param static: whether nothing runs in the release, and so nothing writes to it.
     """
     if static:
-        return Layout(frozenset(shipped), frozenset())
-    is_cache = cache_test(shipped)
+        return ReleaseLayout(frozenset(shipped), frozenset())
+    is_cache = cache_predicate(shipped)
     code, others = set[str](), set[str]()
     for path in shipped:
         if f"/{PACKAGES}/" in f"/{path}":
@@ -44,7 +49,7 @@ def layout_of(shipped: Collection[str], *, static: bool) -> Layout:
                 code.add(path)
         elif not is_cache(path):
             (code if _is_code(path) else others).add(path)
-    return Layout(frozenset(code), frozenset(others))
+    return ReleaseLayout(frozenset(code), frozenset(others))
 
 
 def is_package_code(path: str) -> bool:
@@ -57,7 +62,7 @@ def _is_code(path: str) -> bool:
         return path.startswith(".git/objects/") and not path.endswith("/")
     own = path.rpartition("/standalone/")[2]  # Next.js copies the project's files there
     is_manifest = path.rpartition("/")[2] in MANIFESTS
-    return path.endswith(SEALED) or is_manifest or _GENERATED.search(own) is not None
+    return path.endswith(READ_ONLY_SUFFIXES) or is_manifest or _GENERATED.search(own) is not None
 
 
 def package_directories(paths: Collection[str]) -> set[str]:

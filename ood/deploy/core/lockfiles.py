@@ -19,7 +19,7 @@ _INSTALLED = "node_modules/"
 
 
 @dataclass(frozen=True)
-class Requirement:
+class NodeRequirement:
     """:ivar text: an npm version range or an nvm alias.
     :ivar source: the file that contains it.
     """
@@ -39,8 +39,8 @@ class PackageRequirements:
     :ivar indirect: requirements of indirect dependencies that are used at run time.
     """
 
-    direct: tuple[Requirement, ...] = ()
-    indirect: tuple[Requirement, ...] = ()
+    direct: tuple[NodeRequirement, ...] = ()
+    indirect: tuple[NodeRequirement, ...] = ()
 
 
 class _Package(msgspec.Struct, rename="camel"):
@@ -66,10 +66,10 @@ def package_requirements(
     return PackageRequirements((*_of_manager(package), *found.direct), found.indirect)
 
 
-def _of_manager(package: Mapping[str, Any]) -> Iterator[Requirement]:
+def _of_manager(package: Mapping[str, Any]) -> Iterator[NodeRequirement]:
     """pnpm 11 requires a newer Node than the versions before and after it."""
     if str(package.get("packageManager")).startswith("pnpm@11."):
-        yield Requirement(">=22.13", "pnpm 11 in package.json")
+        yield NodeRequirement(">=22.13", "pnpm 11 in package.json")
 
 
 def _of_lock(
@@ -79,8 +79,8 @@ def _of_lock(
         if (data := read(name)) is not None:
             return _of_npm(data, name)
     text = (read(PNPM) or b"").decode("utf-8", "replace")
-    site = _Package(None, package.get("dependencies"), package.get("devDependencies"))
-    return _partition(_of_pnpm(text), _names(site))
+    root = _Package(None, package.get("dependencies"), package.get("devDependencies"))
+    return _partition(_of_pnpm(text), _names(root))
 
 
 def _of_npm(data: bytes, file: str) -> PackageRequirements:
@@ -91,7 +91,7 @@ def _of_npm(data: bytes, file: str) -> PackageRequirements:
     own = (package for path, package in packages.items() if _INSTALLED not in path)
     direct_names = {f"{_INSTALLED}{name}" for package in own for name in _names(package)}
     found = [
-        (path, Requirement(text, f"{path.rpartition(_INSTALLED)[2]} in {file}"))
+        (path, NodeRequirement(text, f"{path.rpartition(_INSTALLED)[2]} in {file}"))
         for path, package in sorted(packages.items())
         if _INSTALLED in path
         and (path in direct_names or not (package.dev or package.optional or package.dev_optional))
@@ -100,18 +100,18 @@ def _of_npm(data: bytes, file: str) -> PackageRequirements:
     return _partition(found, direct_names)
 
 
-def _of_pnpm(text: str) -> Iterator[tuple[str, Requirement]]:
+def _of_pnpm(text: str) -> Iterator[tuple[str, NodeRequirement]]:
     for package in project_packages(text):
         if package.node:
-            yield package.name, Requirement(package.node, f"{package.name} in {PNPM}")
+            yield package.name, NodeRequirement(package.node, f"{package.name} in {PNPM}")
 
 
 def _partition(
-    found: Iterable[tuple[str, Requirement]], direct_names: Collection[str]
+    found: Iterable[tuple[str, NodeRequirement]], direct_names: Collection[str]
 ) -> PackageRequirements:
     """Separate direct dependencies from indirect ones, which are merged into one range."""
-    direct: list[Requirement] = []
-    indirect: dict[str, Requirement] = {}
+    direct: list[NodeRequirement] = []
+    indirect: dict[str, NodeRequirement] = {}
     for name, requirement in found:
         if name in direct_names:
             direct.append(requirement)

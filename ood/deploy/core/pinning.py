@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from ood.deploy.core.pnpmlock import PNPM, project_packages
-from ood.model.security.vulnerabilities import Fix, fixed_version
+from ood.model.security.vulnerabilities import PackageFix, fixed_version
 from ood.model.values import semver
 
 LOCK_BYTES_MAX = 32 << 20
@@ -39,7 +39,7 @@ _TABLES = (
 )
 """Where package.json can name the version of a package."""
 
-Locked = Mapping[str, Collection[str]]
+LockedVersions = Mapping[str, Collection[str]]
 """The versions in a lock file, by package."""
 
 
@@ -49,7 +49,7 @@ class Pin(NamedTuple):
     after: str
 
 
-class Change(NamedTuple):
+class ManifestChange(NamedTuple):
     """A new value in a manifest."""
 
     table: tuple[str, ...]
@@ -86,7 +86,7 @@ class _NpmLock(msgspec.Struct):
     dependencies: dict[str, _OldNpmEntry] = {}
 
 
-def locked_versions(file: str, text: str) -> Locked:
+def locked_versions(file: str, text: str) -> LockedVersions:
     """Return the versions in a lock file of any package manager; none if it is damaged."""
     if file == PNPM:
         pairs = [(package.name, package.version) for package in project_packages(text)]
@@ -139,7 +139,7 @@ def yarn_entries(text: str) -> list[YarnEntry]:
     return [entry for entry in entries if semver.is_version(entry.version)]
 
 
-def pins_for(fixes: Sequence[Fix], locked: Locked) -> list[Pin]:
+def pins_for(fixes: Sequence[PackageFix], locked: LockedVersions) -> list[Pin]:
     """Return the locked versions that fixes replace."""
     return [
         Pin(package, version, fixed)
@@ -149,7 +149,7 @@ def pins_for(fixes: Sequence[Fix], locked: Locked) -> list[Pin]:
     ]
 
 
-def _replacement(name: str, wanted: str, pins: Sequence[Pin], locked: Locked) -> str:
+def _replacement(name: str, wanted: str, pins: Sequence[Pin], locked: LockedVersions) -> str:
     """Return the text that replaces a dependency's range; empty if it allows no pinned version."""
     alias = _ALIAS.fullmatch(wanted)
     name, wanted = alias.groups() if alias else (name, wanted)
@@ -161,13 +161,13 @@ def _replacement(name: str, wanted: str, pins: Sequence[Pin], locked: Locked) ->
     ]
     if fixed.keys().isdisjoint(allowed):
         return ""
-    newest = max(allowed, key=semver.order)  # it may be the one in use, and must not get older
+    newest = max(allowed, key=semver.sort_key)  # it may be the one in use, and must not get older
     return (f"npm:{name}@" if alias else "") + fixed.get(newest, newest)
 
 
 def direct_changes(
-    manifest: Mapping[str, Any], pins: Sequence[Pin], locked: Locked
-) -> Iterator[Change]:
+    manifest: Mapping[str, Any], pins: Sequence[Pin], locked: LockedVersions
+) -> Iterator[ManifestChange]:
     """Yield the changes of the entries by which a package.json itself allows a pinned version."""
     for path in _TABLES:
         table: Any = manifest
@@ -176,10 +176,12 @@ def direct_changes(
         for key, wanted in table.items() if isinstance(table, dict) else ():
             name = key.removeprefix("**/")
             if isinstance(wanted, str) and (new := _replacement(name, wanted, pins, locked)):
-                yield Change(path, key, new)
+                yield ManifestChange(path, key, new)
 
 
-def with_catalogs(text: str, pins: Sequence[Pin], locked: Locked) -> tuple[str, list[Change]]:
+def with_catalogs(
+    text: str, pins: Sequence[Pin], locked: LockedVersions
+) -> tuple[str, list[ManifestChange]]:
     """Like :func:`direct_changes`, for pnpm-workspace.yaml; return its new text, too."""
     changes = []
 
@@ -187,15 +189,15 @@ def with_catalogs(text: str, pins: Sequence[Pin], locked: Locked) -> tuple[str, 
         new = _replacement(entry[2], entry[3].strip(), pins, locked)
         if not new:
             return entry[0]
-        changes.append(Change(("its catalog or overrides",), entry[2], new))
+        changes.append(ManifestChange(("its catalog or overrides",), entry[2], new))
         return f"{entry[1]}'{new}' "
 
     return _YAML_ENTRY.sub(replaced, text), changes
 
 
-def overrides(
-    manager: str, major: str, pins: Sequence[Pin], locked: Locked, lock: str
-) -> Iterator[Change]:
+def override_changes(
+    manager: str, major: str, pins: Sequence[Pin], locked: LockedVersions, lock: str
+) -> Iterator[ManifestChange]:
     """Yield the entries that replace indirect dependencies, but not their other versions.
 
     :param major: the major version of the package manager.
@@ -204,18 +206,20 @@ def overrides(
     entries = yarn_entries(lock) if manager == "yarn" else []
     for package, before, after in pins:
         if manager == "pnpm":
-            line = semver.line(before)
-            is_alone = sum(semver.line(version) == line for version in locked[package]) == 1
+            line = semver.release_line(before)
+            is_alone = sum(semver.release_line(version) == line for version in locked[package]) == 1
             # In pnpm 7 a selector must cover a dependency's whole range.
             selector = line if major == "7" and is_alone else before
-            yield Change(("pnpm", "overrides"), f"{package}@{selector}", after)
+            yield ManifestChange(("pnpm", "overrides"), f"{package}@{selector}", after)
         elif manager != "npm" and len(locked[package]) == 1:
-            yield Change(("resolutions" if manager == "yarn" else "overrides",), package, after)
+            yield ManifestChange(
+                ("resolutions" if manager == "yarn" else "overrides",), package, after
+            )
         elif manager != "yarn":
-            yield Change(("overrides",), f"{package}@{before}", after)
+            yield ManifestChange(("overrides",), f"{package}@{before}", after)
         else:
             keys = _yarn_selectors(entries, package, before, is_modern="\n__metadata:" in lock)
-            yield from (Change(("resolutions",), key, after) for key in dict.fromkeys(keys))
+            yield from (ManifestChange(("resolutions",), key, after) for key in dict.fromkeys(keys))
 
 
 def _yarn_selectors(
@@ -233,7 +237,7 @@ def _yarn_selectors(
             yield f"**/{entry.name}/{package}"
 
 
-def with_changes(manifest: Mapping[str, Any], changes: Sequence[Change]) -> dict[str, Any]:
+def with_changes(manifest: Mapping[str, Any], changes: Sequence[ManifestChange]) -> dict[str, Any]:
     changed = dict(manifest)
     for change in changes:
         table = changed
@@ -250,7 +254,7 @@ def has_overrides(text: str) -> bool:
     return _YAML_OVERRIDES.search(text) is not None
 
 
-def with_overrides(text: str, changes: Sequence[Change]) -> str:
+def with_overrides(text: str, changes: Sequence[ManifestChange]) -> str:
     """Add overrides to pnpm-workspace.yaml, leaving the rest as it is."""
     entries = [f"'{change.key}': '{change.value}'" for change in changes]
     found = _YAML_OVERRIDES.search(text)

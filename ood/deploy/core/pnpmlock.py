@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import groupby, islice
 
-from ood.text.yamltext import Scalar, scalars
+from ood.text.yamltext import YamlScalar, yaml_scalars
 
 PNPM = "pnpm-lock.yaml"
 VALUES_MAX = 500_000
@@ -19,13 +19,13 @@ _LOCATIONS = ("tarball", "registry")
 
 
 @dataclass
-class Package:
+class PnpmPackage:
     """:ivar node: the range of Node versions that it requires."""
 
     name: str
     version: str
     node: str = ""
-    resolution: dict[str, Scalar] = field(default_factory=dict)
+    resolution: dict[str, YamlScalar] = field(default_factory=dict)
 
     @property
     def checked_url(self) -> str:
@@ -34,22 +34,24 @@ class Package:
         return tarball.value if tarball and "integrity" in self.resolution else ""
 
 
-def all_packages(text: str) -> list[Package]:
-    return list(_packages(islice(scalars(text), VALUES_MAX)))
+def all_packages(text: str) -> list[PnpmPackage]:
+    return list(_packages(islice(yaml_scalars(text), VALUES_MAX)))
 
 
-def project_packages(text: str) -> list[Package]:
+def project_packages(text: str) -> list[PnpmPackage]:
     """Leave out pnpm's own packages, which newer versions lock in a document before the last."""
-    last: list[Package] = []
-    for _, document in groupby(islice(scalars(text), VALUES_MAX), lambda value: value.document):
+    last: list[PnpmPackage] = []
+    for _, document in groupby(
+        islice(yaml_scalars(text), VALUES_MAX), lambda value: value.document
+    ):
         last = list(_packages(document))
     return last
 
 
-def _packages(values: Iterable[Scalar]) -> Iterator[Package]:
+def _packages(values: Iterable[YamlScalar]) -> Iterator[PnpmPackage]:
     for (section, *keys), fields in groupby(values, lambda value: value.path[:2]):
         if section == "packages" and keys and (key := _KEY.match(keys[0])):
-            package = Package(key[1], key[2])
+            package = PnpmPackage(key[1], key[2])
             for scalar in fields:
                 if scalar.path[2:] == ("engines", "node"):
                     package.node = scalar.value
@@ -58,7 +60,7 @@ def _packages(values: Iterable[Scalar]) -> Iterator[Package]:
             yield package
 
 
-def without_locations(text: str, packages: Iterable[Package]) -> str:
+def without_locations(text: str, packages: Iterable[PnpmPackage]) -> str:
     """Remove the URLs of packages that have a checksum, and leave the rest of the text as it is."""
     pieces, position = [], 0
     for package in packages:

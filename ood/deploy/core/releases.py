@@ -56,7 +56,7 @@ def _after(name: str) -> str:
     return f"{moment:{_MOMENT}}-0000"
 
 
-def began_ns(name: str) -> int:
+def build_start_ns(name: str) -> int:
     """Return the time at which the build of a release began, in ns since the epoch."""
     stem, _, fraction = name.rpartition("-")
     moment = datetime.strptime(stem, _MOMENT).replace(tzinfo=timezone.utc)
@@ -76,7 +76,7 @@ def newest_first(names: Collection[str]) -> list[str]:
     return sorted(filter(is_release_id, names), reverse=True)
 
 
-def superfluous(names: Collection[str], current: str | None) -> list[str]:
+def releases_to_prune(names: Collection[str], current: str | None) -> list[str]:
     """Return the releases to remove: all but the newest ones and the current one."""
     others = [name for name in newest_first(names) if name != current]
     return others[RELEASES_KEPT - (current is not None) :]
@@ -168,7 +168,7 @@ def _package(text: str, ref: str | None) -> NpmSource:
     return NpmSource(found[1], found[2] or ref or "")
 
 
-def package_of(source: NpmSource) -> dict[str, object]:
+def wrapper_manifest(source: NpmSource) -> dict[str, object]:
     """Return the package.json of a release whose app is an npm package."""
     return {
         "name": "ood-app",  # otherwise lock files contain the directory name, and always differ

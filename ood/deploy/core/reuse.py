@@ -54,7 +54,7 @@ WEBPACK_CACHES = (
 """Caches with absolute paths, which take a package for unchanged as long as its version is."""
 
 
-class Inputs(NamedTuple):
+class InstallInputs(NamedTuple):
     """What an installation depends on.
 
     :ivar key: equal keys lead to equal packages.
@@ -69,13 +69,13 @@ class Inputs(NamedTuple):
     has_tools: bool = False
 
 
-def inputs_of(
+def install_inputs(
     paths: Collection[str],
     read: Callable[[str], bytes],
     manifest: str,
     facts: Iterable[str],
     sources: str,
-) -> Inputs:
+) -> InstallInputs:
     """Describe an installation that is about to begin.
 
     :param paths: the project's files.
@@ -96,11 +96,11 @@ def inputs_of(
     key.update(ascii([*facts, sources if copies_sources or not is_pinned else ""]).encode())
     is_native = any(path.rpartition("/")[2] == "binding.gyp" for path in paths)
     others = (content for path, content in settings.items() if path != manifest)
-    has_active_parts = any(_OWN_SCRIPT.search(part) or _PROGRAMS.search(part) for part in others)
-    return Inputs(
+    has_active_members = any(_OWN_SCRIPT.search(text) or _PROGRAMS.search(text) for text in others)
+    return InstallInputs(
         key.hexdigest(),
         has_scripts=_OWN_SCRIPT.search(settings.get(manifest, b"")) is not None,
-        runs_sources=is_native or has_active_parts,
+        runs_sources=is_native or has_active_members,
         has_tools=any(b"devDependencies" in content for content in settings.values()),
     )
 
@@ -110,6 +110,6 @@ def is_refused_write(line: str) -> bool:
     return "node_modules" in line and _REFUSED.search(line) is not None
 
 
-def is_bookkeeping(path: str) -> bool:
+def is_manager_metadata(path: str) -> bool:
     """Whether a manager writes a file beside the packages that builds can do without."""
     return path.rpartition("/")[2] in LOCK_FILES or _BOOKKEEPING.search(path) is not None

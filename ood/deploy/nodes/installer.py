@@ -19,14 +19,14 @@ from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from twisted.logger import Logger
 
-from ood.common.background import InThread, to_the_end
+from ood.common.background import InThread, run_shielded
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.nodes.pip import PipIndex
 from ood.deploy.nodes.releases import NodeReleases
 from ood.deploy.nodes.wheel import link_programs, unpack
 from ood.errors import UnavailableError
 from ood.model.values.node_versions import Version, format_version, parse_version
-from ood.system.accounts import find, runner_of
+from ood.system.accounts import account_for_program, find_account
 from ood.system.command import ResolvedCommand
 from ood.system.runner import Runner
 
@@ -101,7 +101,7 @@ class NodeInstaller:
 
     async def _last_line(self, node: str) -> str:
         lines: list[str] = []
-        command = ResolvedCommand((node, "--version"), "/", runner_of(node))
+        command = ResolvedCommand((node, "--version"), "/", account_for_program(node))
         _ = await self._runner.run(
             command, SYSTEM_ENVIRONMENT, seconds=VERSION_SECONDS_MAX, on_line=lines.append
         )
@@ -168,7 +168,7 @@ class NodeInstaller:
                 reason = f"can't unpack Node.js {format_version(version)}: {error.strerror}"
                 raise UnavailableError(reason, "is the disk full?") from None
             finally:
-                await to_the_end(self._remove(partial))
+                await run_shielded(self._remove(partial))
 
     async def _get(self, version: Version, target: Path, scratch: Path, pip_scratch: Path) -> None:
         """Download a version to ``target``.
@@ -180,9 +180,9 @@ class NodeInstaller:
         except UnavailableError as error:
             self.log.info("asking pip for Node.js: {error}", error=error)
             wheel = await self._index.download(version, pip_scratch)
-            await to_the_end(self._blocking(unpack, wheel, target))
+            await run_shielded(self._blocking(unpack, wheel, target))
         else:
-            await to_the_end(self._blocking(take_over, downloaded))
+            await run_shielded(self._blocking(take_ownership, downloaded))
             downloaded.rename(target)
 
     async def _blocking(self, work: Callable[..., None], *arguments: Path) -> None:
@@ -208,7 +208,7 @@ class NodeInstaller:
             await self._run("rm", "-rf", "--", str(path))
 
     async def _run(self, *argv: str) -> None:
-        command = ResolvedCommand(argv, "/", find(None, None))
+        command = ResolvedCommand(argv, "/", find_account(None, None))
         _ = await self._runner.run(command, SYSTEM_ENVIRONMENT, seconds=SYNC_SECONDS_MAX)
 
 
@@ -220,7 +220,7 @@ def _withdrawn(path: Path) -> Path:
         return path
 
 
-def take_over(tree: Path) -> None:
+def take_ownership(tree: Path) -> None:
     """Give ood's user the files that an unprivileged user unpacked.
 
     That user's processes have exited by then.

@@ -17,7 +17,7 @@ from pathlib import Path
 from ood.common.system import SYSTEM_PATH
 from ood.errors import UnavailableError
 from ood.model.values.node_versions import Version, format_version, parse_version
-from ood.system.accounts import find, nobody, obstacle
+from ood.system.accounts import blocking_path, find_account, temporary_user
 from ood.system.command import ResolvedCommand
 from ood.system.runner import Runner
 
@@ -80,7 +80,7 @@ class PipIndex:
         lines: list[str] = []
         argv = (*_as_nobody(scratch), sys.executable, "-m", "pip", *arguments, *_QUIET)
         outcome = await self._runner.run(
-            ResolvedCommand(argv, "/", find(None, None)),
+            ResolvedCommand(argv, "/", find_account(None, None)),
             self._environment(scratch),
             seconds=seconds,
             on_line=lines.append,
@@ -119,9 +119,9 @@ def _as_nobody(scratch: Path) -> tuple[str, ...]:
     setpriv = shutil.which("setpriv", path=SYSTEM_PATH)
     if os.geteuid() != 0 or setpriv is None:
         return ()
-    account = nobody(scratch)
+    account = temporary_user(scratch)
     needed = (Path(sys.prefix), Path(str(_pip_file())), scratch)
-    if any(obstacle(account, path, os.R_OK) for path in needed):
+    if any(blocking_path(account, path, os.R_OK) for path in needed):
         os.chown(scratch, os.geteuid(), os.getegid())
         return ()
     return (setpriv, f"--reuid={account.uid}", f"--regid={account.gid}", "--clear-groups", "--")

@@ -12,7 +12,7 @@ from ood.deploy.archives.unpack import downloader_environment
 from ood.deploy.nodes.remote_request import PROGRAM, NodeRequest
 from ood.errors import UnavailableError
 from ood.model.values.node_versions import Version
-from ood.system.accounts import nobody
+from ood.system.accounts import temporary_user
 from ood.system.program_protocol import HelperProgramError
 from ood.system.runner import Runner
 
@@ -82,7 +82,7 @@ class NodeReleases:
             raise UnavailableError("nodejs.org has no Node.js for this platform")
         target = scratch / "node"
         target.mkdir()
-        account = nobody(scratch, target)
+        account = temporary_user(scratch, target)
         request = NodeRequest(
             mirror=self.mirror or self._inherited.get(MIRROR_VARIABLE) or NODEJS_ORG,
             registry=npm_registry(self._inherited),

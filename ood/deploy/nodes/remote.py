@@ -16,7 +16,7 @@ from typing import IO, Any, Protocol
 
 from ood.deploy.archives.download import download
 from ood.deploy.archives.entry import ArchiveError
-from ood.deploy.archives.program import fill
+from ood.deploy.archives.program import extract
 from ood.deploy.nodes.remote_request import NodeRequest
 from ood.model.values.node_versions import (
     Version,
@@ -39,7 +39,7 @@ FUTURE = date(2100, 1, 1)
 """An arbitrary date: npm's own ranges contain no date-dependent aliases."""
 
 
-class Source(Protocol):
+class NodeSource(Protocol):
     """A server with versions of Node."""
 
     def versions(self) -> Iterator[tuple[Version, bool]]:
@@ -49,7 +49,7 @@ class Source(Protocol):
         """Fill the empty directory ``target`` with ``bin``, ``lib`` and so on."""
 
 
-class Releases:
+class DistSource:
     """nodejs.org, or a mirror of it.
 
     :param kind: the platform, such as ``linux-x64``.
@@ -78,11 +78,11 @@ class Releases:
             raise ArchiveError(f"{base_url} has no {name}.xz")
         with download(f"{base_url}/{found}", self._scratch) as archive:
             _check(archive, "sha256", digests[found], found)
-            fill(archive, target)
+            extract(archive, target)
 
 
-class Registry:
-    """An npm registry; the parameters are those of :class:`Releases`."""
+class RegistrySource:
+    """An npm registry; the parameters are those of :class:`DistSource`."""
 
     def __init__(self, url: str, kind: str, scratch: str) -> None:
         self._url = url.rstrip("/")
@@ -98,9 +98,9 @@ class Registry:
     def get(self, version: Version, target: str) -> None:
         node = self._package(f"node-{self._kind}")[format_version(version)]
         with self._archive(node) as archive, self._archive(self._npm(version)) as npm:
-            fill(archive, target, "bin/node")
+            extract(archive, target, "bin/node")
             os.makedirs(f"{target}/{NPM}")
-            fill(npm, f"{target}/{NPM}", "package.json")
+            extract(npm, f"{target}/{NPM}", "package.json")
 
     def _package(self, name: str) -> Mapping[str, Any]:
         """Return the versions of a package, with their metadata."""
@@ -152,8 +152,8 @@ def _check(archive: IO[bytes], algorithm: str, expected: str, name: str) -> None
 def main(request: NodeRequest) -> list[tuple[Version, bool]]:
     """Download a version, or else return all, and whether each fixes vulnerabilities."""
     problems = []
-    for kind, url in (Releases, request.mirror), (Registry, request.registry):
-        source: Source = kind(url, request.platform, request.scratch)
+    for kind, url in (DistSource, request.mirror), (RegistrySource, request.registry):
+        source: NodeSource = kind(url, request.platform, request.scratch)
         try:
             if request.version is not None:
                 source.get(request.version, request.target)

@@ -13,18 +13,18 @@ from typing import Any
 
 from ood.common import userfiles
 from ood.common.clock import wall_time
-from ood.deploy.core.lockfiles import PackageRequirements, Requirement, package_requirements
+from ood.deploy.core.lockfiles import NodeRequirement, PackageRequirements, package_requirements
 from ood.model.document import App
 from ood.model.values.node_versions import (
-    GUARDED_SINCE,
-    Range,
+    PRELOAD_MAJOR_MIN,
     Version,
+    VersionRange,
     format_version,
     parse_range,
-    proven,
+    preferred_lts_majors,
     supported_lts,
 )
-from ood.system.command import package
+from ood.system.command import read_manifest
 from ood.text.encoding import decode_leniently
 
 VERSION_FILE_BYTES_MAX = 4096
@@ -73,7 +73,7 @@ class RequiredVersion:
     :ivar guessed: whether there is no explicit requirement, so that others are acceptable, too.
     """
 
-    range: Range
+    range: VersionRange
     text: str
     because: str
     by_user: bool = False
@@ -85,7 +85,7 @@ def today() -> date:
     return wall_time().date()
 
 
-def required_by(
+def required_version(
     app: App, machine: Version | None, *, installs: bool = False
 ) -> RequiredVersion | None:
     """Return the version that ``app`` requires; None if any will do.
@@ -112,7 +112,7 @@ def required_by(
             return RequiredVersion(
                 supported_lts(today()), "Node.js", "the operating system provides none"
             )
-        if machine[0] < GUARDED_SINCE:
+        if machine[0] < PRELOAD_MAJOR_MIN:
             why = f"the system's Node.js {format_version(machine)} is too old"
             return RequiredVersion(supported_lts(today()), "Node.js", why)
     return required
@@ -123,7 +123,7 @@ def _package_requirements(directory: str) -> PackageRequirements:
     path = Path(directory)
     for ancestor in (path, *path.parents[:WORKSPACE_DEPTH_MAX]):
         if ancestor == path or _is_workspace(ancestor):
-            found = package_requirements(package(directory), partial(_lock, ancestor))
+            found = package_requirements(read_manifest(directory), partial(_lock, ancestor))
             if found != PackageRequirements():
                 return found
     return PackageRequirements()
@@ -134,7 +134,7 @@ def _lock(directory: Path, name: str) -> bytes | None:
 
 
 def _with_packages(
-    required: RequiredVersion | None, packages: Iterable[Requirement], machine: Version | None
+    required: RequiredVersion | None, packages: Iterable[NodeRequirement], machine: Version | None
 ) -> RequiredVersion | None:
     """Narrow ``required`` to versions that the packages accept, unless the machine's Node fits.
 
@@ -144,23 +144,25 @@ def _with_packages(
     for requirement in packages:
         with suppress(ValueError):
             versions = parse_range(requirement.text, today())
-            allowed = versions.and_newer() if versions.intervals else Range(())
+            allowed = versions.and_newer() if versions.intervals else VersionRange(())
             both = allowed if narrowed is None else narrowed.range & allowed
             if both.intervals and (narrowed is None or both != narrowed.range):
                 narrowed = RequiredVersion(both, requirement.text, str(requirement))
     if narrowed is None:
         return required
     if machine is None:  # the newest version of a line would be downloaded
-        lines = proven(supported_lts(today()) if required is None else required.range, today())
+        lines = preferred_lts_majors(
+            supported_lts(today()) if required is None else required.range, today()
+        )
         return required if lines and (lines[0], 999, 0) in narrowed.range else narrowed
     return required if machine in narrowed.range else narrowed
 
 
-def read_requirements(directory: str) -> list[Requirement]:
+def read_requirements(directory: str) -> list[NodeRequirement]:
     """Return the requirements in the files of the site in ``directory``, or of its workspace."""
     path = Path(directory)
     for ancestor in (path, *path.parents[:WORKSPACE_DEPTH_MAX]):
-        found = requirements(package(str(ancestor)), partial(_read, ancestor))
+        found = declared_requirements(read_manifest(str(ancestor)), partial(_read, ancestor))
         if found and (ancestor == path or _is_workspace(ancestor)):
             return found
     return []
@@ -168,7 +170,9 @@ def read_requirements(directory: str) -> list[Requirement]:
 
 def _is_workspace(directory: Path) -> bool:
     """Whether several packages are developed together below ``directory``."""
-    return userfiles.is_file(directory / PNPM_WORKSPACE) or "workspaces" in package(str(directory))
+    return userfiles.is_file(directory / PNPM_WORKSPACE) or "workspaces" in read_manifest(
+        str(directory)
+    )
 
 
 def _read(directory: Path, name: str) -> str | None:
@@ -184,23 +188,23 @@ def _bytes(path: Path, limit: int) -> bytes | None:
         return None
 
 
-def requirements(
+def declared_requirements(
     package: Mapping[str, Any], read: Callable[[str], str | None]
-) -> list[Requirement]:
+) -> list[NodeRequirement]:
     """Return all requirements in a site's files, the most exact first.
 
     :param package: its package.json.
     :param read: returns the text of another file; None if it doesn't exist.
     """
-    found = [Requirement(_at(package, "volta", "node"), f"volta.node in {PACKAGE}")]
-    found += [Requirement(_first_line(read(name)), name) for name in VERSION_FILES]
-    found.append(Requirement(_tool(read(TOOL_VERSIONS)), TOOL_VERSIONS))
-    found.append(Requirement(_runtime(package), f"devEngines.runtime in {PACKAGE}"))
+    found = [NodeRequirement(_at(package, "volta", "node"), f"volta.node in {PACKAGE}")]
+    found += [NodeRequirement(_first_line(read(name)), name) for name in VERSION_FILES]
+    found.append(NodeRequirement(_tool(read(TOOL_VERSIONS)), TOOL_VERSIONS))
+    found.append(NodeRequirement(_runtime(package), f"devEngines.runtime in {PACKAGE}"))
     image = _image(read(DOCKERFILE))
-    found.append(Requirement(image, DOCKERFILE))
+    found.append(NodeRequirement(image, DOCKERFILE))
     if not image.isdigit():  # an old image pins an exact major
         found += _of_tools(package)
-    found.append(Requirement(_at(package, "engines", "node"), f"engines.node in {PACKAGE}"))
+    found.append(NodeRequirement(_at(package, "engines", "node"), f"engines.node in {PACKAGE}"))
     return [requirement for requirement in found if requirement.text]
 
 
@@ -229,7 +233,7 @@ def _image(text: str | None) -> str:
     return majors[-1] if int(majors[-1]) < COMPATIBLE_SINCE else f">={majors[-1]}"
 
 
-def _of_tools(package: Mapping[str, Any]) -> Iterator[Requirement]:
+def _of_tools(package: Mapping[str, Any]) -> Iterator[NodeRequirement]:
     for name, limits in UNSUPPORTED_SINCE.items():
         required = _at(package, "devDependencies", name) or _at(package, "dependencies", name)
         major = re.match(r"[\^~=v]*(\d+)", required)
@@ -243,7 +247,7 @@ def _of_tools(package: Mapping[str, Any]) -> Iterator[Requirement]:
         )
         if first is not None:
             stable = (first - 1) // 2 * 2
-            yield Requirement(f">={stable} <{first}", f"{name} {required} in {PACKAGE}")
+            yield NodeRequirement(f">={stable} <{first}", f"{name} {required} in {PACKAGE}")
 
 
 def _first_line(text: str | None) -> str:

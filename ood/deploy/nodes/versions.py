@@ -18,30 +18,30 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.common.background import Background, InThread, TaskService
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.nodes.installer import NodeInstaller, Progress, UnusableNodeError
-from ood.deploy.nodes.requirements import NODE_PROGRAMS, RequiredVersion, required_by, today
-from ood.detect.building.nodecall import node_call
+from ood.deploy.nodes.requirements import NODE_PROGRAMS, RequiredVersion, required_version, today
+from ood.detect.building.nodecall import parse_node_call
 from ood.detect.core.project import Project
-from ood.detect.directory import Directory
+from ood.detect.directory import DiskFiles
 from ood.errors import Fault, InvalidError, OodError, UnavailableError
 from ood.interfaces import INodeVersions
 from ood.model.document import App, Document
 from ood.model.values.node_versions import (
     SYSTEM,
     NodeChoice,
-    Range,
     Version,
-    best,
+    VersionRange,
+    best_version,
     format_version,
-    of_major,
     parse_version,
-    proven,
-    shortcoming,
+    preferred_lts_majors,
+    range_of_majors,
+    security_warning,
     supported_lts,
 )
-from ood.system.accounts import runner_of
+from ood.system.accounts import account_for_program
 from ood.system.command import NodeRuntime, ResolvedCommand
 from ood.system.runner import Runner
 
@@ -138,7 +138,7 @@ class NodeVersions(TaskService):
         self._runtime = runtime
         self._probed: object = None
         self._offered: Mapping[Version, bool] = {}
-        self._timer = Periodic(
+        self._timer = PeriodicCall(
             clock,
             CHECK_SECONDS,
             lambda: self._background.run(
@@ -157,7 +157,7 @@ class NodeVersions(TaskService):
             return ""
         newer = [other for other in self._offered if other[0] == parsed[0] and other > parsed]
         closes = any(self._offered[other] for other in newer)
-        return shortcoming(parsed, max(newer) if closes else None, today())
+        return security_warning(parsed, max(newer) if closes else None, today())
 
     async def _check_vulnerabilities(self) -> None:
         """Check which versions are vulnerable, if any app uses a version installed by ood."""
@@ -306,11 +306,13 @@ class NodeVersions(TaskService):
         if app.node == SYSTEM:
             return None, None
         machine = await self._machine()
-        read = partial(required_by, app, machine, installs=installs)
+        read = partial(required_version, app, machine, installs=installs)
         required = await self._in_thread(read) if installs else read()  # lock files are large
         if machine is not None and (installs or app.interpreter == "npm") and not self._has_npm():
             why = "this server has no npm"
-            required = required or RequiredVersion(of_major(machine[0]), "npm", why, guessed=True)
+            required = required or RequiredVersion(
+                range_of_majors(machine[0]), "npm", why, guessed=True
+            )
             machine = None
         return required, machine
 
@@ -341,7 +343,7 @@ class NodeVersions(TaskService):
         return await self._fallback(required, app, offer, progress)
 
     def _installed_match(
-        self, allowed: Range, app: App, machine: Version | None, *, newest: bool = False
+        self, allowed: VersionRange, app: App, machine: Version | None, *, newest: bool = False
     ) -> str | None:
         """Return a version that needs no download.
 
@@ -355,13 +357,15 @@ class NodeVersions(TaskService):
         if before is not None:
             if before in installed and before in allowed:
                 return format_version(before)
-            same_major = best(allowed & of_major(before[0]), installed, today())
+            same_major = best_version(allowed & range_of_majors(before[0]), installed, today())
             if same_major is not None:
                 return format_version(same_major)
         if machine is not None and machine in allowed:
             return SYSTEM
-        lines = [] if newest else proven(allowed, today())
-        version = best(allowed & of_major(lines[0]) if lines else allowed, installed, today())
+        lines = [] if newest else preferred_lts_majors(allowed, today())
+        version = best_version(
+            allowed & range_of_majors(lines[0]) if lines else allowed, installed, today()
+        )
         return None if version is None else format_version(version)
 
     async def _offer(self, machine: Version | None) -> _Offer:
@@ -371,12 +375,12 @@ class NodeVersions(TaskService):
             return _Offer(machine, [], error)
 
     async def _fetch(
-        self, allowed: Range, offer: _Offer, progress: Progress, *, newest: bool = False
+        self, allowed: VersionRange, offer: _Offer, progress: Progress, *, newest: bool = False
     ) -> str | None:
         """Return the best allowed version that is installed or can be; None if there is none."""
-        lines = [] if newest else proven(allowed, today())
-        for line_range in (*(allowed & of_major(line) for line in lines), allowed):
-            while version := best(
+        lines = [] if newest else preferred_lts_majors(allowed, today())
+        for line_range in (*(allowed & range_of_majors(line) for line in lines), allowed):
+            while version := best_version(
                 line_range, (*offer.versions, *self._installer.installed()), today()
             ):
                 try:
@@ -417,14 +421,16 @@ class NodeVersions(TaskService):
         lacking = f"{required.because} is not available{why}"
         return NodeChoice(version=found, because=required.because, lacking=lacking)
 
-    async def _closest(self, allowed: Range, offer: _Offer, progress: Progress) -> str | None:
+    async def _closest(
+        self, allowed: VersionRange, offer: _Offer, progress: Progress
+    ) -> str | None:
         """Return a version of the closest major; None if the machine's own is as close."""
         available = [*self._installer.installed(), *offer.versions]
         distance = min(map(allowed.distance, available), default=None)
         if distance is None or (offer.machine and allowed.distance(offer.machine) <= distance):
             return None
         closest = [other for other in available if allowed.distance(other) == distance]
-        return await self._fetch(of_major(*(other[0] for other in closest)), offer, progress)
+        return await self._fetch(range_of_majors(*(other[0] for other in closest)), offer, progress)
 
     def newest(self, app: App) -> Deferred[NodeChoice | None]:
         """Install the newest version of the major that ``app`` runs on; fire with the choice."""
@@ -440,8 +446,8 @@ class NodeVersions(TaskService):
 
     async def _newer(self, app: App, before: Version) -> list[Version]:
         """Return the newer versions of the same major that an app allows."""
-        allowed = of_major(before[0])
-        required = required_by(app, before)
+        allowed = range_of_majors(before[0])
+        required = required_version(app, before)
         if required is not None:
             allowed = allowed & required.range
         offered = await self._refresh_offered()
@@ -473,7 +479,7 @@ async def _check_options(runner: Runner, node: str, app: App) -> None:
         return
     lines: list[str] = []
     command = ResolvedCommand(
-        (node, "-e", _REFUSED_OPTIONS_SCRIPT, "--", *app.node_args), "/", runner_of(node)
+        (node, "-e", _REFUSED_OPTIONS_SCRIPT, "--", *app.node_args), "/", account_for_program(node)
     )
     _ = await runner.run(
         command, SYSTEM_ENVIRONMENT, seconds=ANSWER_SECONDS_MAX, on_line=lines.append
@@ -488,8 +494,10 @@ def _launcher_advice(app: App) -> str:
     """Return advice on running the file without a launcher."""
     file = "FILE"
     if app.interpreter == "npm":
-        project = Project(Directory(Path(app.cwd)))
+        project = Project(DiskFiles(Path(app.cwd)))
         command = project.scripts.get(app.script or "start", "")
-        call = node_call(command.rpartition("node ")[2].split()) if "node " in command else None
+        call = (
+            parse_node_call(command.rpartition("node ")[2].split()) if "node " in command else None
+        )
         file = call[1] if call else file
     return f"other options, or these with -s interpreter node -s script {file}"

@@ -8,7 +8,7 @@ from shlex import join
 
 from ood.deploy.planning.situation import Situation
 from ood.errors import ReleaseError, Remedy
-from ood.model.plan import Entry
+from ood.model.plan import PlanEntry
 
 
 def how_to_set(situation: Situation, purpose: str, key: str, value: str) -> Remedy:
@@ -19,7 +19,7 @@ def how_to_set(situation: Situation, purpose: str, key: str, value: str) -> Reme
 
 
 @contextmanager
-def attributed(situation: Situation, step: Entry) -> Iterator[None]:
+def explain_command_origin(situation: Situation, step: PlanEntry) -> Iterator[None]:
     """Add a command's origin, and the way to change it, to its failure."""
     try:
         yield

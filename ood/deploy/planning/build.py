@@ -10,21 +10,21 @@ from shlex import join, quote
 from typing import NamedTuple
 
 from ood.deploy.planning.advice import how_to_set
-from ood.deploy.planning.request import commands_of, is_settled
+from ood.deploy.planning.request import declared_commands, is_set_up_in_place
 from ood.deploy.planning.situation import Situation
 from ood.detect.building.facts import (
     BUILD_COMMAND,
     DIRECTORY,
     INSTALL_COMMAND,
     START_COMMAND,
-    Recipe,
+    BuildRecipe,
 )
 from ood.detect.building.managers import NEWEST_KNOWN, command_line, install_arguments
-from ood.detect.core.plan import Build, Question
+from ood.detect.core.plan import BuildCommand, Question
 from ood.detect.core.project import PACKAGE
 from ood.errors import QuestionError, ReleaseError
 from ood.model import plan
-from ood.model.data.tables import listed
+from ood.model.data.tables import abbreviate_names
 from ood.model.plan import (
     BUILD,
     DECLARED,
@@ -32,21 +32,21 @@ from ood.model.plan import (
     INFERRED,
     INSTALL,
     SKIP,
-    Entry,
     Plan,
+    PlanEntry,
     Suggestion,
 )
 
 
-class Task(NamedTuple):
+class BuildTask(NamedTuple):
     """A command and its entry. If it has no arguments, a shell runs the entry's value."""
 
-    entry: Entry
-    command: Build
+    entry: PlanEntry
+    command: BuildCommand
 
 
 @dataclass(frozen=True)
-class Job:
+class BuildJob:
     """The installation and build of one package.
 
     :ivar install: None if it has nothing to install.
@@ -54,14 +54,14 @@ class Job:
     :ivar fallback: the job by another lock file, in case this one's is outdated.
     """
 
-    recipe: Recipe
-    install: Task | None
-    builds: tuple[Task, ...]
+    recipe: BuildRecipe
+    install: BuildTask | None
+    builds: tuple[BuildTask, ...]
     prunes: bool
-    fallback: Job | None
+    fallback: BuildJob | None
 
     @property
-    def tasks(self) -> tuple[Task, ...]:
+    def tasks(self) -> tuple[BuildTask, ...]:
         return (self.install, *self.builds) if self.install else self.builds
 
     @property
@@ -73,7 +73,7 @@ def check_buildable(situation: Situation) -> None:
     """:raises QuestionError: only the administrator can choose the app's directory."""
     facts = situation.facts.build
     if facts.question is not None:
-        raise asked(facts.question)
+        raise question_error(facts.question)
     if facts.lacking and START_COMMAND not in situation.commands:
         hint = "install it for all users, and repeat the command"
         raise ReleaseError(f"the app needs {facts.lacking}, which isn't installed", hint)
@@ -87,30 +87,32 @@ def check_buildable(situation: Situation) -> None:
             how_to_set(situation, "to set a build command", BUILD_COMMAND, "COMMAND"),
         )
         raise ReleaseError("package.json has no build script", remedies)
-    check_inside(facts.directory, facts.base, facts.command_directory)
+    check_inside_release(facts.directory, facts.base, facts.command_directory)
 
 
-def check_inside(*paths: str) -> None:
+def check_inside_release(*paths: str) -> None:
     """Refuse paths that leave the release; facts are as untrusted as their project."""
     for path in paths:
         if "\0" in path or posixpath.normpath(path).partition("/")[0] in {"", ".."}:
             raise ReleaseError(f"{path!r} is outside the app's source code", "use a path inside it")
 
 
-def asked(question: Question) -> QuestionError:
+def question_error(question: Question) -> QuestionError:
     return QuestionError(question.text, question.option, question.choices, question.site)
 
 
-def job_for(
-    situation: Situation, recipe: Recipe, *, needs_tools: bool = False, name: str = ""
-) -> Job:
+def plan_build_job(
+    situation: Situation, recipe: BuildRecipe, *, needs_tools: bool = False, name: str = ""
+) -> BuildJob:
     """:param needs_tools: whether the release command needs development dependencies.
     :param name: tells the entries of a front end from the app's own.
     """
-    check_inside(recipe.directory, recipe.base, *(build.directory for build in recipe.builds))
+    check_inside_release(
+        recipe.directory, recipe.base, *(build.directory for build in recipe.builds)
+    )
     facts, manager = situation.facts.build, recipe.manager
     is_declared = bool(
-        commands_of(situation).keys() & {INSTALL_COMMAND, BUILD_COMMAND, START_COMMAND}
+        declared_commands(situation).keys() & {INSTALL_COMMAND, BUILD_COMMAND, START_COMMAND}
     )
     builds = tuple(_builds(situation, recipe, name))
     whole = bool(builds) or recipe.whole or needs_tools or is_declared
@@ -119,31 +121,37 @@ def job_for(
     install = None if is_apart else _declared(situation, INSTALL, INSTALL_COMMAND, directory)
     if install is None and manager is not None:
         arguments, lock = install_arguments(manager, whole=whole), manager.because
-        command = Build(arguments, recipe.base, evidence=posixpath.join(recipe.base, lock))
+        command = BuildCommand(arguments, recipe.base, evidence=posixpath.join(recipe.base, lock))
         install = _detected(situation, recipe, command, INSTALL, name)
     other = recipe.fallback
-    fallback = job_for(situation, other, needs_tools=needs_tools, name=name) if other else None
-    return Job(recipe, install, builds, bool(manager) and whole and not is_declared, fallback)
+    fallback = (
+        plan_build_job(situation, other, needs_tools=needs_tools, name=name) if other else None
+    )
+    return BuildJob(recipe, install, builds, bool(manager) and whole and not is_declared, fallback)
 
 
-def _builds(situation: Situation, recipe: Recipe, name: str) -> Iterator[Task]:
+def _builds(situation: Situation, recipe: BuildRecipe, name: str) -> Iterator[BuildTask]:
     facts = situation.facts.build
     if task := _declared(situation, BUILD, BUILD_COMMAND, facts.command_directory):
         yield task
-    elif situation.order.build or not (is_settled(situation) and facts.is_built):
+    elif situation.order.build or not (is_set_up_in_place(situation) and facts.is_built):
         for number, build in enumerate(recipe.builds, 1):
             own = f"{name} {number}".strip() if len(recipe.builds) > 1 else name
             yield _detected(situation, recipe, build, BUILD, own)
 
 
-def _declared(situation: Situation, kind: str, key: str, directory: str) -> Task | None:
+def _declared(situation: Situation, kind: str, key: str, directory: str) -> BuildTask | None:
     if (own := situation.declared(key)) is None:
         return None
-    entry = Entry(kind=kind, value=own.value, basis=DECLARED, evidence=own.evidence, setting=key)
-    return Task(entry, Build((), directory))
+    entry = PlanEntry(
+        kind=kind, value=own.value, basis=DECLARED, evidence=own.evidence, setting=key
+    )
+    return BuildTask(entry, BuildCommand((), directory))
 
 
-def _detected(situation: Situation, recipe: Recipe, command: Build, kind: str, name: str) -> Task:
+def _detected(
+    situation: Situation, recipe: BuildRecipe, command: BuildCommand, kind: str, name: str
+) -> BuildTask:
     """Describe a command as its setting would have to give it."""
     assert recipe.manager is not None
     facts, arguments = situation.facts.build, command.arguments
@@ -154,7 +162,7 @@ def _detected(situation: Situation, recipe: Recipe, command: Build, kind: str, n
     )
     manifest = posixpath.normpath(posixpath.join(command.directory, PACKAGE))
     script = f', "{arguments[-1]}"' if arguments[:-1] == ("run",) else ""
-    entry = Entry(
+    entry = PlanEntry(
         kind=kind,
         name=name,
         value=line if path == "." else f"cd {quote(path)} && {line}",
@@ -162,7 +170,7 @@ def _detected(situation: Situation, recipe: Recipe, command: Build, kind: str, n
         evidence=command.evidence or manifest + script,
         setting=INSTALL_COMMAND if kind == INSTALL and not name else BUILD_COMMAND,
     )
-    return Task(entry, command)
+    return BuildTask(entry, command)
 
 
 def may_have_frontend(situation: Situation) -> bool:
@@ -173,21 +181,28 @@ def may_have_frontend(situation: Situation) -> bool:
     return "frontend" in found or not earlier.entries or bool(earlier.entry(f"{EDIT}:pages"))
 
 
-def edit_entry(name: str, value: str, evidence: str, basis: str = INFERRED) -> Entry:
-    return Entry(kind=EDIT, name=name, value=value, basis=basis, evidence=evidence, setting=SKIP)
+def edit_entry(name: str, value: str, evidence: str, basis: str = INFERRED) -> PlanEntry:
+    return PlanEntry(
+        kind=EDIT, name=name, value=value, basis=basis, evidence=evidence, setting=SKIP
+    )
 
 
 def sources_plan(situation: Situation) -> Plan:
     """Return the entries for the app's directory and for the edits before the installation."""
     facts, own = situation.facts.build, situation.declared(DIRECTORY)
     entries = [
-        edit_entry(edit.name, f"{edit.summary} {listed([*edit.files])}", edit.evidence, edit.basis)
+        edit_entry(
+            edit.name,
+            f"{edit.summary} {abbreviate_names([*edit.files])}",
+            edit.evidence,
+            edit.basis,
+        )
         for edit in facts.edits
     ]
     if facts.directory:
         chosen = own.evidence if own else "--directory" * (DIRECTORY in situation.order.answers)
         entries.append(
-            Entry(
+            PlanEntry(
                 kind=plan.DIRECTORY,
                 value=facts.directory,
                 basis=DECLARED if chosen else INFERRED,
@@ -198,7 +213,7 @@ def sources_plan(situation: Situation) -> Plan:
     return Plan(entries=tuple(entries))
 
 
-def unknown_manager(situation: Situation, name: str, version: str) -> Plan:
+def unknown_manager_advice(situation: Situation, name: str, version: str) -> Plan:
     major = re.match(r"[0-9]{1,9}", version)
     if (
         not major
@@ -209,9 +224,11 @@ def unknown_manager(situation: Situation, name: str, version: str) -> Plan:
     known = NEWEST_KNOWN.get(name)
     text = f"ood doesn't know {name} {major[0]}, and treats it like version {known}."
     return Plan(
-        suggestions=(Suggestion(text=text, command=setting(situation, INSTALL_COMMAND, "COMMAND")),)
+        suggestions=(
+            Suggestion(text=text, command=config_command(situation, INSTALL_COMMAND, "COMMAND")),
+        )
     )
 
 
-def setting(situation: Situation, key: str, value: str) -> str:
+def config_command(situation: Situation, key: str, value: str) -> str:
     return join(("ood", "config", "-a", situation.name, "-s", key, value))

@@ -6,26 +6,31 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from ood.deploy.planning.processes import part_as_task
+from ood.deploy.planning.processes import component_data_warning
 from ood.deploy.planning.situation import Situation
-from ood.detect.core.project import texts
+from ood.detect.core.project import string_entries
 from ood.detect.databases.advice import (
+    diagnose_unread_login,
     env_file_wins,
     is_required,
     known_variables,
     login_suggestions,
-    redirection,
+    redirection_warning,
     set_command,
     storage_suggestions,
-    unmet,
+    unmet_needs,
     unmet_suggestion,
-    unread_login,
 )
-from ood.detect.databases.diagnosis import Diagnosis, add_command, fixed_login, obstacles
-from ood.detect.databases.facts import DatabaseFacts, LoginVariable, Need
+from ood.detect.databases.diagnosis import (
+    Diagnosis,
+    add_command,
+    conflicting_literals,
+    diagnose_fixed_login,
+)
+from ood.detect.databases.facts import DatabaseFacts, DatabaseNeed, LoginVariable
 from ood.model import logins
-from ood.model.data.database_urls import LOCATING, leading_elsewhere
-from ood.model.data.engines import DIALECTS, FILE, LIBPQ, REDIS, SQL, SQLITE, usual_variable
+from ood.model.data.database_urls import LOCATING, variables_for_other_database
+from ood.model.data.engines import DIALECTS, FILE, LIBPQ, REDIS, SQL, SQLITE, default_url_variable
 from ood.model.logins import Login
 from ood.model.plan import (
     DATABASE,
@@ -34,8 +39,8 @@ from ood.model.plan import (
     OBSERVED,
     SKIP,
     VARIABLE,
-    Entry,
     Plan,
+    PlanEntry,
     Suggestion,
 )
 from ood.model.sitefile import OWN_FILE
@@ -47,7 +52,7 @@ OF_DRIVERS = "libpq"
 
 
 @dataclass(frozen=True, kw_only=True)
-class Provided:
+class ProvidedDatabases:
     """The databases that a release will have.
 
     :ivar engines: of all those that ood manages for it.
@@ -77,7 +82,7 @@ class Provided:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Observed:
+class ObservedDatabases:
     """:ivar dead: the engines for which the sources have a login on localhost that doesn't work.
     :ivar ports: those of the databases that exist, by engine.
     """
@@ -101,12 +106,12 @@ def _leading_to(engine: str, env: Mapping[str, str]) -> dict[str, str]:
 class DatabaseDecision:
     """Only the administrator has a database created; the facts say how the app reaches it."""
 
-    def __init__(self, situation: Situation, observed: Observed) -> None:
+    def __init__(self, situation: Situation, observed: ObservedDatabases) -> None:
         self._situation, self._observed = situation, observed
         self._facts, current = situation.facts.databases, situation.current
         earlier = situation.current_facts
         self._earlier = earlier.databases if earlier else DatabaseFacts()
-        self._before = texts(current.found.get("env")) if current else {}
+        self._before = string_entries(current.found.get("env")) if current else {}
         self._was_unused = current.unused_databases if current else ()
         self._answer = situation.order.answers.get(logins.DATABASE, "")
         settled = {"", logins.ASK, logins.NONE, *situation.engines}
@@ -115,7 +120,7 @@ class DatabaseDecision:
         self._given = known_variables({**situation.configured, **situation.app.env}, self._engines)
 
     @cached_property
-    def provided(self) -> Provided:
+    def provided(self) -> ProvidedDatabases:
         env, engines = self._env, self._engines
         missing = tuple(
             need.engine
@@ -123,7 +128,7 @@ class DatabaseDecision:
             if is_required(self._facts, need, self._observed.dead)
         )
         causes = (self._unreached(engine) for engine in self._new if engine != REDIS)
-        return Provided(
+        return ProvidedDatabases(
             engines=engines,
             new=self._new,
             env=env,
@@ -213,7 +218,7 @@ class DatabaseDecision:
         if name in self._earlier.names or variable.remote_host:
             return False
         same = LOCATING if variable.part in LOCATING else {"url", variable.part}
-        return name == usual_variable(engine) or served.isdisjoint(same)
+        return name == default_url_variable(engine) or served.isdisjoint(same)
 
     def _of_file(self) -> dict[str, str]:
         """Choose the SQLite file of an app that has had none, and names none itself."""
@@ -231,7 +236,7 @@ class DatabaseDecision:
     # -- what the app lacks or misses
 
     @cached_property
-    def _unmet(self) -> list[Need]:
+    def _unmet(self) -> list[DatabaseNeed]:
         """The needs to report; one that the administrator has declined is no news."""
         situation, observed = self._situation, self._observed
         if self._answer not in {"", logins.ASK} or (
@@ -242,7 +247,7 @@ class DatabaseDecision:
         declined = {need.engine for need in self._earlier.needs if not need.is_optional} - {*still}
         return [
             need
-            for need in unmet(situation.facts, self._given, observed.dead)
+            for need in unmet_needs(situation.facts, self._given, observed.dead)
             if need.engine not in (*self._engines, *declined)
             if not self._skips(DATABASE, need.engine)
             and (situation.infers or need.basis == DECLARED)
@@ -252,7 +257,7 @@ class DatabaseDecision:
         return self._observed.ports.get(engine, "")
 
     def _fixed(self, engine: str) -> Diagnosis | None:
-        return fixed_login(self._facts, engine, self._port(engine))
+        return diagnose_fixed_login(self._facts, engine, self._port(engine))
 
     def _is_overridden(self, engine: str) -> bool:
         in_file = self._situation.facts.variables.files.keys() - {*self.disabled}
@@ -262,7 +267,8 @@ class DatabaseDecision:
 
     def _is_bypassed(self, engine: str) -> bool:
         parts = {
-            one.part for one in obstacles(self._facts.access(engine), engine, self._port(engine))
+            one.part
+            for one in conflicting_literals(self._facts.access(engine), engine, self._port(engine))
         }
         return self._is_overridden(engine) or bool(parts & {"host", "port", "database"})
 
@@ -274,18 +280,20 @@ class DatabaseDecision:
         plain = {
             name: text
             for name, text in access.possible_env.items()
-            if name == usual_variable(engine)
+            if name == default_url_variable(engine)
         }
-        in_settings = leading_elsewhere(given, plain | env, engine, self._observed.logins)
+        in_settings = variables_for_other_database(
+            given, plain | env, engine, self._observed.logins
+        )
         return self._is_bypassed(engine) or any(given[name] for name in in_settings)
 
     def _unreached(self, engine: str) -> Diagnosis | None:
         app = "" if self._situation.is_first else self._situation.name
-        unread = unread_login(self._facts, app, engine, self._given)
+        unread = diagnose_unread_login(self._facts, app, engine, self._given)
         return self._fixed(engine) or self._diverted(engine) or unread
 
     def _diverted(self, engine: str) -> Diagnosis | None:
-        for name in leading_elsewhere(self._situation.configured, self._env, engine):
+        for name in variables_for_other_database(self._situation.configured, self._env, engine):
             return Diagnosis(
                 f"its own settings ({OWN_FILE}) point {name} at a database other than ood's",
                 f"in the source code, change that value to {self._env[name]}",
@@ -297,13 +305,17 @@ class DatabaseDecision:
         if not engine or {*SQL} & {*self._engines}:
             return {}
         wanted = self._facts.access(engine).possible_env
-        names = [key for key in leading_elsewhere(self._given, wanted, engine) if self._given[key]]
+        names = [
+            key
+            for key in variables_for_other_database(self._given, wanted, engine)
+            if self._given[key]
+        ]
         url = next((name for name in names if wanted[name].endswith(".url}")), "")
         return {engine: url} if names else {}
 
     # -- the plan
 
-    def _entries(self) -> Iterator[Entry]:
+    def _entries(self) -> Iterator[PlanEntry]:
         for engine, env in self._variables.items():
             own = _leading_to(engine, self._given)
             names = sorted(
@@ -312,7 +324,7 @@ class DatabaseDecision:
             if names or engine in self._new:
                 yield self._entry(engine, [name for name in names if name not in LIBPQ])
             if standard := [name for name in LIBPQ if name in names]:
-                yield Entry(
+                yield PlanEntry(
                     kind=DATABASE,
                     name=OF_DRIVERS,
                     value=", ".join(standard),
@@ -321,7 +333,7 @@ class DatabaseDecision:
                     setting=SKIP,
                 )
         if self.disabled:
-            yield Entry(
+            yield PlanEntry(
                 kind=EDIT,
                 name=ENV_EDIT,
                 value=f"comment out {', '.join(self.disabled)}",
@@ -330,10 +342,10 @@ class DatabaseDecision:
                 setting=SKIP,
             )
 
-    def _entry(self, engine: str, names: list[str]) -> Entry:
+    def _entry(self, engine: str, names: list[str]) -> PlanEntry:
         variables = self._facts.file if engine == SQLITE else self._facts.access(engine).variables
         first = next((one for one in variables if one.evidence and one.name in names), None)
-        return Entry(
+        return PlanEntry(
             kind=DATABASE,
             name=engine,
             value=", ".join(names) or "no variable of its own",
@@ -344,7 +356,7 @@ class DatabaseDecision:
 
     def _suggestions(self) -> Iterator[Suggestion]:
         name, facts = self._situation.name, self._facts
-        if (self._unmet or self._new) and (instead := part_as_task(self._situation)):
+        if (self._unmet or self._new) and (instead := component_data_warning(self._situation)):
             yield instead
         else:
             yield from (unmet_suggestion(facts, name, need) for need in self._unmet)
@@ -375,7 +387,7 @@ class DatabaseDecision:
             if name in self._given or name in self._before or not self._sets(engine, name):
                 continue
             if name in self._env and host:
-                yield redirection(app, name, host)
+                yield redirection_warning(app, name, host)
             elif name not in self._env and variable.evidence:
                 yield Suggestion(
                     text=f"{name} is not set, and may be meant for the app's database.",

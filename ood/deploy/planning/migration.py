@@ -11,13 +11,13 @@ from dataclasses import dataclass, field, replace
 
 from msgspec import structs
 
-from ood.deploy.planning.databases import Provided
-from ood.deploy.planning.serving import can_wrap
+from ood.deploy.planning.databases import ProvidedDatabases
+from ood.deploy.planning.serving import can_wrap_start
 from ood.deploy.planning.situation import Situation
-from ood.detect.schema.facts import MIGRATES, RELEASE_COMMAND, SETS_UP, SchemaFacts, Step
+from ood.detect.schema.facts import MIGRATES, RELEASE_COMMAND, SETS_UP, SchemaFacts, SchemaStep
 from ood.model.data.engines import MONGODB, POSTGRES, SQL, SQLITE
-from ood.model.data.tables import has_own_tables, is_journal
-from ood.model.deployment.release import Tables
+from ood.model.data.tables import has_own_tables, is_migrations_table
+from ood.model.deployment.release import SchemaSetup
 from ood.model.plan import NONE
 
 NOT_EMPTY = "it is only known to be safe on an empty database"
@@ -28,7 +28,7 @@ MAY_REPLACE = "it may replace the data in the app's SQLite file"
 
 
 @dataclass(frozen=True)
-class Database:
+class MainDatabase:
     """The database that holds an app's tables.
 
     :ivar engine: empty if ood can't tell which one that is.
@@ -42,7 +42,7 @@ class Database:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Decision:
+class MigrationDecision:
     """:ivar steps: run in this order before the release goes live.
     :ivar is_trial: whether they are a guess, so that their failure is only reported.
     :ivar namespaces: precedes them.
@@ -55,39 +55,43 @@ class Decision:
     :ivar record: as far as it is known before the steps have run.
     """
 
-    steps: tuple[Step, ...] = ()
+    steps: tuple[SchemaStep, ...] = ()
     is_trial: bool = False
-    namespaces: Step | None = None
-    sessions: Step | None = None
-    at_start: Step | None = None
-    skipped: Step | None = None
+    namespaces: SchemaStep | None = None
+    sessions: SchemaStep | None = None
+    at_start: SchemaStep | None = None
+    skipped: SchemaStep | None = None
     reason: str = ""
     changes: tuple[str, ...] = ()
     is_held: bool = False
     is_empty: bool = False
-    record: Tables = field(default_factory=Tables)
+    record: SchemaSetup = field(default_factory=SchemaSetup)
 
 
-def main_database(provided: Provided) -> Database:
+def main_database(provided: ProvidedDatabases) -> MainDatabase:
     """Choose among an app's databases; only one that is yet to be created has its ``rows``."""
     servers = [engine for engine in provided.engines if engine in SQL]
     servers = servers or [engine for engine in provided.engines if engine == MONGODB]
     if not servers and (provided.file or provided.sqlite):
-        return Database(SQLITE)
+        return MainDatabase(SQLITE)
     if len(servers) != 1:
-        return Database()
+        return MainDatabase()
     (engine,) = servers
     if engine in provided.elsewhere:
-        return Database(engine, is_bypassed=True)
-    return Database(engine, rows={} if engine in provided.new else None)
+        return MainDatabase(engine, is_bypassed=True)
+    return MainDatabase(engine, rows={} if engine in provided.new else None)
 
 
-def decide(situation: Situation, provided: Provided, database: Database) -> Decision:
+def decide_migration(
+    situation: Situation, provided: ProvidedDatabases, database: MainDatabase
+) -> MigrationDecision:
     return _Policy(situation, provided, database).decide()
 
 
 class _Policy:
-    def __init__(self, situation: Situation, provided: Provided, database: Database) -> None:
+    def __init__(
+        self, situation: Situation, provided: ProvidedDatabases, database: MainDatabase
+    ) -> None:
         self._situation, self._provided, self._database = situation, provided, database
         self._schema = situation.facts.schema
         current, facts = situation.current, situation.current_facts
@@ -104,15 +108,15 @@ class _Policy:
 
     # -- the state of the app
 
-    def _history(self) -> Tables:
+    def _history(self) -> SchemaSetup:
         """Return the last release's record, completed for releases from before plans."""
         situation = self._situation
         last = situation.current
         if situation.app.release is None:  # a deleted app may have left one
             last = next(iter(situation.records), None)
         if last is None:
-            return Tables()
-        tables = last.tables or Tables()
+            return SchemaSetup()
+        tables = last.tables or SchemaSetup()
         schema = self._before if self._before and self._before.steps else self._schema
         step = schema.step_for(self._database.engine) or schema.former
         if last.plan.entries or step is None:
@@ -127,7 +131,7 @@ class _Policy:
         )
         return structs.replace(tables, step=kind, origin=step.origin if kind else "")
 
-    def _choose(self, schema: SchemaFacts) -> Step | None:
+    def _choose(self, schema: SchemaFacts) -> SchemaStep | None:
         """Prefer the migrations that the app has used so far, and then declared ones."""
         used = self._earlier.origin if self._earlier.step == MIGRATES else None
         migrations = [step for step in schema.steps if step.kind == MIGRATES]
@@ -138,7 +142,7 @@ class _Policy:
         )
         return preferred[0] if preferred else schema.step_for(self._database.engine)
 
-    def _has_used(self, step: Step) -> bool:
+    def _has_used(self, step: SchemaStep) -> bool:
         return (self._earlier.step, self._earlier.origin) == (step.kind, step.origin)
 
     def _is_empty(self) -> bool:
@@ -148,10 +152,10 @@ class _Policy:
         if rows is None:
             return False
         if self._is_new:
-            return not any(count for table, count in rows.items() if not is_journal(table))
+            return not any(count for table, count in rows.items() if not is_migrations_table(table))
         return (earlier.lacks_schema or earlier.is_left_to_server) and not has_own_tables(rows)
 
-    def _is_routine(self, step: Step) -> bool:
+    def _is_routine(self, step: SchemaStep) -> bool:
         """Whether updates have repeated this step, and it hasn't begun to erase or seed since."""
         previous = self._previous
         is_as_safe = step.is_repeatable or (
@@ -161,15 +165,17 @@ class _Policy:
 
     # -- the decision
 
-    def decide(self) -> Decision:
+    def decide(self) -> MigrationDecision:
         earlier, database, engines = self._earlier, self._database, self._provided.engines
         if self._provided.is_bypassed and self._is_new:  # left to a release whose code uses it
             engines = tuple(engine for engine in engines if engine not in SQL)
-        record = Tables(engines=engines, step=earlier.step, origin=earlier.origin)
+        record = SchemaSetup(engines=engines, step=earlier.step, origin=earlier.origin)
         setting = self._situation.commands.get(RELEASE_COMMAND)
         if setting == NONE:
-            return Decision(record=record)
-        decision = Decision(steps=self._schema.release, is_empty=self._is_empty(), record=record)
+            return MigrationDecision(record=record)
+        decision = MigrationDecision(
+            steps=self._schema.release, is_empty=self._is_empty(), record=record
+        )
         if setting is not None:
             return decision
         if self._situation.facts.startup.migrates:
@@ -180,7 +186,7 @@ class _Policy:
             decision = self._with_release(decision)
         return self._with_extras(self._with_changes(decision))
 
-    def _with_release(self, decision: Decision) -> Decision:
+    def _with_release(self, decision: MigrationDecision) -> MigrationDecision:
         step = self._step
         if step is None:
             is_needed = self._database.engine in SQL and self._schema.needs_tables
@@ -194,7 +200,7 @@ class _Policy:
         decision = replace(decision, steps=(self._built(step),), is_trial=True)
         return decision if self._is_routine(step) else _recording(decision, step="", origin="")
 
-    def _objection(self, step: Step, *, is_empty: bool) -> str:
+    def _objection(self, step: SchemaStep, *, is_empty: bool) -> str:
         """Return the reason not to run a step; empty if there is none."""
         earlier, is_added = self._earlier, self._situation.order.repeat
         if self._is_routine(step) and not is_added:
@@ -208,7 +214,7 @@ class _Policy:
         is_trusted = self._schema.server_syncs and not (earlier.step or earlier.failure)
         return LEFT_TO_SERVER if is_trusted and not (step.script and step.kind == MIGRATES) else ""
 
-    def _objection_to_declared(self, step: Step) -> str:
+    def _objection_to_declared(self, step: SchemaStep) -> str:
         """An app that has done without a step doesn't begin to use it on foreign tables."""
         if self._situation.current is None:
             return ""
@@ -218,17 +224,17 @@ class _Policy:
         if step.kind != MIGRATES:  # a push would drop the tables that it doesn't know
             return FOREIGN_TABLES if any(rows.values()) else ""
         was_unused = self._previous and self._previous.is_declared and not self._earlier.step
-        is_foreign = has_own_tables(rows) and not any(map(is_journal, rows))
+        is_foreign = has_own_tables(rows) and not any(map(is_migrations_table, rows))
         return FOREIGN_TABLES if was_unused and is_foreign else ""
 
-    def _at_start(self, decision: Decision) -> Decision:
+    def _at_start(self, decision: MigrationDecision) -> MigrationDecision:
         step, situation, earlier = self._step, self._situation, self._earlier
         if step is None or self._schema.server_migrates or self._schema.server_syncs:
             return decision
         if "startCommand" in situation.commands:  # it is run as it is written
             return decision if decision.steps else self._with_release(decision)
         server = situation.facts.serving.server or situation.facts.build.expected.server
-        if server and not can_wrap(situation, server):
+        if server and not can_wrap_start(situation, server):
             return (
                 decision if decision.steps else replace(decision, skipped=step, reason=MAY_REPLACE)
             )
@@ -248,7 +254,7 @@ class _Policy:
         reason = MAY_REPLACE if decision.is_empty else NOT_EMPTY
         return decision if may_begin else replace(decision, skipped=step, reason=reason)
 
-    def _with_changes(self, decision: Decision) -> Decision:
+    def _with_changes(self, decision: MigrationDecision) -> MigrationDecision:
         """Add the changes to the schema that this release would go live without."""
         schema, step, order = self._schema, decision.skipped, self._situation.order
         is_applied = decision.steps or (decision.at_start and step is None)
@@ -270,7 +276,7 @@ class _Policy:
             decision = _recording(decision, step=SETS_UP, origin="")
         return replace(decision, changes=changes, is_held=is_held)
 
-    def _with_extras(self, decision: Decision) -> Decision:
+    def _with_extras(self, decision: MigrationDecision) -> MigrationDecision:
         database, schema = self._database, self._schema
         if database.engine != POSTGRES or database.rows is None:
             return decision
@@ -282,14 +288,14 @@ class _Policy:
             decision = replace(decision, sessions=schema.sessions)
         return decision
 
-    def _built(self, step: Step) -> Step:
+    def _built(self, step: SchemaStep) -> SchemaStep:
         command = step.pending and self._situation.facts.startup.built_commands.get(step.origin)
         return structs.replace(step, command=command, pending=False) if command else step
 
 
-def _unseeded(step: Step) -> Step:
+def _unseeded(step: SchemaStep) -> SchemaStep:
     return structs.replace(step, command=step.unseeded or step.command)
 
 
-def _recording(decision: Decision, **fields: str | bool) -> Decision:
+def _recording(decision: MigrationDecision, **fields: str | bool) -> MigrationDecision:
     return replace(decision, record=structs.replace(decision.record, **fields))

@@ -7,14 +7,14 @@ from collections.abc import Iterator
 from shlex import join, quote
 
 from ood.deploy.core import drizzle
-from ood.deploy.planning.databases import Provided
-from ood.deploy.planning.migration import LEFT_TO_SERVER, MAY_REPLACE, NOT_EMPTY, Decision
-from ood.deploy.planning.orms import unknown_version
+from ood.deploy.planning.databases import ProvidedDatabases
+from ood.deploy.planning.migration import LEFT_TO_SERVER, MAY_REPLACE, NOT_EMPTY, MigrationDecision
+from ood.deploy.planning.orms import unknown_orm_advice
 from ood.deploy.planning.situation import Situation
-from ood.detect.schema.facts import RELEASE_COMMAND, SETS_UP, Step
+from ood.detect.schema.facts import RELEASE_COMMAND, SETS_UP, SchemaStep
 from ood.errors import ReleaseError, Remedy
-from ood.model.data.tables import listed
-from ood.model.plan import DECLARED, EDIT, NONE, RELEASE, SKIP, Entry, Plan, Suggestion
+from ood.model.data.tables import abbreviate_names
+from ood.model.plan import DECLARED, EDIT, NONE, RELEASE, SKIP, Plan, PlanEntry, Suggestion
 from ood.system.command import OWN_PROGRAMS
 
 _AUTH_MIGRATE = "npx --yes --package auth -c 'node $(command -v auth) migrate --yes'"
@@ -25,7 +25,7 @@ class UndecidedMigrationError(ReleaseError):
     """An update has to wait for a setting; building it again wouldn't help."""
 
 
-def plan_of(situation: Situation, provided: Provided, decision: Decision) -> Plan:
+def plan_of(situation: Situation, provided: ProvidedDatabases, decision: MigrationDecision) -> Plan:
     suggestions = (
         *_about_erasing(situation),
         *_about_skipped(situation, decision),
@@ -35,9 +35,9 @@ def plan_of(situation: Situation, provided: Provided, decision: Decision) -> Pla
     return Plan(entries=tuple(_entries(situation, decision)), suggestions=suggestions)
 
 
-def entry_of(situation: Situation, *steps: Step, name: str = "") -> Entry:
+def entry_of(situation: Situation, *steps: SchemaStep, name: str = "") -> PlanEntry:
     setting = situation.declared(RELEASE_COMMAND)
-    return Entry(
+    return PlanEntry(
         kind=RELEASE,
         name=name,
         value=" && ".join(step.title or _command(situation, step) for step in steps) or NONE,
@@ -48,7 +48,7 @@ def entry_of(situation: Situation, *steps: Step, name: str = "") -> Entry:
     )
 
 
-def edits(situation: Situation) -> Iterator[tuple[Entry, str, str]]:
+def push_prompt_edits(situation: Situation) -> Iterator[tuple[PlanEntry, str, str]]:
     """Yield entry, path and new text of the files that make a push ask for confirmation.
 
     Without an answer, it still refuses to drop data.
@@ -56,10 +56,10 @@ def edits(situation: Situation) -> Iterator[tuple[Entry, str, str]]:
     schema = situation.facts.schema
     if situation.commands.get(RELEASE_COMMAND) == NONE:
         return
-    if not any(drizzle.pushes(step.expanded) for step in (*schema.release, *schema.steps[:1])):
+    if not any(drizzle.is_push(step.expanded) for step in (*schema.release, *schema.steps[:1])):
         return
     for prompt in filter(None, (orm.push_prompt for orm in situation.facts.orms)):
-        entry = Entry(
+        entry = PlanEntry(
             kind=EDIT,
             name="push-prompt",
             value=f"turns off strict in {prompt.path}",
@@ -71,8 +71,8 @@ def edits(situation: Situation) -> Iterator[tuple[Entry, str, str]]:
             yield entry, prompt.path, prompt.text
 
 
-def _entries(situation: Situation, decision: Decision) -> Iterator[Entry]:
-    yield from (entry for entry, _, _ in edits(situation))
+def _entries(situation: Situation, decision: MigrationDecision) -> Iterator[PlanEntry]:
+    yield from (entry for entry, _, _ in push_prompt_edits(situation))
     if decision.namespaces:
         yield entry_of(situation, decision.namespaces, name="first")
     if decision.steps or situation.declared(RELEASE_COMMAND):
@@ -84,18 +84,18 @@ def _entries(situation: Situation, decision: Decision) -> Iterator[Entry]:
         yield entry_of(situation, step, name=when)
 
 
-def offered_steps(situation: Situation, decision: Decision) -> list[Step]:
+def offered_steps(situation: Situation, decision: MigrationDecision) -> list[SchemaStep]:
     """Return the steps that the administrator is invited to run in this release."""
     setup = decision.skipped if decision.reason == MAY_REPLACE else None
     return [step for step in (setup, _seed(situation, decision)) if step]
 
 
-def refusal(situation: Situation, decision: Decision) -> UndecidedMigrationError:
+def undecided_error(situation: Situation, decision: MigrationDecision) -> UndecidedMigrationError:
     step = decision.skipped
     assert step is not None, "only that holds an update"
     caution = "; it seems to drop or empty tables" if step.erases else ""
     return UndecidedMigrationError(
-        f'"{step.name}" has changed ({listed(decision.changes)}), and ood can\'t tell whether '
+        f'"{step.name}" has changed ({abbreviate_names(decision.changes)}), and ood can\'t tell whether '
         f"it is safe to run on the app's data{caution}",
         (
             Remedy("to run it at every deployment, after a snapshot", _adopting(situation, step)),
@@ -104,24 +104,24 @@ def refusal(situation: Situation, decision: Decision) -> UndecidedMigrationError
     ).with_details("choose one of these, then update again")
 
 
-def guessed(situation: Situation, step: Step) -> str:
+def inferred_step_note(situation: Situation, step: SchemaStep) -> str:
     return (
         f"ood inferred that step from {step.evidence}; to change it ({NONE} skips it): "
         f"{_setting(situation, 'COMMAND')}"
     )
 
 
-def not_repeated(situation: Situation, step: Step) -> str:
+def not_repeated_note(situation: Situation, step: SchemaStep) -> str:
     return (
         f'updates won\'t run "{step.name}" again, because {NOT_EMPTY}. To run it at every '
         f"deployment: {_adopting(situation, step)}"
     )
 
 
-def unapplied(situation: Situation, decision: Decision) -> str:
+def unapplied_warning(situation: Situation, decision: MigrationDecision) -> str:
     return (
         "warning: ood has not applied these changes to the database, so the app may fail: "
-        f"{listed(decision.changes)}. Apply them yourself, or set {RELEASE_COMMAND}. "
+        f"{abbreviate_names(decision.changes)}. Apply them yourself, or set {RELEASE_COMMAND}. "
         f"To return to the previous release: ood rollback {quote(situation.name)}"
     )
 
@@ -139,13 +139,13 @@ def _about_erasing(situation: Situation) -> Iterator[Suggestion]:
             yield Suggestion(text=text, evidence=evidence, warning=True)
 
 
-def _about_skipped(situation: Situation, decision: Decision) -> Iterator[Suggestion]:
+def _about_skipped(situation: Situation, decision: MigrationDecision) -> Iterator[Suggestion]:
     step, schema = decision.skipped, situation.facts.schema
     is_own = schema.release or any(
         one and one.script for one in (*decision.steps, decision.at_start)
     )
     if schema.unknown_version and not (is_own or situation.declared(RELEASE_COMMAND)):
-        yield unknown_version(situation.name, schema.unknown_version)
+        yield unknown_orm_advice(situation.name, schema.unknown_version)
     if step is None or not (situation.infers or step.is_declared or decision.is_held):
         return
     text, command = f'ood doesn\'t apply "{step.name}", because {decision.reason}.', ""
@@ -168,7 +168,7 @@ def _about_skipped(situation: Situation, decision: Decision) -> Iterator[Suggest
     yield Suggestion(text=text, command=command, evidence=step.evidence, warning=decision.is_held)
 
 
-def _about_new_database(situation: Situation, decision: Decision) -> Iterator[Suggestion]:
+def _about_new_database(situation: Situation, decision: MigrationDecision) -> Iterator[Suggestion]:
     schema, name = situation.facts.schema, situation.name
     if decision.is_empty and schema.auth_tables:
         yield Suggestion(
@@ -193,14 +193,14 @@ def _about_new_database(situation: Situation, decision: Decision) -> Iterator[Su
         )
 
 
-def _seed(situation: Situation, decision: Decision) -> Step | None:
+def _seed(situation: Situation, decision: MigrationDecision) -> SchemaStep | None:
     has_tables = decision.steps or decision.at_start or situation.facts.startup.migrates
     is_seeded = any("seed" in step.expanded for step in decision.steps)
     is_wanted = decision.is_empty and has_tables and not is_seeded and situation.infers
     return situation.facts.schema.seed if is_wanted else None
 
 
-def _about_foreign(situation: Situation, provided: Provided) -> Iterator[Suggestion]:
+def _about_foreign(situation: Situation, provided: ProvidedDatabases) -> Iterator[Suggestion]:
     schema, name = situation.facts.schema, situation.name
     if schema.release or situation.declared(RELEASE_COMMAND) or situation.facts.startup.migrates:
         return
@@ -219,7 +219,7 @@ def _about_foreign(situation: Situation, provided: Provided) -> Iterator[Suggest
             )
 
 
-def command_in(directory: str, step: Step) -> str:
+def command_in(directory: str, step: SchemaStep) -> str:
     """Return a step's command for a shell in another directory of the sources."""
     if step.directory == directory:
         return step.command
@@ -227,11 +227,11 @@ def command_in(directory: str, step: Step) -> str:
     return join(("sh", "-c", f"cd {quote(place)} && PATH={OWN_PROGRAMS}:$PATH {step.command}"))
 
 
-def _command(situation: Situation, step: Step) -> str:
+def _command(situation: Situation, step: SchemaStep) -> str:
     return command_in(situation.facts.build.directory, step)
 
 
-def _running(situation: Situation, step: Step) -> str:
+def _running(situation: Situation, step: SchemaStep) -> str:
     command = _command(situation, step)
     return f"ood run {quote(situation.name)} -- {command}"
 
@@ -240,5 +240,5 @@ def _setting(situation: Situation, value: str) -> str:
     return join(("ood", "config", "-a", situation.name, "-s", RELEASE_COMMAND, value))
 
 
-def _adopting(situation: Situation, step: Step) -> str:
+def _adopting(situation: Situation, step: SchemaStep) -> str:
     return _setting(situation, _command(situation, step))

@@ -16,7 +16,7 @@ _FAILED_MIGRATION = re.compile(r"The `([^`\n]+)` migration started at|Migration 
 """Prisma's errors P3009, for an earlier failure, and P3018, for the failure itself."""
 
 
-def unknown_version(app: str, version: str) -> Suggestion:
+def unknown_orm_advice(app: str, version: str) -> Suggestion:
     return Suggestion(
         text=f"ood doesn't know the commands of {version}. Set the migration command yourself.",
         command=join(("ood", "config", "-a", app, "-s", "releaseCommand", "COMMAND")),
@@ -26,7 +26,7 @@ def unknown_version(app: str, version: str) -> Suggestion:
 
 
 @contextmanager
-def explaining_failed_migration(situation: Situation) -> Iterator[None]:
+def explain_failed_migration(situation: Situation) -> Iterator[None]:
     """Add the command that unblocks a journal in which a migration is marked as failed."""
     try:
         yield

@@ -10,24 +10,16 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from ood.deploy.planning.build import edit_entry, setting
+from ood.deploy.planning.build import config_command, edit_entry
 from ood.deploy.planning.situation import Situation
 from ood.detect.building.facts import (
     API,
     API_PREFIX,
     ApiUse,
 )
-from ood.errors import SiteWithApi
-from ood.model.data.tables import listed
-from ood.model.plan import (
-    EDIT,
-    INFERRED,
-    VARIABLE,
-    Entry,
-    Plan,
-    Suggestion,
-    merged,
-)
+from ood.errors import FrontendWithApi
+from ood.model.data.tables import abbreviate_names
+from ood.model.plan import EDIT, INFERRED, VARIABLE, Plan, PlanEntry, Suggestion, merge_plans
 from ood.model.values.placeholders import URL
 
 NUXT_ROUTE = "server/routes/api/[...].ts"
@@ -47,8 +39,8 @@ class ApiAddress:
     path: str
 
     @classmethod
-    def of(cls, site: SiteWithApi, port: int) -> ApiAddress:
-        return cls(site.port, port, site.paths[0] if site.strip else "")
+    def of(cls, with_api: FrontendWithApi, port: int) -> ApiAddress:
+        return cls(with_api.port, port, with_api.paths[0] if with_api.strip else "")
 
     @classmethod
     def read(cls, answer: str) -> ApiAddress:
@@ -69,7 +61,7 @@ class ApiAddress:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Connection:
+class ApiConnection:
     """:ivar build_env: variables for the front end's build.
     :ivar env: those for its server, which passes some to browsers.
     :ivar files: to add to the sources.
@@ -83,23 +75,23 @@ class Connection:
     plan: Plan = field(default_factory=Plan)
 
 
-def connection_for(situation: Situation) -> Connection:
+def plan_api_connection(situation: Situation) -> ApiConnection:
     facts = situation.facts.build
     if facts.api is not None and API in situation.order.answers:
         return _of_server(situation, facts.api, ApiAddress.read(situation.order.answers[API]))
     if facts.frontend is None:
-        return Connection()
+        return ApiConnection()
     env, plan = _supplied(
         situation, facts.frontend.variables, "the API's address, for the front end's build"
     )
-    return Connection(build_env=env, plan=plan)
+    return ApiConnection(build_env=env, plan=plan)
 
 
-def _of_server(situation: Situation, use: ApiUse, api: ApiAddress) -> Connection:
+def _of_server(situation: Situation, use: ApiUse, api: ApiAddress) -> ApiConnection:
     is_nuxt, directory = use.nuxt_variables is not None, situation.facts.build.directory
-    site = api.path if is_nuxt else f"{URL}{api.path}"
+    public_base = api.path if is_nuxt else f"{URL}{api.path}"
     values = {
-        name: re.sub(api.pattern, site if "PUBLIC_" in name else api.url, value)
+        name: re.sub(api.pattern, public_base if "PUBLIC_" in name else api.url, value)
         for name, value in {**use.variables, **(use.nuxt_variables or {})}.items()
     }
     env, plan = _supplied(situation, values, "the address of its API")
@@ -108,9 +100,9 @@ def _of_server(situation: Situation, use: ApiUse, api: ApiAddress) -> Connection
         for name, value in use.variables.items()
         if name in env
     }
-    plan = merged(plan, Plan(suggestions=tuple(route_advice(situation, use))))
+    plan = merge_plans(plan, Plan(suggestions=tuple(route_advice(situation, use))))
     if LOCALHOST in situation.skipped:
-        return Connection(build_env=build_env, env=env, plan=plan)
+        return ApiConnection(build_env=build_env, env=env, plan=plan)
     path = f'event.path.slice("{api.path}".length)'
     code = (
         f"export default defineEventHandler((event) => proxyRequest(event, {api.url!r} + {path}))\n"
@@ -118,12 +110,12 @@ def _of_server(situation: Situation, use: ApiUse, api: ApiAddress) -> Connection
     files = {posixpath.join(directory, NUXT_ROUTE): code} if is_nuxt else {}
     text = f"point localhost:{api.developers or api.port} at its API in the build of {directory}"
     entry = edit_entry("localhost", ", and add ".join((text, *files)), "its API's port")
-    return Connection(
+    return ApiConnection(
         build_env=build_env,
         env=env,
         files=files,
         address=api,
-        plan=merged(plan, Plan(entries=(entry,))),
+        plan=merge_plans(plan, Plan(entries=(entry,))),
     )
 
 
@@ -135,7 +127,7 @@ def _supplied(
     earlier = situation.current.plan if situation.current and not situation.is_first else Plan()
     for name, value in values.items():
         key = f"env.{name}"
-        entry = Entry(
+        entry = PlanEntry(
             kind=VARIABLE, name=name, value=value, basis=INFERRED, evidence=evidence, setting=key
         )
         if name in situation.app.env or entry.key in situation.skipped:
@@ -148,7 +140,8 @@ def _supplied(
         else:
             suggestions.append(
                 Suggestion(
-                    text=f"The front end may need {name}.", command=setting(situation, key, value)
+                    text=f"The front end may need {name}.",
+                    command=config_command(situation, key, value),
                 )
             )
     return env, Plan(entries=tuple(entries), suggestions=tuple(suggestions))
@@ -163,7 +156,7 @@ def route_advice(situation: Situation, use: ApiUse) -> Iterator[Suggestion]:
                 f"reached. In the source code, move the API below {API_PREFIX}."
             )
         elif path not in routes:
-            command = setting(situation, f"routes.{path}", routes[API_PREFIX].app)
+            command = config_command(situation, f"routes.{path}", routes[API_PREFIX].app)
             yield Suggestion(text=f"Visitors can't reach the API path {path}.", command=command)
 
 
@@ -194,6 +187,6 @@ def local_ports(situation: Situation) -> tuple[tuple[int, ...], Plan]:
         for port, file in others.items()
     )
     addresses = ", ".join(f"localhost:{port}" for port in ports)
-    text = f"point {addresses} at this app in the build of {listed(files)}"
+    text = f"point {addresses} at this app in the build of {abbreviate_names(files)}"
     entries = (edit_entry("localhost", text, files[0]),) if own else ()
     return tuple(ports), Plan(entries=entries, suggestions=suggestions)

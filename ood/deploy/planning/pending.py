@@ -8,17 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from ood.deploy.planning.migration import Database
+from ood.deploy.planning.migration import MainDatabase
 from ood.deploy.planning.situation import Situation
-from ood.detect.schema.facts import MIGRATES, SchemaFacts, Step
+from ood.detect.schema.facts import MIGRATES, SchemaFacts, SchemaStep
 from ood.model.data.engines import MONGODB, SQLITE
-from ood.model.data.tables import is_journal
+from ood.model.data.tables import is_migrations_table
 
 MONGODB_JOURNAL = "changelog"
 """The collection in which migrate-mongo records its migrations."""
 
 
-def in_steps(situation: Situation, database: Database, steps: Sequence[Step]) -> bool:
+def steps_will_migrate(
+    situation: Situation, database: MainDatabase, steps: Sequence[SchemaStep]
+) -> bool:
     if (before := _applied(situation, database)) is None:
         return bool(steps)
     known = [(step.expanded, step.inputs) for step in (*before.release, *before.steps)]
@@ -28,13 +30,13 @@ def in_steps(situation: Situation, database: Database, steps: Sequence[Step]) ->
     )
 
 
-def in_build(situation: Situation, database: Database) -> bool:
+def build_will_migrate(situation: Situation, database: MainDatabase) -> bool:
     schema, before = situation.facts.schema, _applied(situation, database)
     is_same = before is not None and before.build_migrator == schema.build_migrator != ""
     return schema.build_migrates and not is_same
 
 
-def _applied(situation: Situation, database: Database) -> SchemaFacts | None:
+def _applied(situation: Situation, database: MainDatabase) -> SchemaFacts | None:
     """Return the current release's facts, if it has applied all migrations of the new one."""
     schema, current, facts = situation.facts.schema, situation.current, situation.current_facts
     if current is None or facts is None or not schema.migrations:
@@ -43,14 +45,16 @@ def _applied(situation: Situation, database: Database) -> SchemaFacts | None:
         return None
     if database.engine == SQLITE:  # its journal isn't read
         return facts.schema if current.tables and current.tables.step == MIGRATES else None
-    recorded, files = journal_rows(database.rows) or 0, len(schema.migrations)
+    recorded, files = count_applied(database.rows) or 0, len(schema.migrations)
     if database.engine == MONGODB:
         recorded += (database.rows or {}).get(MONGODB_JOURNAL, 0)
     # With more rows than files, some migrations come from elsewhere, such as a package.
     return facts.schema if (schema.numbered_migrations or files) <= recorded <= files else None
 
 
-def journal_rows(rows: Mapping[str, int] | None) -> int | None:
+def count_applied(rows: Mapping[str, int] | None) -> int | None:
     """Return the number of migrations that are recorded as applied; None without a journal."""
-    found = [n for table, n in (rows or {}).items() if is_journal(table) and "lock" not in table]
+    found = [
+        n for table, n in (rows or {}).items() if is_migrations_table(table) and "lock" not in table
+    ]
     return sum(found) if found else None

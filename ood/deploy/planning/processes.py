@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import chain, count
 
-from ood.deploy.planning.build import setting
+from ood.deploy.planning.build import config_command
 from ood.deploy.planning.situation import Situation
 from ood.detect.building.facts import (
     SCRIPT,
@@ -14,9 +14,9 @@ from ood.detect.building.facts import (
 from ood.model.apps.tasks import (
     NAME_LENGTH_MAX,
     TASKS_MAX,
-    add_command,
-    name_for,
-    replace_part_command,
+    add_task_command,
+    component_to_task_command,
+    derive_task_name,
 )
 from ood.model.apps.types import CRON, TASK_NOUNS, WORKER
 from ood.model.document import to_plain
@@ -25,7 +25,7 @@ from ood.model.plan import (
 )
 
 
-def other_commands(situation: Situation) -> Iterator[Suggestion]:
+def suggest_unused_commands(situation: Situation) -> Iterator[Suggestion]:
     facts, own = situation.facts.build, situation.app.script or situation.order.answers.get(SCRIPT)
     if all(process.script != own for process in facts.processes):
         yield from _tasks(situation)
@@ -33,7 +33,9 @@ def other_commands(situation: Situation) -> Iterator[Suggestion]:
         key = START_COMMAND if evidence.endswith("Dockerfile") else "releaseCommand"
         if key not in situation.commands:
             text = f'"{command}" isn\'t run.'
-            yield Suggestion(text=text, command=setting(situation, key, command), evidence=evidence)
+            yield Suggestion(
+                text=text, command=config_command(situation, key, command), evidence=evidence
+            )
 
 
 def _tasks(situation: Situation) -> Iterator[Suggestion]:
@@ -44,7 +46,10 @@ def _tasks(situation: Situation) -> Iterator[Suggestion]:
     present = {*app.background_workers.values(), *(job.command for job in app.cron_jobs.values())}
     taken = {*app.cron_jobs, *app.background_workers}
     for process in facts.processes[:TASKS_MAX]:
-        stem, kind = name_for(process.name or process.command), CRON if process.schedule else WORKER
+        stem, kind = (
+            derive_task_name(process.name or process.command),
+            CRON if process.schedule else WORKER,
+        )
         if process.command in present or (kind == WORKER and stem in app.background_workers):
             continue
         numbered = (f"{stem[: NAME_LENGTH_MAX - 4]}-{number}" for number in count(2))
@@ -52,16 +57,16 @@ def _tasks(situation: Situation) -> Iterator[Suggestion]:
         taken.add(name)
         yield Suggestion(
             text=f"The {TASK_NOUNS[kind]} {name} doesn't run until you add it.",
-            command=add_command(
+            command=add_task_command(
                 situation.name, name, process.command, process.schedule, process.timezone
             ),
             evidence=process.evidence,
         )
 
 
-def part_as_task(situation: Situation) -> Suggestion | None:
+def component_data_warning(situation: Situation) -> Suggestion | None:
     """Warn a job or worker that is a part of an app that it won't get that app's data."""
     settings = {"script": situation.order.answers.get(SCRIPT), **to_plain(situation.app)}
-    command = replace_part_command(situation.name, settings)
+    command = component_to_task_command(situation.name, settings)
     text = f"As a separate app, it lacks the database and files of {situation.app.part_of}."
     return Suggestion(text=text, command=command, warning=True) if command else None

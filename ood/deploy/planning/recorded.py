@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 
 from ood.detect.core.plan import Server, Site
-from ood.detect.core.project import texts
+from ood.detect.core.project import string_entries
 from ood.model.apps.types import STATIC
 from ood.model.deployment.release import Release
 from ood.model.plan import (
@@ -16,29 +16,33 @@ from ood.model.plan import (
     RELEASE,
     START,
     VARIABLE,
-    Entry,
     Plan,
-    merged,
+    PlanEntry,
+    merge_plans,
 )
 from ood.model.values.node_versions import SYSTEM, NodeChoice
 
 EARLIER = "set up by an earlier version of ood"
 
 
-def node_entry(choice: NodeChoice | None) -> Entry:
+def node_entry(choice: NodeChoice | None) -> PlanEntry:
     choice = choice or NodeChoice(version=SYSTEM, because="installed on the system")
     evidence = choice.lacking or choice.because
-    return Entry(kind=NODE, value=choice.version, basis=DECLARED, evidence=evidence, setting="node")
+    return PlanEntry(
+        kind=NODE, value=choice.version, basis=DECLARED, evidence=evidence, setting="node"
+    )
 
 
 def recorded_plan(release: Release) -> Plan:
     if release.plan.entries:
         return release.plan
     entries = (
-        Entry(kind=kind, name=name, value=value, basis=OBSERVED, evidence=EARLIER, setting=setting)
+        PlanEntry(
+            kind=kind, name=name, value=value, basis=OBSERVED, evidence=EARLIER, setting=setting
+        )
         for kind, name, value, setting in _decisions(release)
     )
-    return merged(Plan(entries=(node_entry(release.node), *entries)))
+    return merge_plans(Plan(entries=(node_entry(release.node), *entries)))
 
 
 def _decisions(release: Release) -> Iterator[tuple[str, str, str, str]]:
@@ -51,6 +55,6 @@ def _decisions(release: Release) -> Iterator[tuple[str, str, str, str]]:
         yield START, "", server.command(), "startCommand"
     if release.tables is not None and release.tables.step in {"migrates", "adapts"}:
         yield RELEASE, "", "its migrations", "releaseCommand"
-    for name, value in texts(found.get("env")).items():
+    for name, value in string_entries(found.get("env")).items():
         is_placeholder = re.fullmatch(r"\{[a-z.]+\}", value)
         yield VARIABLE, name, value if is_placeholder else "***", f"env.{name}"

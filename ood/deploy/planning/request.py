@@ -13,7 +13,7 @@ from ood.detect.building.facts import (
     START_COMMAND,
     STAYS,
 )
-from ood.detect.request import SOURCES, Request, Start
+from ood.detect.request import SOURCES, AnalysisRequest, StartScript
 from ood.model.apps.types import STATIC
 from ood.model.plan import (
     NONE,
@@ -21,10 +21,10 @@ from ood.model.plan import (
 )
 
 
-def request_for(situation: Situation, root: str, programs: Collection[str]) -> Request:
+def analysis_request(situation: Situation, root: str, programs: Collection[str]) -> AnalysisRequest:
     """:param programs: the installed package managers."""
-    app, current, commands = situation.app, situation.current, commands_of(situation)
-    return Request(
+    app, current, commands = situation.app, situation.current, declared_commands(situation)
+    return AnalysisRequest(
         stage=SOURCES,
         root=root,
         app=situation.name,
@@ -33,29 +33,29 @@ def request_for(situation: Situation, root: str, programs: Collection[str]) -> R
         programs=tuple(programs),
         commands=commands,
         skipped=situation.skipped,
-        start=own_start(situation),
+        start=configured_start(situation),
         current_directory=current.found.get("directory", "") if current and app.release else None,
         extra_packages=app.extra_packages,
         only_files=serves_files(situation),
     )
 
 
-def commands_of(situation: Situation) -> dict[str, str]:
+def declared_commands(situation: Situation) -> dict[str, str]:
     """Return the declared commands; the administrator's script beats the project's start."""
     app, commands = situation.app, situation.commands
-    is_answered = situation.order.answers.get(SCRIPT) != situation.site.config.get(SCRIPT)
+    is_answered = situation.order.answers.get(SCRIPT) != situation.project.config.get(SCRIPT)
     if app.source is not None and app.start_command is None and (app.script or is_answered):
         commands.pop(START_COMMAND, None)
     return commands
 
 
 def serves_files(situation: Situation) -> bool:
-    return situation.app.type == STATIC or commands_of(situation).get(START_COMMAND) == NONE
+    return situation.app.type == STATIC or declared_commands(situation).get(START_COMMAND) == NONE
 
 
-def own_start(situation: Situation) -> Start | None:
+def configured_start(situation: Situation) -> StartScript | None:
     """Return the start that ``script`` and ``interpreter`` settle, which runs as it is."""
-    if START_COMMAND in commands_of(situation) or serves_files(situation):
+    if START_COMMAND in declared_commands(situation) or serves_files(situation):
         return None
     order, own, program = (
         situation.order,
@@ -68,10 +68,10 @@ def own_start(situation: Situation) -> Start | None:
     )
     if not script and interpreter != "node":
         script = order.answers.get(SCRIPT, "start" if interpreter == "npm" else "")
-    return Start(script, interpreter) if script else None
+    return StartScript(script, interpreter) if script else None
 
 
-def is_settled(situation: Situation) -> bool:
+def is_set_up_in_place(situation: Situation) -> bool:
     """Whether the app was set up in its own directory, so that it has all its settings."""
     app = situation.app
     return app.source is None and app.type != STATIC and bool(situation.order.script or app.script)
@@ -88,9 +88,9 @@ def _answers(situation: Situation) -> dict[str, str]:
     app, answers = situation.app, dict(situation.order.answers)
     if app.directory:
         answers[DIRECTORY] = app.directory
-    elif is_settled(situation):
+    elif is_set_up_in_place(situation):
         answers.setdefault(DIRECTORY, ".")
-    if SCRIPT in answers or own_start(situation) or serves_files(situation):
+    if SCRIPT in answers or configured_start(situation) or serves_files(situation):
         answers[STAYS] = "yes"
     if keeps_conventions(situation):
         answers[CONVENTIONS] = "yes"

@@ -11,14 +11,14 @@ from typing import Any
 from msgspec import structs
 
 from ood.deploy.planning.advice import how_to_set
-from ood.deploy.planning.build import asked, edit_entry, setting
+from ood.deploy.planning.build import config_command, edit_entry, question_error
 from ood.deploy.planning.ownapi import LOCALHOST, local_ports
 from ood.deploy.planning.recorded import EARLIER
 from ood.deploy.planning.request import (
-    commands_of,
-    is_settled,
+    configured_start,
+    declared_commands,
+    is_set_up_in_place,
     keeps_conventions,
-    own_start,
     serves_files,
 )
 from ood.deploy.planning.situation import Situation
@@ -44,10 +44,10 @@ from ood.model.plan import (
     SETTING,
     START,
     VARIABLE,
-    Entry,
     Plan,
+    PlanEntry,
     Suggestion,
-    merged,
+    merge_plans,
 )
 from ood.model.schema.apptypes import UNSUPPORTED_KEYS
 
@@ -62,7 +62,7 @@ _AFTER_BUILD = (SETTING, f"{EDIT}:pages", f"{EDIT}:example-settings", LOCALHOST)
 """Beginnings of the keys of entries that may depend on the build."""
 
 
-def built(situation: Situation, facts: ServingFacts) -> ServingFacts:
+def require_servable(situation: Situation, facts: ServingFacts) -> ServingFacts:
     """Return the facts of a build that can be served.
 
     :raises QuestionError: only the administrator can choose its start.
@@ -70,7 +70,7 @@ def built(situation: Situation, facts: ServingFacts) -> ServingFacts:
     if serves_files(situation) and (root := situation.declared("root")):
         return structs.replace(facts, site=replace(facts.site or Site(), directory=root.value))
     if facts.question is not None:
-        raise asked(facts.question)
+        raise question_error(facts.question)
     if facts.server or facts.site:
         return facts
     if situation.app.type != STATIC:
@@ -85,7 +85,7 @@ def built(situation: Situation, facts: ServingFacts) -> ServingFacts:
     )
 
 
-class Serving:
+class ServingDecision:
     """The decision. Paths are relative to the release.
 
     :param runtime: None before the build.
@@ -114,9 +114,9 @@ class Serving:
         self.pages = facts.handed_pages.source if facts.handed_pages else facts.pages
         self.ports: tuple[int, ...] = ()
         self.prunes = facts.prune and not before_start
-        if facts.server and not (is_settled(situation) and own_start(situation)):
+        if facts.server and not (is_set_up_in_place(situation) and configured_start(situation)):
             self._add_server(facts.server, before_start)
-        if not is_settled(situation):
+        if not is_set_up_in_place(situation):
             self._add_detected(runtime)
         if self._build.plugin_directories:
             self._set("allowRun", [*self._build.plugin_directories], self._path(PACKAGE))
@@ -125,7 +125,7 @@ class Serving:
 
     @property
     def plan(self) -> Plan:
-        return merged(Plan(entries=tuple(self._entries), suggestions=tuple(self._suggestions)))
+        return merge_plans(Plan(entries=tuple(self._entries), suggestions=tuple(self._suggestions)))
 
     def _path(self, name: str) -> str:
         return posixpath.join(self._build.directory, name)
@@ -142,7 +142,7 @@ class Serving:
         self.settings[key] = value
         if key == "shared" or not self._is_set(key):
             self._entries.append(
-                Entry(
+                PlanEntry(
                     kind=SETTING,
                     name=key,
                     value=_shown(value),
@@ -166,11 +166,11 @@ class Serving:
 
     # -- the start
 
-    def _start_entry(self) -> Entry:
+    def _start_entry(self) -> PlanEntry:
         situation, facts = self._situation, self._facts
         value, line = (
             facts.site.command() if facts.site else "",
-            commands_of(situation).get(START_COMMAND),
+            declared_commands(situation).get(START_COMMAND),
         )
         if server := facts.server:
             program = situation.declared("interpreter")
@@ -185,7 +185,7 @@ class Serving:
             if facts.evidence
             else f"the default for {facts.title or 'npm'}"
         )
-        return Entry(
+        return PlanEntry(
             kind=START,
             value=value or line or "",
             basis=DECLARED if chosen else facts.basis,
@@ -216,7 +216,9 @@ class Serving:
                 self.settings[key] = value
             else:
                 self._set(key, value, evidence)
-        if START_COMMAND in commands_of(situation) and any(map(situation.declared, START_KEYS)):
+        if START_COMMAND in declared_commands(situation) and any(
+            map(situation.declared, START_KEYS)
+        ):
             self.settings = {
                 key: value
                 for key, value in self.settings.items()
@@ -238,7 +240,7 @@ class Serving:
                 value if _PLAIN_VARIABLES.fullmatch(name) or re.match(r"\{\w+\}", value) else "***"
             )
             self._entries.append(
-                Entry(
+                PlanEntry(
                     kind=VARIABLE,
                     name=name,
                     value=shown,
@@ -274,13 +276,15 @@ class Serving:
         if build.health_path:
             self._set("healthPath", build.health_path, self._path("app.json"))
         for path, evidence in build.generated.items():
-            if path not in self._shared():
+            if path not in self._persistent_paths():
                 text = f"The app may write {path} when it starts, but its code is read-only."
-                command = setting(self._situation, "shared", ",".join((*self._shared(), path)))
+                command = config_command(
+                    self._situation, "shared", ",".join((*self._persistent_paths(), path))
+                )
                 command += f" && ood deploy {quote(self._situation.name)}"
                 self._suggest(text, command, evidence)
 
-    def _shared(self) -> tuple[str, ...]:
+    def _persistent_paths(self) -> tuple[str, ...]:
         own = self._situation.declared("shared")
         return tuple(dict.fromkeys((*(own.value if own else ()), *self._earlier.get("shared", ()))))
 
@@ -310,7 +314,7 @@ class Serving:
             return
         may_copy = situation.app.release is None and BUILD_COMMAND not in situation.commands
         for file in self._facts.examples:
-            example, is_own = self._path(file.example), file.path in self._shared()
+            example, is_own = self._path(file.example), file.path in self._persistent_paths()
             if file.path in self._earlier.get("shared", ()) or (
                 file.is_required and (may_copy or is_own)
             ):
@@ -339,7 +343,7 @@ class Serving:
             self._set("type", WORKER, f"{evidence}; it opens no port", INFERRED)
             return True
         self._suggest(
-            "The app seems to open no port.", setting(situation, "type", WORKER), evidence
+            "The app seems to open no port.", config_command(situation, "type", WORKER), evidence
         )
         return False
 
@@ -351,9 +355,9 @@ class Serving:
                 self._set("shared", [*files], EARLIER, INFERRED)
 
 
-def can_wrap(situation: Situation, server: Server | None) -> bool:
+def can_wrap_start(situation: Situation, server: Server | None) -> bool:
     """Whether ood may start a server from a shell script of its own."""
-    if server is None or own_start(situation) or any("{" in word for word in server.args):
+    if server is None or configured_start(situation) or any("{" in word for word in server.args):
         return False
     return server.interpreter in {"node", "npm"}
 

@@ -7,15 +7,15 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from ood.detect.core.project import texts
+from ood.detect.core.project import string_entries
 from ood.detect.facts import Facts
-from ood.model.deployment.release import Order, Release
+from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import App, to_plain
 from ood.model.plan import COMMANDS, SKIP
-from ood.model.sitefile import SiteFile
+from ood.model.sitefile import ProjectConfig
 
 
-class Declared(NamedTuple):
+class DeclaredSetting(NamedTuple):
     value: Any
     evidence: str
 
@@ -25,7 +25,7 @@ class Situation:
     """An app, and the sources of its next release.
 
     :ivar app: with only the administrator's settings.
-    :ivar site: the project's own settings.
+    :ivar project: the project's own settings.
     :ivar current: the release that the app has so far.
     :ivar current_facts: those of that release; None if its files aren't here.
     :ivar records: all releases of this name, newest first; a deleted app may have left some.
@@ -34,8 +34,8 @@ class Situation:
 
     name: str
     app: App
-    order: Order
-    site: SiteFile = field(default_factory=SiteFile)
+    order: DeployOrder
+    project: ProjectConfig = field(default_factory=ProjectConfig)
     facts: Facts = field(default_factory=Facts)
     current: Release | None = None
     current_facts: Facts | None = None
@@ -46,12 +46,12 @@ class Situation:
     def _own(self) -> Mapping[str, Any]:
         return to_plain(self.app)
 
-    def declared(self, key: str) -> Declared | None:
+    def declared(self, key: str) -> DeclaredSetting | None:
         """Return a setting of the administrator, or else of the project."""
         if key in self._own:
-            return Declared(self._own[key], f"your setting {key}")
-        if key in self.site.config:
-            return Declared(self.site.config[key], f'{self.site.name}, "{key}"')
+            return DeclaredSetting(self._own[key], f"your setting {key}")
+        if key in self.project.config:
+            return DeclaredSetting(self.project.config[key], f'{self.project.name}, "{key}"')
         return None
 
     @property
@@ -61,7 +61,7 @@ class Situation:
     @property
     def skipped(self) -> tuple[str, ...]:
         """The keys of the entries that are turned off."""
-        return (*self.app.skip_detected, *self.site.config.get(SKIP, ()))
+        return (*self.app.skip_detected, *self.project.config.get(SKIP, ()))
 
     @property
     def infers(self) -> bool:
@@ -77,5 +77,5 @@ class Situation:
     @property
     def configured(self) -> dict[str, str]:
         """The variables that only the project's own settings have."""
-        env = texts(self.site.config.get("env"))
+        env = string_entries(self.project.config.get("env"))
         return {name: value for name, value in env.items() if name not in self.app.env}

@@ -13,13 +13,13 @@ from shlex import join, quote
 
 from ood.deploy.planning.recorded import recorded_plan
 from ood.deploy.planning.situation import Situation
-from ood.detect.core.project import texts
+from ood.detect.core.project import string_entries
 from ood.detect.facts import Facts
 from ood.detect.variables.facts import ExposedSecret, Variable
 from ood.model.apps.variables import GENERATED, is_app_variable
-from ood.model.deployment.build_variables import ACTIONS_KEY, is_built_in
+from ood.model.deployment.build_variables import ACTIONS_KEY, is_build_time_variable
 from ood.model.deployment.release import Release
-from ood.model.plan import DECLARED, INFERRED, SECRET, SKIP, VARIABLE, Entry, Plan, Suggestion
+from ood.model.plan import DECLARED, INFERRED, SECRET, SKIP, VARIABLE, Plan, PlanEntry, Suggestion
 from ood.model.values.placeholders import DATA, URL
 
 KEPT = "an earlier release"
@@ -28,7 +28,7 @@ NAMES_SHOWN = 40
 
 
 @dataclass(frozen=True)
-class Supply:
+class SuppliedVariables:
     """:ivar values: to record with the release, with placeholders.
     :ivar generated: the variables that get a new random value.
     """
@@ -38,13 +38,13 @@ class Supply:
     plan: Plan = field(default_factory=Plan)
 
 
-def plan_variables(situation: Situation) -> Supply:
+def plan_variables(situation: Situation) -> SuppliedVariables:
     if not situation.app.is_program:
-        return Supply()
+        return SuppliedVariables()
     app, variables = situation.app, situation.facts.variables.variables
     given = {**situation.configured, **app.env}
     values: dict[str, str] = {}
-    entries: dict[str, Entry] = {}
+    entries: dict[str, PlanEntry] = {}
     for entry, value in _kept(situation):
         if entry.name not in entries and not _is_skipped(situation, entry.name):
             entries[entry.name], values[entry.name] = entry, value
@@ -61,11 +61,11 @@ def plan_variables(situation: Situation) -> Supply:
         entries=tuple(entries[name] for name in used),
         suggestions=tuple(_suggestions(situation, {*given, *used}, used)),
     )
-    return Supply(values, tuple(name for name in entries if name not in values), plan)
+    return SuppliedVariables(values, tuple(name for name in entries if name not in values), plan)
 
 
-def _entry(variable: Variable) -> Entry:
-    return Entry(
+def _entry(variable: Variable) -> PlanEntry:
+    return PlanEntry(
         kind=SECRET if variable.secret else VARIABLE,
         name=variable.name,
         value=variable.value,
@@ -102,7 +102,7 @@ def _may_supply(situation: Situation, variable: Variable) -> bool:
 
 
 def _env(release: Release) -> Mapping[str, str]:
-    return texts(release.found.get("env"))
+    return string_entries(release.found.get("env"))
 
 
 def _earlier_secret(situation: Situation, name: str) -> str:
@@ -112,7 +112,7 @@ def _earlier_secret(situation: Situation, name: str) -> str:
     return built or next(filter(None, (_env(each).get(name) for each in situation.records)), "")
 
 
-def _kept(situation: Situation) -> Iterator[tuple[Entry, str]]:
+def _kept(situation: Situation) -> Iterator[tuple[PlanEntry, str]]:
     """Yield the variables that ood has set. A deleted app passes its secrets on with its data."""
     if situation.app.release is None:
         for release in [*filter(_env, situation.records)][:1]:
@@ -127,7 +127,7 @@ def _kept(situation: Situation) -> Iterator[tuple[Entry, str]]:
 
 def _recorded(
     situation: Situation, release: Release, *, only_secrets: bool
-) -> Iterator[tuple[Entry, str]]:
+) -> Iterator[tuple[PlanEntry, str]]:
     found = {variable.name: variable for variable in situation.facts.variables.variables}
     plan = recorded_plan(release)
     for name, value in _env(release).items():
@@ -153,7 +153,9 @@ def _is_carried_over(situation: Situation, name: str, value: str) -> bool:
         return (name, value) in now.variables.switches or name in needed
     if value == URL or value.startswith(DATA):
         return True
-    is_address = "{" in value or "://" in value or (is_built_in(name) and value[:1] in {"", "/"})
+    is_address = (
+        "{" in value or "://" in value or (is_build_time_variable(name) and value[:1] in {"", "/"})
+    )
     return not is_address and (name, value) not in before.variables.of_commands
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from ood.deploy.planning.ownapi import ApiAddress
-from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.steps import StepRunner
 
 REWRITE_SECONDS_MAX = 300.0
 REWRITE = r"""
@@ -51,13 +51,13 @@ REMOVE = (
 """Shell script that removes a pattern from the pages and scripts in a directory."""
 
 
-async def connect_server(steps: Steps, directory: str, api: ApiAddress) -> None:
+async def rewrite_api_urls(steps: StepRunner, directory: str, api: ApiAddress) -> None:
     steps.begin("connecting the front end to its API")
     command = ("node", "-e", REWRITE, api.pattern, api.url, api.path)
     await steps.run(command, REWRITE_SECONDS_MAX, directory=directory)
 
 
-async def connect_pages(steps: Steps, directory: str, ports: Iterable[int]) -> None:
+async def strip_localhost_urls(steps: StepRunner, directory: str, ports: Iterable[int]) -> None:
     """Otherwise visitors' browsers would look for the API on their own machines."""
     steps.begin("pointing the front end at this app's API")
     pattern = rf"https?://(localhost|127\.0\.0\.1):({'|'.join(map(str, ports))})\b"

@@ -43,7 +43,7 @@ _CHANGED = 1
 FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 
 
-class Packed(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class ArchiveInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The archive of a release.
 
     :ivar sha256: of the whole file.
@@ -102,7 +102,7 @@ def _digest_entry(name: str, handle: int) -> bytes:
     return (b"program" if mode & 0o100 else b"file") + content.digest()
 
 
-def has_programs(directory: Path) -> bool:
+def has_native_code(directory: Path) -> bool:
     """Whether a release has programs or libraries for a specific platform.
 
     Blocks on the disk.
@@ -121,34 +121,34 @@ async def pack(
     in_thread: InThread,
     *,
     without: Sequence[str] = (),
-) -> Packed:
+) -> ArchiveInfo:
     """Make the archive ``path`` of the release in ``directory``.
 
     :param account: user who reads the files.
     :param without: paths to leave out.
     :raises ReleaseError: that failed; no archive is left.
     """
-    part = path.with_name(path.name + PARTIAL)
+    unfinished = path.with_name(path.name + PARTIAL)
     try:
-        part.touch(0o600)  # whoever opened it before a chmod could go on reading
-        with part.open("w+b") as file:
+        unfinished.touch(0o600)  # whoever opened it before a chmod could go on reading
+        with unfinished.open("w+b") as file:
             _lend(file.fileno(), account)
             left = ("--anchored", "--no-wildcards", *(f"--exclude=./{each}" for each in without))
-            arguments = (f"--file={part}", f"--directory={directory}", *left, ".")
+            arguments = (f"--file={unfinished}", f"--directory={directory}", *left, ".")
             command = ResolvedCommand((*_PACK, *arguments), "/", account)
             await _run(runner, command, None, f"packing {directory.name}", allowed=_CHANGED)
             os.fchown(file.fileno(), os.geteuid(), os.getegid())
             os.fsync(file.fileno())
-        programs = await in_thread(has_programs, directory)
-        sha256 = await in_thread(sha256_of, part)
-        size = part.stat().st_size
-        part.rename(path)
+        programs = await in_thread(has_native_code, directory)
+        sha256 = await in_thread(sha256_of, unfinished)
+        size = unfinished.stat().st_size
+        unfinished.rename(path)
     except OSError as error:
         reason = f"can't write {error.filename or path}: {error.strerror}"
         raise ReleaseError(reason, "is the disk full?") from None
     finally:
-        part.unlink(missing_ok=True)
-    return Packed(sha256=sha256, size=size, platform=platform() if programs else "")
+        unfinished.unlink(missing_ok=True)
+    return ArchiveInfo(sha256=sha256, size=size, platform=platform() if programs else "")
 
 
 def _lend(descriptor: int, account: SystemUser) -> None:

@@ -20,11 +20,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from ood.common.atomic import replace_file, room_bytes
+from ood.common.atomic import replace_file, unreserved_bytes
 from ood.deploy.core.reuse import BUILD_CACHES, WEBPACK_CACHES
 from ood.deploy.releases.relocation import relocate
 from ood.system.accounts import SystemUser
-from ood.system.usertree import PUBLIC_MODE, Tree
+from ood.system.usertree import PUBLIC_MODE, UserTree
 
 GROWTH_MAX = 4
 """Factor by which caches may outgrow those of their first build: some tools never tidy up."""
@@ -81,8 +81,8 @@ class BuildCaches:
         if record.uid != self._account.uid:
             return False
         with (
-            Tree(self._tree, self._account) as kept,
-            Tree(self._release, self._account, mode=PUBLIC_MODE) as release,
+            UserTree(self._tree, self._account) as kept,
+            UserTree(self._release, self._account, mode=PUBLIC_MODE) as release,
         ):
             webpack = WEBPACK_CACHES if record.packages == self._packages else ()
             of_webpack = list(filter(kept.is_real, self._paths(webpack)))
@@ -93,11 +93,11 @@ class BuildCaches:
             present = filter(kept.is_real, self._paths((*BUILD_CACHES, *webpack)))
             paths = [path for path in present if release.status(path) is None]
             for path in paths:
-                release.take(kept, path)
+                release.move_from(kept, path)
         self._first_bytes = record.first_bytes if paths else 0
         return bool(paths)
 
-    def _touch_sources(self, release: Tree) -> None:
+    def _touch_sources(self, release: UserTree) -> None:
         """Make webpack compare contents, which it does only for files whose time has changed.
 
         Reproducible archives and directories give all versions of a file the same time.
@@ -109,7 +109,7 @@ class BuildCaches:
                     if status.st_uid == self._account.uid and status.st_nlink == 1:
                         os.utime(file)
 
-    def _relocate(self, kept: Tree, path: str, old: str) -> None:
+    def _relocate(self, kept: UserTree, path: str, old: str) -> None:
         for entry in kept.entries(path):
             if entry.name.endswith(PACK) and entry.status.st_uid == self._account.uid:
                 with entry.opened() as file:
@@ -121,16 +121,19 @@ class BuildCaches:
         self._record.unlink(missing_ok=True)
         shutil.rmtree(self._tree, ignore_errors=True)
         self._tree.mkdir(parents=True)
-        with Tree(self._tree, self._account) as kept, Tree(self._release, self._account) as release:
+        with (
+            UserTree(self._tree, self._account) as kept,
+            UserTree(self._release, self._account) as release,
+        ):
             for path in filter(release.is_real, self._paths((*BUILD_CACHES, *WEBPACK_CACHES))):
-                kept.take(release, path)
+                kept.move_from(release, path)
                 with suppress(OSError), release.parent(posixpath.dirname(path)) as (above, name):
                     os.rmdir(name, dir_fd=above)
             sizes = (entry.status for entry in kept.entries())
             size = sum(status.st_size for status in sizes if stat.S_ISREG(status.st_mode))
         first_bytes = self._first_bytes or size
         is_overgrown = size > max(GROWTH_MAX * first_bytes, SMALL_BYTES)
-        if is_overgrown or room_bytes(os.statvfs(self._tree)) < 0:
+        if is_overgrown or unreserved_bytes(os.statvfs(self._tree)) < 0:
             shutil.rmtree(self._tree)
             return
         record = _Record(self._release.name, self._packages, self._account.uid, first_bytes)

@@ -11,19 +11,19 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 
 from ood.common import userfiles
-from ood.common.background import InThread, TaskService, completed, to_the_end
+from ood.common.background import InThread, TaskService, run_shielded, wait_shielded
 from ood.deploy.releases import archive
 from ood.deploy.releases.files import RELEASE_MODE, ReleaseFiles, Rescue, remove_tree
 from ood.errors import OodError
 from ood.model.apps.types import STATIC
 from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 from ood.system.runner import Runner
-from ood.system.sealing import can_seal
+from ood.system.sealing import can_make_read_only
 
 
-class ReleaseCopies(TaskService):
+class ReleaseArchives(TaskService):
     """Packs releases into archives, and unpacks them.
 
     :param apps: directory with all apps' files.
@@ -47,7 +47,7 @@ class ReleaseCopies(TaskService):
 
     def pack(
         self, name: str, release: str, without: Sequence[str] = ()
-    ) -> Deferred[archive.Packed]:
+    ) -> Deferred[archive.ArchiveInfo]:
         """Create the archive of a complete release, ``without`` some of its paths.
 
         Fails with :class:`~ood.errors.ReleaseError`; no archive is left then.
@@ -69,28 +69,30 @@ class ReleaseCopies(TaskService):
         await self._in_thread(self._rescue, self.files.apps, name, release)
         await self.files.remove(self._runner, name, release)
 
-    async def _pack(self, name: str, release: str, without: Sequence[str]) -> archive.Packed:
+    async def _pack(self, name: str, release: str, without: Sequence[str]) -> archive.ArchiveInfo:
         directory, path = self.files.directory(name, release), self.files.archive(name, release)
         owner = userfiles.status(directory)  # the app may have another user now
-        account = find(str(userfiles.keeper_of(owner)), str(owner.st_gid))
+        account = find_account(str(userfiles.effective_owner(owner)), str(owner.st_gid))
         return await archive.pack(
             self._runner, directory, path, account, self._in_thread, without=without
         )
 
     async def _unpack(self, name: str, app: App, record: Release) -> None:
-        account = find(app.user, app.group)
+        account = find_account(app.user, app.group)
         await remove_tree(self._runner, self.files.directory(name, record.name))
         target = self.files.make(name, record.name, account)
         try:
             path = self.files.archive(name, record.name)
             await archive.unpack(self._runner, path, target, account)
             target.chmod(RELEASE_MODE)  # the original may be sealed
-            if app.confine and can_seal(account):
+            if app.confine and can_make_read_only(account):
                 static = record.found.get("type") == STATIC
-                seal = partial(self.files.seal, name, record.name, account, static=static)
-                await completed(self._in_thread(seal))
+                make_read_only = partial(
+                    self.files.make_read_only, name, record.name, account, static=static
+                )
+                await wait_shielded(self._in_thread(make_read_only))
             self.files.write(name, record)
         except BaseException:
             with suppress(OodError):  # it has no record, so it never runs
-                await to_the_end(remove_tree(self._runner, target))
+                await run_shielded(remove_tree(self._runner, target))
             raise

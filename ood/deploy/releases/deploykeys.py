@@ -15,10 +15,10 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.deploy.core.releases import is_ssh, ssh_address
-from ood.deploy.releases.steps import Steps
-from ood.errors import ReleaseError, without_logins
-from ood.system.accounts import find
-from ood.system.usertree import Tree
+from ood.deploy.releases.steps import StepRunner
+from ood.errors import ReleaseError, mask_credentials
+from ood.system.accounts import find_account
+from ood.system.usertree import UserTree
 
 KEYS_DIRECTORY = "keys"
 """Directory of the keys for private repositories, beside the apps."""
@@ -34,7 +34,7 @@ ASKS_NAME = ("could not read Username", "terminal prompts disabled", "Authentica
 
 def key_path(directory: Path, url: str) -> Path:
     """Return the path of the private key for a repository."""
-    return directory / hashlib.sha256(without_logins(url).encode()).hexdigest()[:16]
+    return directory / hashlib.sha256(mask_credentials(url).encode()).hexdigest()[:16]
 
 
 class DeployKey:
@@ -43,13 +43,13 @@ class DeployKey:
     :param directory: holds all keys; only ood's user can read it.
     """
 
-    def __init__(self, directory: Path, url: str, steps: Steps) -> None:
+    def __init__(self, directory: Path, url: str, steps: StepRunner) -> None:
         self._path = key_path(directory, url)
         self._url = url
         self._steps = steps
 
     @contextmanager
-    def lent(self) -> Iterator[dict[str, str]]:
+    def lend(self) -> Iterator[dict[str, str]]:
         """Lend the key to the app's user within the block; yield variables that make git use it.
 
         A new server is trusted, and its host key must not change afterwards.
@@ -63,7 +63,7 @@ class DeployKey:
         lent = Path(context.cache, LENT)
         _remove(lent)
         if self._path.exists():
-            with Tree(lent.parent, context.account) as tree:
+            with UserTree(lent.parent, context.account) as tree:
                 tree.write(LENT, self._path.read_bytes(), mode=0o600)
             # Unlike -i, IdentityFile doesn't warn of a missing file.
             options += [f"-i{lent}", *(f"-oIdentityFile={key}" for key in OWN_KEYS)]
@@ -73,10 +73,10 @@ class DeployKey:
         finally:
             _remove(lent)
 
-    async def explained(self, error: ReleaseError) -> ReleaseError:
+    async def explain(self, error: ReleaseError) -> ReleaseError:
         """Return the error that says why the repository can't be read, and what to do."""
         output = "\n".join(error.log)
-        shown = without_logins(self._url)
+        shown = mask_credentials(self._url)
         if is_ssh(self._url) and any(phrase in output for phrase in REFUSALS):
             key = await self._public()
             hint = (
@@ -98,11 +98,11 @@ class DeployKey:
             name = f"ood@{os.uname().nodename}"
             make = ("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", name)
             command = (*make, "-f", str(self._path))
-            own = find(None, None)
+            own = find_account(None, None)
             await self._steps.run(command, KEY_SECONDS_MAX, directory="/", account=own)
         return public.read_text("ascii").strip()
 
 
 def _remove(lent: Path) -> None:
-    with suppress(FileNotFoundError), userfiles.entry(lent, follow=False) as (parent, name):
+    with suppress(FileNotFoundError), userfiles.open_parent(lent, follow=False) as (parent, name):
         os.unlink(name, dir_fd=parent)

@@ -16,7 +16,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from ood.common.atomic import room_bytes
+from ood.common.atomic import unreserved_bytes
 from ood.common.background import InThread
 from ood.common.clock import wall_time
 from ood.deploy.releases import reuse
@@ -35,7 +35,7 @@ KEPT_SECONDS_MAX = 24 * 3600.0
 """Retention time: people retry either soon or the next morning."""
 
 
-class UnfinishedBuilds:
+class FailedBuildCache:
     """Temporarily keeps the packages that failed builds have installed.
 
     :param apps: the directory with all apps' files.
@@ -95,7 +95,7 @@ class UnfinishedBuilds:
                 await self._remove(path)
         try:
             kept = sorted(self._directory.iterdir(), key=_changed, reverse=True)
-            has_room = room_bytes(os.statvfs(self._directory)) > 0
+            has_room = unreserved_bytes(os.statvfs(self._directory)) > 0
         except OSError:
             return
         for number, path in enumerate(kept):

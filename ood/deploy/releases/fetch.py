@@ -12,14 +12,14 @@ import msgspec
 
 from ood.common import userfiles
 from ood.common.paths import UPLOADS_DIRECTORY
-from ood.deploy.archives.unpack import Archive, unpack
+from ood.deploy.archives.unpack import ArchiveLocation, unpack
 from ood.deploy.core import releases as core
 from ood.deploy.releases.deploykeys import DeployKey
 from ood.deploy.releases.files import RELEASE_MODE
-from ood.deploy.releases.steps import Steps
-from ood.errors import Fault, InvalidError, ReleaseError, Remedy, without_logins
+from ood.deploy.releases.steps import StepRunner
+from ood.errors import Fault, InvalidError, ReleaseError, Remedy, mask_credentials
 from ood.model.deployment.release import Commit
-from ood.system.accounts import SystemUser, describe, find, obstacle
+from ood.system.accounts import SystemUser, blocking_path, describe_permissions, find_account
 
 FETCH_SECONDS_MAX = 900.0
 """Timeout for fetching sources: a large repository over a slow line."""
@@ -33,7 +33,7 @@ _BETWEEN = " | "
 _LARGE = "it uses Git LFS"
 
 
-def source_of(text: str, ref: str | None, account: SystemUser) -> core.Source:
+def resolve_source(text: str, ref: str | None, account: SystemUser) -> core.Source:
     """Parse a source, and check that ``account`` can access it.
 
     :raises InvalidError: there is none.
@@ -72,8 +72,8 @@ def source_of(text: str, ref: str | None, account: SystemUser) -> core.Source:
 
 def _is_bare_repository(path: str) -> bool:
     """Whether a directory is a bare git repository, whatever its name."""
-    parts = [userfiles.is_directory(f"{path}/{name}") for name in ("objects", "refs")]
-    return all(parts) and userfiles.is_file(f"{path}/HEAD")
+    present = [userfiles.is_directory(f"{path}/{name}") for name in ("objects", "refs")]
+    return all(present) and userfiles.is_file(f"{path}/HEAD")
 
 
 def _blocker(account: SystemUser, path: Path) -> Path | None:
@@ -82,7 +82,7 @@ def _blocker(account: SystemUser, path: Path) -> Path | None:
     :raises ReleaseError: nobody can read it.
     """
     try:
-        return obstacle(account, path, os.R_OK) or obstacle(account, path, os.X_OK)
+        return blocking_path(account, path, os.R_OK) or blocking_path(account, path, os.X_OK)
     except (OSError, RuntimeError) as error:
         raise ReleaseError(f"{path} can't be read: {error}", "use another source") from None
 
@@ -97,10 +97,10 @@ def _reader(account: SystemUser, path: Path) -> SystemUser:
         return account
     if os.geteuid() == 0:
         with suppress(OSError):  # that user can't access it either
-            reader = find(str(userfiles.owner_of(path)), None)
+            reader = find_account(str(userfiles.owner_of(path)), None)
             if reader.uid != account.uid and _blocker(reader, path) is None:
                 return reader
-    reason = f"user {account.name} can't read {blocker} ({describe(blocker)})"
+    reason = f"user {account.name} can't read {blocker} ({describe_permissions(blocker)})"
     hint = f"give {account.name} permission, or deploy an archive, which ood opens itself"
     raise ReleaseError(reason, hint)
 
@@ -120,15 +120,15 @@ def _where_large_files_are(line: str) -> tuple[str, ...]:
     return ("sh", "-c", f'{script} && git submodule -q foreach --recursive "$1"', "sh", script)
 
 
-class SourceFetch:
+class SourceFetcher:
     """Fetches the sources of one release into its directory.
 
     :param keep: a path that must exist in the sources; see
-        :meth:`~ood.deploy.archives.tree.Tree.finish`.
+        :meth:`~ood.deploy.archives.tree.Extractor.finish`.
     :param keys: directory of the keys for private repositories.
     """
 
-    def __init__(self, steps: Steps, keep: str, keys: Path) -> None:
+    def __init__(self, steps: StepRunner, keep: str, keys: Path) -> None:
         self._steps = steps
         self._keys = keys
         self._keep = keep
@@ -148,11 +148,11 @@ class SourceFetch:
             source = core.GitSource(source.path, None)
         match source:
             case core.GitSource():
-                shown = f"{without_logins(source.url)} {source.ref or ''}".rstrip()
+                shown = f"{mask_credentials(source.url)} {source.ref or ''}".rstrip()
                 self._steps.begin(f"fetching {shown}")
                 await self._clone(source)
             case core.NpmSource():
-                package = msgspec.json.format(msgspec.json.encode(core.package_of(source)))
+                package = msgspec.json.format(msgspec.json.encode(core.wrapper_manifest(source)))
                 self._steps.write("package.json", package.decode())
             case core.DirectorySource():
                 self._steps.begin(f"copying {source.path}")
@@ -185,11 +185,11 @@ class SourceFetch:
             await self._clone_locked(source, locked)
             return
         key = DeployKey(self._keys, source.url, self._steps)
-        with key.lent() as ssh:
+        with key.lend() as ssh:
             try:
                 await self._fetch_git(source, {**core.git_environment(source.url), **ssh})
             except ReleaseError as error:
-                raise await key.explained(error) from None
+                raise await key.explain(error) from None
 
     async def _clone_locked(self, source: core.GitSource, path: Path) -> None:
         """Clone a repository that only its owner can read, such as one in root's home."""
@@ -252,7 +252,7 @@ class SourceFetch:
         if _LARGE not in await self._steps.run(ask, FETCH_SECONDS_MAX, env=env):
             return
         self._steps.begin("fetching large files (Git LFS)")
-        self._steps.found("git-lfs")
+        self._steps.find_program("git-lfs")
         # Without its filters, git-lfs fetches the files but leaves pointers in their place.
         pull = _where_large_files_are("git lfs install --local --skip-repo && git lfs pull")
         await self._steps.run(pull, FETCH_SECONDS_MAX, env=env)
@@ -271,7 +271,7 @@ class SourceFetch:
 
     async def _unpack(self, source: core.ArchiveSource) -> bool:
         """Unpack an archive; return False if a URL turns out to be something else."""
-        archive = Archive(source.path, without_logins(source.path), source.certain)
+        archive = ArchiveLocation(source.path, mask_credentials(source.path), source.certain)
         self._steps.begin(f"{'fetching' if archive.remote else 'unpacking'} {archive.shown}")
         context = self._steps.context
         account, env = context.account, context.env
@@ -279,7 +279,7 @@ class SourceFetch:
             self._steps.runner, archive, self._target, account, env, keep=self._keep
         )
 
-    async def settle(self) -> None:
+    async def sync_to_disk(self) -> None:
         """Flush the files to the disk before the document relies on them."""
         self._steps.begin("syncing to disk")
         await self._steps.run(("sync", "-f", self._target), SYNC_SECONDS_MAX)

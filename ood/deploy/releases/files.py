@@ -20,7 +20,7 @@ from shlex import quote
 
 import msgspec
 
-from ood.common.atomic import remedy, replace_file
+from ood.common.atomic import replace_file, write_error_remedy
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.core.layout import PACKAGES_CACHE, layout_of, package_directories
 from ood.deploy.core.releases import newest_first
@@ -28,11 +28,11 @@ from ood.errors import ConflictError, ReleaseError
 from ood.model.data.persistent_files import PACKAGES
 from ood.model.deployment.release import FACTS, Release, data_directory, release_directory
 from ood.system import sealing
-from ood.system.accounts import SystemUser, describe, find, obstacle
+from ood.system.accounts import SystemUser, blocking_path, describe_permissions, find_account
 from ood.system.command import ResolvedCommand
 from ood.system.mounts import mounts_below
 from ood.system.runner import Runner
-from ood.system.usertree import Tree
+from ood.system.usertree import UserTree
 
 RELEASE_MODE = 0o750
 """Mode of a release: it may contain secrets, so only its user and group can read it."""
@@ -108,7 +108,7 @@ class ReleaseFiles:
 
     # -- making and removing
 
-    def make_passages(self, name: str) -> None:
+    def make_parents(self, name: str) -> None:
         """Create the parent directories of an app's releases.
 
         :raises OSError: that failed.
@@ -124,21 +124,23 @@ class ReleaseFiles:
         """
         target = self.directory(name, release)
         try:
-            self.make_passages(name)
+            self.make_parents(name)
             make_owned_directory(target, RELEASE_MODE, account)
         except OSError as error:
             reason = f"can't create {error.filename or target}: {error.strerror}"
-            raise ReleaseError(reason, remedy(error, "is the disk read-only?")) from None
-        blocker = obstacle(account, target, os.X_OK)
+            raise ReleaseError(
+                reason, write_error_remedy(error, "is the disk read-only?")
+            ) from None
+        blocker = blocking_path(account, target, os.X_OK)
         if blocker is not None:
             target.rmdir()
-            reason = f"user {account.name} can't access {blocker} ({describe(blocker)})"
+            reason = f"user {account.name} can't access {blocker} ({describe_permissions(blocker)})"
             raise ReleaseError(
                 reason, "use a state directory that this user can access, such as /var/lib/ood"
             )
         return target
 
-    def seal(
+    def make_read_only(
         self,
         name: str,
         release: str,
@@ -159,13 +161,17 @@ class ReleaseFiles:
         like = (*packages, *(self.directory(name, other) for other in others[:1]))
         is_new = shipped is None and not self.archive(name, release).exists()
         try:
-            with Tree(self.directory(name, release), account) as tree, ExitStack() as stack:
+            with UserTree(self.directory(name, release), account) as tree, ExitStack() as stack:
                 shipped = tree.files() if shipped is None else shipped
                 for directory in () if static else package_directories(shipped):
                     with suppress(OSError):  # a file has that name, or it is shared
                         tree.make_directory(directory.removesuffix(PACKAGES) + PACKAGES_CACHE)
-                trees = [stack.enter_context(Tree(path, account)) for path in like if path.is_dir()]
-                sealing.seal(tree, *layout_of(shipped, static=static), trees, is_new=is_new)
+                trees = [
+                    stack.enter_context(UserTree(path, account)) for path in like if path.is_dir()
+                ]
+                sealing.make_read_only(
+                    tree, *layout_of(shipped, static=static), trees, is_new=is_new
+                )
         except sealing.HeldOpenError as error:
             reason = (
                 f"can't make the code of {name} read-only: the app has {error.args[0]!r} open for "
@@ -175,7 +181,9 @@ class ReleaseFiles:
             raise ConflictError(reason, hint) from None
         except OSError as error:
             reason = f"can't make release {release} read-only: {error.strerror}"
-            raise ReleaseError(reason, remedy(error, "is the disk read-only?")) from None
+            raise ReleaseError(
+                reason, write_error_remedy(error, "is the disk read-only?")
+            ) from None
 
     async def remove(self, runner: Runner, name: str, release: str) -> None:
         """Remove all files of a release.
@@ -207,7 +215,7 @@ async def remove_tree(runner: Runner, path: Path) -> None:
         return
     for point in mounts_below(path):  # rm would empty it
         raise ReleaseError(f"{path} was not removed: {point} is a mount point", "unmount it first")
-    command = ResolvedCommand(("rm", "-rf", "--", str(path)), "/", find(None, None))
+    command = ResolvedCommand(("rm", "-rf", "--", str(path)), "/", find_account(None, None))
     outcome = await runner.run(command, SYSTEM_ENVIRONMENT, seconds=REMOVE_SECONDS_MAX)
     if outcome.fault:
         raise ReleaseError(f"{path} was not removed: rm {outcome.fault}", "", outcome.lines)

@@ -17,18 +17,18 @@ import msgspec
 from ood.common import userfiles
 from ood.common.background import InThread
 from ood.deploy.core import pinning
-from ood.deploy.core.pinning import Change, Locked, Pin
+from ood.deploy.core.pinning import LockedVersions, ManifestChange, Pin
 from ood.deploy.releases.installing import install, use_node
-from ood.deploy.releases.managers import command_of, on_machine
-from ood.deploy.releases.mirrors import Mirrors
-from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.managers import installed_managers, manager_command
+from ood.deploy.releases.mirrors import RegistryMirrors
+from ood.deploy.releases.steps import StepRunner
 from ood.detect.building import workspaces
 from ood.detect.building.managers import LOCK_FILES, manager_of
 from ood.detect.core.plan import PackageManager
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
-from ood.detect.directory import TEXT_BYTES_MAX, Directory
+from ood.detect.directory import TEXT_BYTES_MAX, DiskFiles
 from ood.errors import ReleaseError, Remedy
-from ood.model.security.vulnerabilities import Fix
+from ood.model.security.vulnerabilities import PackageFix
 from ood.system.command import NodeRuntime
 
 REMOVE_SECONDS_MAX = 300.0
@@ -66,20 +66,20 @@ _NEW_LOCKS = {
 
 
 @dataclass(frozen=True)
-class Fixed:
+class AppliedFixes:
     """:ivar fixes: those that the next release needs, too.
     :ivar pins: the versions that were replaced.
     :ivar notes: for the user and the developer.
     :ivar own_files: the files that the sources didn't have.
     """
 
-    fixes: tuple[Fix, ...] = ()
+    fixes: tuple[PackageFix, ...] = ()
     pins: tuple[Pin, ...] = ()
     notes: tuple[str, ...] = ()
     own_files: tuple[str, ...] = ()
 
 
-class Fixing:
+class SecurityFixer:
     """Applies fixes to the sources of a new release.
 
     :param base: the directory where packages are installed, relative to the release.
@@ -87,22 +87,30 @@ class Fixing:
     """
 
     def __init__(
-        self, steps: Steps, runtime: NodeRuntime, base: str, in_thread: InThread, *, own_lock: bool
+        self,
+        steps: StepRunner,
+        runtime: NodeRuntime,
+        base: str,
+        in_thread: InThread,
+        *,
+        own_lock: bool,
     ) -> None:
         self._own_lock = own_lock
         self._steps, self._runtime, self._base, self._in_thread = steps, runtime, base, in_thread
         self._root = Path(steps.context.target, base)
-        self._files = Directory(self._root, confined=True)
+        self._files = DiskFiles(self._root, inside_only=True)
         self._changes: list[str] = []
         self._lock = ""
-        self._locked: Locked = {}
+        self._locked: LockedVersions = {}
 
-    async def apply(self, fixes: Sequence[Fix], earlier: Callable[[str], str]) -> Fixed:
+    async def apply(
+        self, fixes: Sequence[PackageFix], earlier: Callable[[str], str]
+    ) -> AppliedFixes:
         """:param earlier: returns a lock file to start from, by its path, if the sources have none.
         :raises ReleaseError: the package manager has failed.
         """
         if not fixes or not self._files.has(PACKAGE):
-            return Fixed(tuple(fixes))
+            return AppliedFixes(tuple(fixes))
         try:
             return await self._apply(fixes, earlier)
         except BrokenPackageError as error:
@@ -114,7 +122,9 @@ class Fixing:
             error.add_remedies(Remedy("to deploy without the fix", waive))
             raise
 
-    async def _apply(self, fixes: Sequence[Fix], earlier: Callable[[str], str]) -> Fixed:
+    async def _apply(
+        self, fixes: Sequence[PackageFix], earlier: Callable[[str], str]
+    ) -> AppliedFixes:
         manager, own_files = self._manager(), list[str]()
         if manager.because in LOCK_FILES and not self._own_lock:
             await self._read_lock()
@@ -140,14 +150,16 @@ class Fixing:
                 "install, and commit. Until then, each deployment repeats this change"
             )
         kept = tuple(fix for fix in fixes if fix.package not in solved)
-        return Fixed(kept, pins, tuple(notes), tuple(own_files))
+        return AppliedFixes(kept, pins, tuple(notes), tuple(own_files))
 
     def _manager(self) -> PackageManager:
-        manager = manager_of(Project(self._files), on_machine(self._steps.context.env.get("PATH")))
+        manager = manager_of(
+            Project(self._files), installed_managers(self._steps.context.env.get("PATH"))
+        )
         assert manager is not None, "there is a package.json"
         return manager
 
-    async def _pin(self, manager: PackageManager, fixes: Sequence[Fix]) -> None:
+    async def _pin(self, manager: PackageManager, fixes: Sequence[PackageFix]) -> None:
         """Change the project's own dependencies; override those that remain after that."""
         pins = pinning.pins_for(fixes, self._locked)
         step = f"applying security fixes ({', '.join(sorted({pin.package for pin in pins}))})"
@@ -162,7 +174,7 @@ class Fixing:
             await self._resolve(manager, step)
         pins = pinning.pins_for(fixes, self._locked)
         major = manager.version.partition(".")[0]
-        changes = [*pinning.overrides(manager.name, major, pins, self._locked, self._lock)]
+        changes = [*pinning.override_changes(manager.name, major, pins, self._locked, self._lock)]
         if not changes:
             return
         if manager.name == "pnpm" and _reads_settings_file(major, root.text(PNPM_SETTINGS)):
@@ -176,12 +188,12 @@ class Fixing:
         if names and manager.name == "npm":  # it may overlook new overrides
             await self._resolve(manager, step, ("update", "--package-lock-only", *_QUIET, *names))
 
-    async def _edit(self, directory: str, changes: Sequence[Change]) -> None:
+    async def _edit(self, directory: str, changes: Sequence[ManifestChange]) -> None:
         manifest = pinning.with_changes(Project(self._files, directory).package, changes)
         text = msgspec.json.format(msgspec.json.encode(manifest)).decode()
         await self._write(os.path.join(directory, PACKAGE), f"{text}\n", changes)
 
-    async def _write(self, name: str, text: str, changes: Sequence[Change]) -> None:
+    async def _write(self, name: str, text: str, changes: Sequence[ManifestChange]) -> None:
         if not changes:
             return
         path = os.path.join(self._base, name)
@@ -195,10 +207,10 @@ class Fixing:
     ) -> None:
         """Bring the lock file up to date, and read it."""
         use_node(self._steps, self._runtime)
-        command = await command_of(manager, self._base, self._steps, self._runtime)
+        command = await manager_command(manager, self._base, self._steps, self._runtime)
         kind = f"{manager.name} {manager.version.partition('.')[0]}"
         if manager.name == "yarn":  # it downloads packages, and has a registry of its own
-            await Mirrors(self._steps, self._runtime, self._base, manager).bypass(command)
+            await RegistryMirrors(self._steps, self._runtime, self._base, manager).bypass(command)
         arguments = arguments or _LOCK_ONLY.get(kind, _LOCK_ONLY[manager.name])
         try:
             await install(self._steps, (*command, *arguments), step, directory=self._base)
@@ -221,7 +233,7 @@ class Fixing:
     async def _read_lock(self) -> None:
         name = self._manager().because
 
-        def read() -> tuple[str, Locked]:
+        def read() -> tuple[str, LockedVersions]:
             data = userfiles.read_file(self._root / name, pinning.LOCK_BYTES_MAX)
             text = data.decode(errors="replace")
             return text, pinning.locked_versions(name, text) if name in LOCK_FILES else {}

@@ -18,49 +18,49 @@ from msgspec import structs
 from ood.common import userfiles
 from ood.deploy.core.pinning import LOCK_BYTES_MAX
 from ood.deploy.core.releases import ArchiveSource, GitSource, NpmSource, Source
-from ood.deploy.releases.fetch import source_of
+from ood.deploy.releases.fetch import resolve_source
 from ood.deploy.releases.files import ReleaseFiles
-from ood.deploy.releases.fixes import Fixed, Fixing
-from ood.errors import InvalidError, OtherSourcesError, ReleaseError, without_logins
+from ood.deploy.releases.fixes import AppliedFixes, SecurityFixer
+from ood.errors import InvalidError, ReleaseError, SourcesChangedError, mask_credentials
 from ood.model.data.engines import SQL
-from ood.model.deployment.build_variables import built_in_digest
+from ood.model.deployment.build_variables import build_variables_digest
 from ood.model.deployment.release import (
     Commit,
-    FixOrder,
+    DeployOrder,
     NothingNewError,
-    Order,
     PushOrder,
     Release,
+    SecurityFixOrder,
 )
 from ood.model.document import App, to_plain
 from ood.model.plan import PLAN_SETTINGS
 from ood.model.values import semver
 from ood.system.accounts import SystemUser
-from ood.system.command import package
+from ood.system.command import read_manifest
 
 _WITH_REF = re.compile(r"(.+) [A-Za-z0-9][A-Za-z0-9._/@+-]*")
 
 
-def build_settings(app: App) -> str:
+def build_settings_digest(app: App) -> str:
     """Return a digest of the administrator's settings for the plan; empty without any."""
     own = to_plain(app)
     values = [(key, own[key]) for key in PLAN_SETTINGS if key in own]
     return sha256(msgspec.json.encode(values)).hexdigest() if values else ""
 
 
-class Successor:
+class InheritedState:
     """Relates one new release to the current one.
 
     :ivar order: the order, with the current release's options if it repeats its sources.
     :ivar current: the record of the current release, if any.
     """
 
-    def __init__(self, name: str, app: App, order: Order, files: ReleaseFiles) -> None:
+    def __init__(self, name: str, app: App, order: DeployOrder, files: ReleaseFiles) -> None:
         self._name, self._app, self._files = name, app, files
         self.current = files.read(name, app.release) if app.release else None
         self._repeated = self.current if order.security or order.repeat else None
-        self._ordered = order.fixes if isinstance(order, FixOrder) else ()
-        self._fixed = Fixed()
+        self._ordered = order.fixes if isinstance(order, SecurityFixOrder) else ()
+        self._fixed = AppliedFixes()
         self._notes: tuple[str, ...] = ()
         self.order = structs.replace(order, build=self._repeated.build) if self._repeated else order
 
@@ -68,14 +68,14 @@ class Successor:
         """Return the source; if it is repeated, at the current commit or version."""
         own, current = self.order.source or self._app.cwd, self._repeated
         if current is None:
-            return source_of(own, self.order.ref, account)
+            return resolve_source(own, self.order.ref, account)
         commit = current.commit.name if current.commit else None
         with_ref = commit and not userfiles.exists(current.source)
         found = _WITH_REF.fullmatch(current.source) if with_ref else None
         text = found[1] if found else current.source
-        has_login = text == without_logins(own.removeprefix("git+"))
+        has_login = text == mask_credentials(own.removeprefix("git+"))
         try:
-            source = source_of(own if has_login else text, commit if found else None, account)
+            source = resolve_source(own if has_login else text, commit if found else None, account)
         except InvalidError:
             raise self._other_sources(current, "has been removed") from None
         match source:
@@ -113,8 +113,11 @@ class Successor:
         if current is None:
             return
         if self._repeated is None:
-            is_same = (current.digest, current.built_in) == (digest, built_in_digest(self._app.env))
-            is_same = is_same and current.build_settings == build_settings(self._app)
+            is_same = (current.digest, current.built_in) == (
+                digest,
+                build_variables_digest(self._app.env),
+            )
+            is_same = is_same and current.build_settings == build_settings_digest(self._app)
             used = {*engines} & {*SQL} - {*current.unused_databases}
             is_prepared = all(map(current.is_prepared_for, used))
             if self.order.if_new and is_same and is_prepared and not self.order.fresh:
@@ -126,14 +129,14 @@ class Successor:
             self._notes = (f"{current.source} has changed, so this release uses its current files",)
 
     def _other_sources(self, current: Release, what: str) -> ReleaseError:
-        return (ReleaseError if self.order.security else OtherSourcesError)(
+        return (ReleaseError if self.order.security else SourcesChangedError)(
             f"can't rebuild the same source code: {current.source} {what} since release "
             f"{current.name}",
             f"deploy the current source code (ood deploy {quote(self._name)}), then repeat this "
             "command",
         )
 
-    async def fix(self, fixing: Fixing) -> Fixed:
+    async def fix(self, fixer: SecurityFixer) -> AppliedFixes:
         """Apply the ordered fixes, and those of the current release that nobody has waived.
 
         :raises ReleaseError: a security update would change nothing.
@@ -141,9 +144,7 @@ class Successor:
         """
         inherited, waived = self.current.fixes if self.current else (), self._app.acknowledged
         kept = (fix for fix in inherited if not {*fix.advisories} <= {*waived})
-        fixed = await fixing.apply(
-            tuple(dict.fromkeys((*kept, *self._ordered))), self._earlier_lock
-        )
+        fixed = await fixer.apply(tuple(dict.fromkeys((*kept, *self._ordered))), self._earlier_lock)
         made = {(pin.package, pin.after) for pin in fixed.pins}
         ordered = {(fix.package, fix.version) for fix in self._ordered}
         is_resolved_anew = bool(fixed.own_files)  # which may have brought the fixed versions
@@ -197,5 +198,5 @@ def _last_fetched(releases: Sequence[Release]) -> Release:
 
 def _version(release: Path, name: str) -> str:
     """Return the version of the npm package that a release was made from."""
-    manifests = (package(str(release / "node_modules" / name)), package(str(release)))
+    manifests = (read_manifest(str(release / "node_modules" / name)), read_manifest(str(release)))
     return next(filter(semver.is_version, (str(found.get("version")) for found in manifests)), "")

@@ -11,28 +11,28 @@ from pathlib import Path
 from platform import libc_ver
 
 from ood.common import userfiles
-from ood.deploy.core.reuse import Inputs
-from ood.deploy.planning.advice import attributed
-from ood.deploy.planning.build import Job, Task
+from ood.deploy.core.reuse import InstallInputs
+from ood.deploy.planning.advice import explain_command_origin
+from ood.deploy.planning.build import BuildJob, BuildTask
 from ood.deploy.planning.serving import OLD_OPENSSL
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases import ownscripts
 from ood.deploy.releases.archive import platform
 from ood.deploy.releases.managers import (
     add_to_path,
-    command_of,
     compile_with_python_3,
+    manager_command,
     use_shrinkwrap,
 )
-from ood.deploy.releases.mirrors import Mirrors
-from ood.deploy.releases.packages import KeptPackages
-from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.mirrors import RegistryMirrors
+from ood.deploy.releases.packages import PackageCache
+from ood.deploy.releases.steps import StepRunner
 from ood.detect.building.managers import without_lock
-from ood.detect.core.plan import Build
-from ood.detect.directory import Directory
+from ood.detect.core.plan import BuildCommand
+from ood.detect.directory import DiskFiles
 from ood.errors import ReleaseError, WorkerError
 from ood.model.plan import NONE
-from ood.system.command import OWN_PROGRAMS, NodeRuntime, runnable
+from ood.system.command import OWN_PROGRAMS, NodeRuntime, require_runnable
 from ood.text.encoding import without_colours
 
 BUILD_ENV = {"npm_config_include": "dev"}
@@ -62,7 +62,9 @@ UNCHECKED = {"TS_NODE_TRANSPILE_ONLY": "true"}
 LENIENT = {"npm_config_legacy_peer_deps": "true"}
 
 
-async def install(steps: Steps, argv: tuple[str, ...], step: str, *, directory: str = "") -> None:
+async def install(
+    steps: StepRunner, argv: tuple[str, ...], step: str, *, directory: str = ""
+) -> None:
     """Run an install command; if it fails on a dependency conflict, retry without that check.
 
     :param step: the step to report.
@@ -80,12 +82,12 @@ async def install(steps: Steps, argv: tuple[str, ...], step: str, *, directory: 
         await steps.run(argv, directory=directory, installing=True)
 
 
-def use_node(steps: Steps, runtime: NodeRuntime) -> None:
+def use_node(steps: StepRunner, runtime: NodeRuntime) -> None:
     """Let the commands use the Node that will run the app, and its headers if available.
 
     Native modules are compiled with the headers; without them each one downloads its own.
     """
-    node = runnable(steps.context.account, runtime.node(), "node")
+    node = require_runnable(steps.context.account, runtime.node(), "node")
     context = steps.context.with_program_directories(os.path.dirname(node))
     prefix = Path(node).resolve().parent.parent
     if (prefix / HEADERS).exists():
@@ -93,7 +95,7 @@ def use_node(steps: Steps, runtime: NodeRuntime) -> None:
     steps.context = context
 
 
-def is_outdated(error: ReleaseError) -> bool:
+def is_lock_outdated(error: ReleaseError) -> bool:
     """Whether an installation failed because the lock file doesn't match package.json."""
     return any(_OUTDATED.search(line) for line in error.log)
 
@@ -126,9 +128,11 @@ class Installation:
     :ivar type_errors: the error of a build that may have succeeded despite type errors.
     """
 
-    def __init__(self, situation: Situation, steps: Steps, runtime: NodeRuntime, job: Job) -> None:
+    def __init__(
+        self, situation: Situation, steps: StepRunner, runtime: NodeRuntime, job: BuildJob
+    ) -> None:
         self._situation, self._steps, self._runtime, self.job = situation, steps, runtime, job
-        self._files = Directory(Path(steps.context.target), confined=True)
+        self._files = DiskFiles(Path(steps.context.target), inside_only=True)
         self._manager: tuple[str, ...] = ("",)
         self.warnings: tuple[str, ...] = ()
         self.type_errors: ReleaseError | None = None
@@ -148,7 +152,7 @@ class Installation:
         task = self.job.install
         if task is None or task.entry.value == NONE:
             return True
-        with attributed(self._situation, task.entry):
+        with explain_command_origin(self._situation, task.entry):
             if task.command.arguments:
                 return await self._install_by_manager((*self._manager, *task.command.arguments))
             self._steps.begin("installing dependencies (installCommand)")
@@ -164,12 +168,14 @@ class Installation:
                 use_node(steps, self._runtime)
             return
         use_node(steps, self._runtime)
-        self._manager = await command_of(recipe.manager, recipe.base, steps, self._runtime)
+        self._manager = await manager_command(recipe.manager, recipe.base, steps, self._runtime)
         await use_shrinkwrap(recipe.manager, recipe.base, steps, self._runtime)
         if recipe.manager.file and self._situation.commands:
             await add_to_path(recipe.manager, self._manager[-1], steps)
 
-    async def _shell(self, task: Task, env: Mapping[str, str], *, installing: bool = False) -> None:
+    async def _shell(
+        self, task: BuildTask, env: Mapping[str, str], *, installing: bool = False
+    ) -> None:
         context, directory = self._steps.context, task.command.directory
         programs = (
             os.path.join(context.target, path, OWN_PROGRAMS)
@@ -186,14 +192,14 @@ class Installation:
         assert manager is not None
         step = f"installing dependencies ({manager.name}, by {manager.because})"
         brought = self._files.has_directory(os.path.join(recipe.base, "node_modules"))
-        mirrors = Mirrors(steps, self._runtime, recipe.base, manager)
+        mirrors = RegistryMirrors(steps, self._runtime, recipe.base, manager)
         if warning := await mirrors.bypass(self._manager):
             self._warn(warning)
         try:
-            async with mirrors.blamed():
+            async with mirrors.explain_failure():
                 await self._provide_packages(command, step)
         except ReleaseError as error:
-            if not is_outdated(error):
+            if not is_lock_outdated(error):
                 raise
             outdated = f"{os.path.join(recipe.base, manager.because)} doesn't match package.json"
             if fallback is not None and fallback.recipe.manager is not None:
@@ -204,7 +210,7 @@ class Installation:
             await self._run_install(command, step)
         if brought and manager.name == "npm" and "ci" not in command:
             steps.begin("building native modules for this Node.js version")
-            async with ownscripts.postponed(steps, recipe, self._manager):
+            async with ownscripts.postpone(steps, recipe, self._manager):
                 await steps.run((*self._manager, "rebuild"), directory=recipe.base, installing=True)
         return True
 
@@ -219,7 +225,7 @@ class Installation:
             await self._run_install(command, step)
             return
         if reuse.fresh or not await self._reuse(kept):
-            async with ownscripts.hidden(self._steps, recipe.base):
+            async with ownscripts.hide(self._steps, recipe.base):
                 await self._install_packages(command, step, recipe.base)
             added = dict(self._steps.context.env.items() - env.items())
             await reuse.attempt(partial(kept.keep, added, replaces="ci" in command))
@@ -227,9 +233,9 @@ class Installation:
             self._steps.begin("running the project's install scripts")
             await ownscripts.run(self._steps, recipe, self._manager)
 
-    def _is_separable(self, inputs: Inputs) -> bool:
+    def _is_separable(self, inputs: InstallInputs) -> bool:
         """Whether the packages can be kept before any code of the project has changed them."""
-        are_apart = ownscripts.are_apart(self._steps)
+        are_apart = ownscripts.are_postponed(self._steps)
         return not inputs.runs_sources and (are_apart or not inputs.has_scripts)
 
     def _identity(self, program: str) -> str:
@@ -240,7 +246,7 @@ class Installation:
             return f"{os.path.realpath(program)} {userfiles.status(program).st_mtime_ns}"
         return ""
 
-    async def _reuse(self, kept: KeptPackages) -> bool:
+    async def _reuse(self, kept: PackageCache) -> bool:
         """Give the release the kept packages, if they are what it would install."""
         steps, reuse = self._steps, self._steps.reuse
         record = await reuse.attempt(kept.give)
@@ -252,7 +258,7 @@ class Installation:
         steps.context = steps.context.with_variables(record.variables)
         return True
 
-    async def _build_all(self, tasks: Sequence[Task]) -> None:
+    async def _build_all(self, tasks: Sequence[BuildTask]) -> None:
         """Run the build commands, with the caches that the last ones have left."""
         reuse, recipe = self._steps.reuse, self.job.recipe
         env = {**self._build_env(), **recipe.env}
@@ -262,7 +268,7 @@ class Installation:
         if caches is not None and not reuse.fresh and await reuse.attempt(caches.lend):
             reuse.is_used = True
         for task in tasks:
-            with attributed(self._situation, task.entry):
+            with explain_command_origin(self._situation, task.entry):
                 if task.command.arguments:
                     await self._build(task.command, env)
                 else:
@@ -273,7 +279,7 @@ class Installation:
 
     async def _run_install(self, command: tuple[str, ...], step: str) -> None:
         recipe = self.job.recipe
-        async with ownscripts.postponed(self._steps, recipe, self._manager):
+        async with ownscripts.postpone(self._steps, recipe, self._manager):
             await self._install_packages(command, step, recipe.base)
 
     async def _install_packages(self, command: tuple[str, ...], step: str, directory: str) -> None:
@@ -291,7 +297,7 @@ class Installation:
                 raise
             await install(self._steps, command, step, directory=directory)
 
-    async def _build(self, build: Build, env: Mapping[str, str]) -> None:
+    async def _build(self, build: BuildCommand, env: Mapping[str, str]) -> None:
         """Run a build command; type errors alone don't fail it."""
         recipe, directory = self.job.recipe, build.directory
         assert recipe.manager is not None
@@ -310,7 +316,7 @@ class Installation:
             if not has_type_errors(error):
                 raise
             if build.unchecked:  # it may check types itself, as Nest does
-                await self._build(Build(build.unchecked, directory), env)
+                await self._build(BuildCommand(build.unchecked, directory), env)
             else:
                 self.type_errors = error  # the compiler may have written all files nevertheless
             if TYPE_ERRORS not in self.warnings:

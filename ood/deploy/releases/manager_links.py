@@ -10,14 +10,17 @@ from ood.common import userfiles
 from ood.deploy.releases.selfcontained import replace_link
 from ood.detect.core.plan import PackageManager
 from ood.system.command import OWN_PROGRAMS
-from ood.system.usertree import Tree
+from ood.system.usertree import UserTree
 
 LINKED_MANAGERS = ("pnpm", "yarn", "bun")
 _CACHED = re.compile(r"/cache-\d+/(?P<path>managers/\w+@(?P<version>\w[\w.+-]*)/.+)", re.ASCII)
 
 
 async def repair_manager_links(
-    release: Tree, directory: str, cache: Path, fetch: Callable[[PackageManager], Awaitable[str]]
+    release: UserTree,
+    directory: str,
+    cache: Path,
+    fetch: Callable[[PackageManager], Awaitable[str]],
 ) -> None:
     """:param directory: the app's, relative to the release.
     :param cache: the app's present download cache.
@@ -33,7 +36,7 @@ async def repair_manager_links(
             replace_link(release, str(link), release.path / among_sources)
 
 
-def _links(release: Tree, directory: Path) -> Iterator[tuple[Path, str]]:
+def _links(release: UserTree, directory: Path) -> Iterator[tuple[Path, str]]:
     for package in (directory, *directory.parents):
         for link in (package / OWN_PROGRAMS / name for name in LINKED_MANAGERS):
             if text := release.link_text(str(link)):

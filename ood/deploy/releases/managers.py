@@ -10,10 +10,10 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
-from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.steps import StepRunner
 from ood.detect.core.plan import PackageManager
-from ood.detect.directory import Directory
-from ood.system.command import NodeRuntime, package
+from ood.detect.directory import DiskFiles
+from ood.system.command import NodeRuntime, read_manifest
 
 FETCH_SECONDS_MAX = 300.0
 """Timeout for downloading a package manager: several megabytes."""
@@ -28,13 +28,13 @@ MODERN_YARN = "@yarnpkg/cli-dist"
 """The npm package of yarn 2 and later."""
 
 
-def on_machine(path: str | None) -> Collection[str]:
+def installed_managers(path: str | None) -> Collection[str]:
     """Return the package managers, and programs like Node, that are installed in ``path``."""
     return {name for name in ("pnpm", "yarn", "bun", "deno") if shutil.which(name, path=path)}
 
 
-async def command_of(
-    manager: PackageManager, base: str, steps: Steps, runtime: NodeRuntime
+async def manager_command(
+    manager: PackageManager, base: str, steps: StepRunner, runtime: NodeRuntime
 ) -> tuple[str, ...]:
     """Return the command that runs the required version of a package manager.
 
@@ -65,9 +65,9 @@ async def command_of(
     return (await fetch_manager(manager, steps, runtime),)
 
 
-def allow_all_sources(steps: Steps, runtime: NodeRuntime, base: str) -> None:
+def allow_all_sources(steps: StepRunner, runtime: NodeRuntime, base: str) -> None:
     """Let npm fetch dependencies from git and from URLs, unless a setting has a policy on that."""
-    files = Directory(Path(steps.context.target), confined=True)
+    files = DiskFiles(Path(steps.context.target), inside_only=True)
     settings = files.text(os.path.join(base, ".npmrc")) or ""
     for kind in ("git", "remote") if npm_major(runtime) >= STRICT_NPM else ():
         name = f"npm_config_allow_{kind}"
@@ -77,7 +77,7 @@ def allow_all_sources(steps: Steps, runtime: NodeRuntime, base: str) -> None:
 
 
 async def use_shrinkwrap(
-    manager: PackageManager, base: str, steps: Steps, runtime: NodeRuntime
+    manager: PackageManager, base: str, steps: StepRunner, runtime: NodeRuntime
 ) -> None:
     """Give a shrinkwrap file the only name under which a newer npm reads it."""
     if manager.because == "npm-shrinkwrap.json" and npm_major(runtime) >= STRICT_NPM:
@@ -85,7 +85,7 @@ async def use_shrinkwrap(
         await steps.run(("cp", "-f", manager.because, "package-lock.json"), directory=base)
 
 
-async def add_to_path(manager: PackageManager, program: str, steps: Steps) -> None:
+async def add_to_path(manager: PackageManager, program: str, steps: StepRunner) -> None:
     """Let shell commands find a manager whose program is among the sources."""
     directory = os.path.join(steps.context.cache, "managers", "own")
     script = 'mkdir -p "$1" && chmod +x "$2" && ln -sf "$2" "$1/$3"'
@@ -112,12 +112,12 @@ def _allowing_scripts(manager: PackageManager, runtime: NodeRuntime) -> Mapping[
 
 def npm_major(runtime: NodeRuntime) -> int:
     """Return npm's major version; if it is unknown, one without special requirements."""
-    manifest = package(os.path.dirname(os.path.dirname(runtime.npm()[-1])))
+    manifest = read_manifest(os.path.dirname(os.path.dirname(runtime.npm()[-1])))
     major = str(manifest.get("version")).partition(".")[0]
     return int(major) if major.isdigit() else NPM_KNOWS_INCLUDE
 
 
-async def _fits(program: str, manager: PackageManager, steps: Steps) -> bool:
+async def _fits(program: str, manager: PackageManager, steps: StepRunner) -> bool:
     """Whether an installed program has the required major version."""
     if not manager.version:
         return True
@@ -129,19 +129,19 @@ async def _fits(program: str, manager: PackageManager, steps: Steps) -> bool:
     return major == manager.version.partition(".")[0]
 
 
-async def compile_with_python_3(steps: Steps, runtime: NodeRuntime) -> None:
+async def compile_with_python_3(steps: StepRunner, runtime: NodeRuntime) -> None:
     """Compile native code with a node-gyp that supports this machine's Python.
 
     The one in npm 6 runs ``python``, and fails with Python 3.11 and later.
     """
     program = await fetch_manager(NODE_GYP, steps, runtime)
-    python = steps.found("python3", env=SYSTEM_ENVIRONMENT)
+    python = steps.find_program("python3", env=SYSTEM_ENVIRONMENT)
     link = ("ln", "-sf", "--", python, os.path.join(os.path.dirname(program), "python"))
     await steps.run(link, VERSION_SECONDS_MAX)
     steps.context = steps.context.with_variables({"npm_config_node_gyp": program})
 
 
-async def fetch_manager(manager: PackageManager, steps: Steps, runtime: NodeRuntime) -> str:
+async def fetch_manager(manager: PackageManager, steps: StepRunner, runtime: NodeRuntime) -> str:
     """Return the program of a package manager, which npm downloads unless it is cached."""
     spec = f"{manager.name}@{manager.version or 'latest'}"
     prefix = Path(steps.context.cache, "managers", spec)

@@ -15,10 +15,10 @@ from ood.deploy.core.commanderrors import FailureKind, failure_kind
 from ood.deploy.core.installvariables import SETTINGS_FILES
 from ood.deploy.core.mirrors import YARN_REGISTRY, is_public, mirrors_in, without_mirrors
 from ood.deploy.core.pinning import LOCK_BYTES_MAX
-from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.steps import StepRunner
 from ood.detect.building.managers import CLASSIC_YARN, LOCK_FILES
 from ood.detect.core.plan import PackageManager
-from ood.detect.directory import Directory
+from ood.detect.directory import DiskFiles
 from ood.errors import ReleaseError
 from ood.system.command import NodeRuntime
 
@@ -34,14 +34,14 @@ YARN_SAMPLE = f"{YARN_REGISTRY}/yarn/-/yarn-{CLASSIC_YARN}.tgz"
 _ABSENT = re.compile(r"\bE404\b|FETCH_404|404 Not Found| - 404$")
 
 
-class Mirrors:
+class RegistryMirrors:
     """The mirrors that an installation would use: those in its lock file, and Yarn's own.
 
     :param base: its directory, relative to the release.
     """
 
     def __init__(
-        self, steps: Steps, runtime: NodeRuntime, base: str, manager: PackageManager
+        self, steps: StepRunner, runtime: NodeRuntime, base: str, manager: PackageManager
     ) -> None:
         self._steps, self._runtime, self._base = steps, runtime, base
         self._manager, self._file = manager, manager.because
@@ -103,7 +103,7 @@ class Mirrors:
         return {"YARN_NPM_REGISTRY_SERVER": registry, **(plain if "http://" in registry else {})}
 
     @asynccontextmanager
-    async def blamed(self) -> AsyncIterator[None]:
+    async def explain_failure(self) -> AsyncIterator[None]:
         """Report a mirror's failure if that is why the installation in the block fails."""
         try:
             yield
@@ -131,7 +131,7 @@ class Mirrors:
     def _settings(self) -> str:
         """Return the texts in which the project and the app choose registries."""
         context = self._steps.context
-        files = Directory(Path(context.target, self._base), confined=True)
+        files = DiskFiles(Path(context.target, self._base), inside_only=True)
         variables = (value for name, value in context.env.items() if "registry" in name.lower())
         return "\n".join((*variables, *(files.text(name) or "" for name in SETTINGS_FILES)))
 

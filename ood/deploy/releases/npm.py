@@ -6,13 +6,13 @@ import os
 from pathlib import Path
 
 from ood.common import userfiles
-from ood.deploy.archives.unpack import Archive, unpack
+from ood.deploy.archives.unpack import ArchiveLocation, unpack
 from ood.deploy.core.releases import NpmSource
 from ood.deploy.releases.installing import install
 from ood.deploy.releases.managers import allow_all_sources
-from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.steps import StepRunner
 from ood.detect.building.managers import LOCK_FILES
-from ood.system.command import NodeRuntime, package
+from ood.system.command import NodeRuntime, read_manifest
 
 ASK_SECONDS_MAX = 60.0
 """Timeout for the registry's answer about one package."""
@@ -24,7 +24,7 @@ LOCK = "package-lock.json"
 _ARGUMENTS = ("install", "--package-lock-only", "--ignore-scripts", "--no-audit", "--no-fund")
 
 
-async def unpack_project(source: NpmSource, steps: Steps, runtime: NodeRuntime) -> bool:
+async def unpack_project(source: NpmSource, steps: StepRunner, runtime: NodeRuntime) -> bool:
     """Unpack a package without a program into the release; return False if it has one.
 
     It is a whole project with a start script, whose lock file and settings would be ignored if it
@@ -42,20 +42,22 @@ async def unpack_project(source: NpmSource, steps: Steps, runtime: NodeRuntime) 
     archive = os.path.join(cache, os.path.basename(fetched[-1]))
     context = steps.context
     await steps.run(("rm", "--", "package.json"), ASK_SECONDS_MAX)
-    await unpack(steps.runner, Archive(archive, spec), context.target, context.account, context.env)
+    await unpack(
+        steps.runner, ArchiveLocation(archive, spec), context.target, context.account, context.env
+    )
     await steps.run(("rm", "--", archive), ASK_SECONDS_MAX)
     return True
 
 
-def is_open(directory: Path) -> bool:
+def lacks_lock_file(directory: Path) -> bool:
     """Whether the versions to install are not pinned by a lock file."""
-    manifest = package(str(directory))
+    manifest = read_manifest(str(directory))
     if not (manifest.get("dependencies") or manifest.get("devDependencies")):
         return False
     return not any(userfiles.is_file(directory / name) for name in LOCK_FILES)
 
 
-async def lock(steps: Steps, runtime: NodeRuntime, directory: str = "") -> None:
+async def write_lock_file(steps: StepRunner, runtime: NodeRuntime, directory: str = "") -> None:
     """Write a lock file with npm before the Node version is chosen.
 
     :param directory: path relative to the release.

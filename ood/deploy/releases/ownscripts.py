@@ -10,12 +10,12 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from ood.deploy.releases.steps import Steps
-from ood.detect.building.facts import Recipe
+from ood.deploy.releases.steps import StepRunner
+from ood.detect.building.facts import BuildRecipe
 from ood.detect.building.managers import LIFECYCLE, run_arguments
-from ood.detect.directory import Directory
+from ood.detect.directory import DiskFiles
 from ood.errors import ReleaseError
-from ood.system.command import package
+from ood.system.command import read_manifest
 
 RENAME_SECONDS_MAX = 60.0
 PREFIX = "ood:"
@@ -37,7 +37,7 @@ _IGNORED = re.compile(r"^\s*ignore-scripts(\s*=\s*|\s+)\"?true", re.MULTILINE)
 
 
 @asynccontextmanager
-async def hidden(steps: Steps, directory: str) -> AsyncIterator[None]:
+async def hide(steps: StepRunner, directory: str) -> AsyncIterator[None]:
     """Hide the install scripts of a confined project within the block."""
     names = _own_scripts(steps, directory)
 
@@ -56,18 +56,20 @@ async def hidden(steps: Steps, directory: str) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def postponed(steps: Steps, recipe: Recipe, manager: tuple[str, ...]) -> AsyncIterator[None]:
+async def postpone(
+    steps: StepRunner, recipe: BuildRecipe, manager: tuple[str, ...]
+) -> AsyncIterator[None]:
     """Run the project's install scripts after the block, instead of within it.
 
     :param manager: the command of the recipe's package manager.
     """
-    async with hidden(steps, recipe.base):
+    async with hide(steps, recipe.base):
         yield
     await run(steps, recipe, manager)
 
 
-async def run(steps: Steps, recipe: Recipe, manager: tuple[str, ...]) -> None:
-    """Run the scripts that :func:`hidden` keeps from an installation."""
+async def run(steps: StepRunner, recipe: BuildRecipe, manager: tuple[str, ...]) -> None:
+    """Run the scripts that :func:`hide` keeps from an installation."""
     assert recipe.manager is not None
     prepares = recipe.manager.name != "yarn" or recipe.manager.version.startswith("1")
     for name in _own_scripts(steps, recipe.base):
@@ -75,17 +77,17 @@ async def run(steps: Steps, recipe: Recipe, manager: tuple[str, ...]) -> None:
             await steps.run((*manager, *run_arguments(name)), directory=recipe.base)
 
 
-def are_apart(steps: Steps) -> bool:
+def are_postponed(steps: StepRunner) -> bool:
     """Whether the project's scripts run after its installation, as those of confined sites do."""
-    return steps.context.confinement is not None or steps.reuse.seals
+    return steps.context.sandbox is not None or steps.reuse.read_only
 
 
-def _own_scripts(steps: Steps, directory: str) -> tuple[str, ...]:
+def _own_scripts(steps: StepRunner, directory: str) -> tuple[str, ...]:
     """Return the scripts that a confined installation would run, in their order."""
     path = Path(steps.context.target, directory)
-    files = Directory(path, confined=True)
-    scripts = package(str(path)).get("scripts")
+    files = DiskFiles(path, inside_only=True)
+    scripts = read_manifest(str(path)).get("scripts")
     ignored = any(_IGNORED.search(files.text(name) or "") for name in (".npmrc", ".yarnrc"))
-    if ignored or not are_apart(steps) or not isinstance(scripts, dict):
+    if ignored or not are_postponed(steps) or not isinstance(scripts, dict):
         return ()
     return tuple(name for name in LIFECYCLE if scripts.get(name))

@@ -2,7 +2,7 @@
 
 ==================  =======================================================================
 ``tree/``           the packages as installed, before the project's scripts; ood's own files
-``record.json``     their :class:`Record`, written last
+``record.json``     their :class:`PackageCacheRecord`, written last
 ``staging/``        a build's packages, until they are complete
 ==================  =======================================================================
 
@@ -25,20 +25,20 @@ from pathlib import Path
 
 from ood.common.atomic import replace_file
 from ood.deploy.core.layout import is_package_code
-from ood.deploy.core.reuse import Inputs, inputs_of, is_bookkeeping
-from ood.deploy.releases.relocation import offsets, relocate
+from ood.deploy.core.reuse import InstallInputs, install_inputs, is_manager_metadata
+from ood.deploy.releases.relocation import release_name_offsets, relocate
 from ood.model.data.persistent_files import PACKAGES, UNWATCHED
 from ood.system.accounts import SystemUser
-from ood.system.sealing import Freezer, check_room, duplicate, is_sealed_file
-from ood.system.usertree import PUBLIC_MODE, Entry, Owner, Tree
+from ood.system.sealing import ReadOnlyCopier, check_free_space, copy_open_file, is_read_only_file
+from ood.system.usertree import PUBLIC_MODE, Owner, TreeEntry, UserTree
 
 INPUT_BYTES_MAX = 256 << 20
 """Bytes to read of a file that an installation depends on; lock files have a few MB."""
 
 
 @dataclass
-class Record:
-    """:ivar key: see :class:`Inputs`.
+class PackageCacheRecord:
+    """:ivar key: see :class:`InstallInputs`.
     :ivar release: the release in which they were installed.
     :ivar sources: identifies that release's sources, and the release that it was to follow;
         empty once a build has succeeded with them.
@@ -61,7 +61,7 @@ class Record:
     written: list[str] | None = None
 
 
-class KeptPackages:
+class PackageCache:
     """The packages of one installation, as one build sees them.
 
     :param directory: where they are kept; only ood's user can enter it.
@@ -73,8 +73,8 @@ class KeptPackages:
     def __init__(self, directory: Path, release: Path, account: SystemUser, *, links: bool) -> None:
         self.directory, self.tree = directory, directory / "tree"
         self._release, self._account, self._links = release, account, links
-        self.inputs = Inputs()
-        self.record: Record | None = None
+        self.inputs = InstallInputs()
+        self.record: PackageCacheRecord | None = None
         self._manifest = self._sources = self._environment = ""
         self._before: Mapping[str, tuple[int, int]] = {}
         self._given: dict[str, int] = {}  # the ctime of each file, or 0 if it is a link
@@ -85,11 +85,11 @@ class KeptPackages:
         """Whether the build has got files that it can't change."""
         return 0 in self._given.values()
 
-    def _opened(self) -> Tree:
-        return Tree(self._release, self._account)
+    def _opened(self) -> UserTree:
+        return UserTree(self._release, self._account)
 
     def survey(self, base: str, facts: Iterable[str], env: Mapping[str, str], sources: str) -> None:
-        """Look at the project before anything is installed; see :func:`inputs_of`."""
+        """Look at the project before anything is installed; see :func:`install_inputs`."""
         self._manifest = posixpath.normpath(posixpath.join(base, "package.json"))
         name = self._release.name  # npm names a project without a name after its directory
         variables = ascii(sorted(env.items())).replace(name, "")
@@ -102,7 +102,7 @@ class KeptPackages:
 
             self._before = release.files(UNWATCHED)
             facts = (*(fact.replace(name, "") for fact in facts), *sorted(_tops(self._before)))
-            self.inputs = inputs_of(self._before, read, self._manifest, facts, sources)
+            self.inputs = install_inputs(self._before, read, self._manifest, facts, sources)
 
     # -- keeping
 
@@ -115,13 +115,15 @@ class KeptPackages:
             now = release.files(UNWATCHED)
             changed = {path for path in now if now[path] != self._before.get(path)}
             tops = sorted(_tops(changed))
-            outputs = {path for path in changed if not (path.endswith("/") or is_bookkeeping(path))}
+            outputs = {
+                path for path in changed if not (path.endswith("/") or is_manager_metadata(path))
+            }
             if self.inputs.has_scripts:
                 outputs.discard(self._manifest)  # they were hidden in it
             were_brought = not replaces and not _tops(self._before).isdisjoint(tops)
             if not tops or were_brought or outputs:
                 return  # other files than the inputs may have had a part in them
-            record = Record(
+            record = PackageCacheRecord(
                 self.inputs.key,
                 self._release.name,
                 self._sources,
@@ -137,11 +139,11 @@ class KeptPackages:
         staging.rename(self.tree)
         self._save(record)
 
-    def _copy_out(self, release: Tree, record: Record, staging: Path) -> None:
+    def _copy_out(self, release: UserTree, record: PackageCacheRecord, staging: Path) -> None:
         with ExitStack() as stack:
             earlier = [self.tree] if self.tree.is_dir() else []
-            like = [stack.enter_context(Tree(path, self._account)) for path in earlier]
-            freezer, made = Freezer(like, 0, keep_times=False), ""
+            like = [stack.enter_context(UserTree(path, self._account)) for path in earlier]
+            copier, made = ReadOnlyCopier(like, 0, keep_times=False), ""
             for entry in self._entries(release, record):
                 target, mode = f"{staging}/{entry.path}", entry.status.st_mode
                 directory = target if stat.S_ISDIR(mode) else posixpath.dirname(target)
@@ -153,14 +155,14 @@ class KeptPackages:
                     with entry.opened() as file:
                         if file is None or entry.status.st_uid != self._account.uid:
                             raise OSError(f"{entry.path} wasn't created by the installation")
-                        check_room(staging, entry.status.st_size)
-                        freezer.freeze(file, entry.path, target)
-                        if next(offsets(file, record.release), None) is not None:
+                        check_free_space(staging, entry.status.st_size)
+                        copier.copy(file, entry.path, target)
+                        if next(release_name_offsets(file, record.release), None) is not None:
                             record.located.append(entry.path)
                     self._given[entry.path] = entry.status.st_ctime_ns
 
     @staticmethod
-    def _entries(release: Tree, record: Record) -> Iterator[Entry]:
+    def _entries(release: UserTree, record: PackageCacheRecord) -> Iterator[TreeEntry]:
         return (entry for top in record.tops for entry in release.entries(top))
 
     def _empty_staging(self) -> Path:
@@ -169,16 +171,16 @@ class KeptPackages:
         staging.mkdir(parents=True)
         return staging
 
-    def _save(self, record: Record) -> None:
+    def _save(self, record: PackageCacheRecord) -> None:
         replace_file(self.directory / "record.json", json.dumps(asdict(record)).encode())
         self.record = record
 
     # -- reusing
 
-    def give(self) -> Record | None:
+    def give(self) -> PackageCacheRecord | None:
         """Put the kept packages into the release, if they are what it would install."""
         try:
-            record = Record(**json.loads((self.directory / "record.json").read_bytes()))  # noqa: TID251 - ood's own record
+            record = PackageCacheRecord(**json.loads((self.directory / "record.json").read_bytes()))  # noqa: TID251 - ood's own record
         except (OSError, ValueError, TypeError):
             return None
         # A failed build is often repeated with a variable that it lacked.
@@ -191,25 +193,29 @@ class KeptPackages:
         staging = self._empty_staging()
         self._copy_in(listing, record, staging)
         self.record = record
-        with self._opened() as release, Tree(staging, self._account) as staged:
+        with self._opened() as release, UserTree(staging, self._account) as staged:
             for top in record.tops:
                 release.remove(top)
-                release.take(staged, top)
+                release.move_from(staged, top)
         return record
 
-    def _copy_in(self, listing: Mapping[str, os.stat_result], record: Record, to: Path) -> None:
+    def _copy_in(
+        self, listing: Mapping[str, os.stat_result], record: PackageCacheRecord, to: Path
+    ) -> None:
         owner, located = Owner(self._account.uid, self._account.gid), set(record.located)
         links, written = self._links and record.written is not None, set(record.written or ())
         for path, status in listing.items():
             source, target = f"{self.tree}/{path}", f"{to}/{path}"
             if stat.S_ISREG(status.st_mode):
                 is_read = posixpath.dirname(path) not in written and path not in located
-                if links and is_read and is_sealed_file(status) and is_package_code(path):
+                if links and is_read and is_read_only_file(status) and is_package_code(path):
                     os.link(source, target)
                     self._given[path] = 0
                     continue
                 with open(source, "rb", buffering=0) as file:
-                    duplicate(file.fileno(), status, target, owner, stat.S_IMODE(status.st_mode))
+                    copy_open_file(
+                        file.fileno(), status, target, owner, stat.S_IMODE(status.st_mode)
+                    )
                 if path in located:
                     relocate(target, record.release, self._release.name)
                 self._given[path] = os.lstat(target).st_ctime_ns
@@ -231,7 +237,7 @@ class KeptPackages:
 
     # -- learning where builds write
 
-    def _changed(self, release: Tree, record: Record) -> set[str]:
+    def _changed(self, release: UserTree, record: PackageCacheRecord) -> set[str]:
         return {
             entry.path
             for entry in self._entries(release, record)
@@ -267,7 +273,7 @@ class KeptPackages:
             self._save(replace(self.record, written=None))
 
 
-def _linked_content(release: Tree, path: str) -> bytes:
+def _linked_content(release: UserTree, path: str) -> bytes:
     """Return the content of a link's target, or random bytes if that isn't in the release."""
     text = release.link_text(path)
     if text is None:

@@ -5,8 +5,8 @@ Package managers prune by installing again, which undoes patches and needs the r
 
 from __future__ import annotations
 
-from ood.deploy.releases.steps import Steps
-from ood.detect.building.facts import Recipe
+from ood.deploy.releases.steps import StepRunner
+from ood.detect.building.facts import BuildRecipe
 
 PRUNE = r"""
 const fs = require("fs"), path = require("path"), { execFileSync } = require("child_process");
@@ -62,7 +62,7 @@ for (const root of roots) removeLinks(path.join(root, "node_modules"));
 """Script that deletes the packages which the given ones reach only by ``devDependencies``."""
 
 
-async def prune(steps: Steps, recipe: Recipe) -> None:
+async def prune(steps: StepRunner, recipe: BuildRecipe) -> None:
     await steps.reuse.note_writes()
     steps.begin("removing build dependencies")
     roots = (

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 PIECE_BYTES = 1 << 18
 
 
-def offsets(file: int, release: str) -> Iterator[int]:
+def release_name_offsets(file: int, release: str) -> Iterator[int]:
     """Yield the places at which an open file names ``release``."""
     name, start = release.encode(), 0
     while piece := os.pread(file, PIECE_BYTES + len(name) - 1, start):
@@ -27,5 +27,5 @@ def offsets(file: int, release: str) -> Iterator[int]:
 def relocate(path: str, old: str, new: str) -> None:
     """Make a file name the release ``new`` instead of ``old``; nobody else may control its path."""
     with open(path, "r+b", buffering=0) as file:
-        for offset in offsets(file.fileno(), old):
+        for offset in release_name_offsets(file.fileno(), old):
             os.pwrite(file.fileno(), new.encode(), offset)

@@ -21,9 +21,9 @@ from typing import TypeVar
 
 from twisted.logger import Logger
 
-from ood.common.background import InThread, completed
+from ood.common.background import InThread, wait_shielded
 from ood.deploy.releases.buildcaches import BuildCaches
-from ood.deploy.releases.packages import KeptPackages
+from ood.deploy.releases.packages import PackageCache
 from ood.system.accounts import SystemUser
 
 DIRECTORY = "reuse"
@@ -31,11 +31,11 @@ DIRECTORY = "reuse"
 T = TypeVar("T")
 
 
-class Reuse:
+class BuildReuse:
     """The reused parts of one build.
 
     :param release: its directory.
-    :ivar seals: whether the release will be sealed, so that it may share the kept packages.
+    :ivar read_only: whether the release will be sealed, so that it may share the kept packages.
     :ivar fresh: whether it is to take nothing over.
     :ivar sources: identifies its sources, and the release that it is to follow.
     :ivar is_used: whether it has got anything.
@@ -44,24 +44,30 @@ class Reuse:
     log = Logger()
 
     def __init__(
-        self, release: Path, account: SystemUser, in_thread: InThread, *, seals: bool, fresh: bool
+        self,
+        release: Path,
+        account: SystemUser,
+        in_thread: InThread,
+        *,
+        read_only: bool,
+        fresh: bool,
     ) -> None:
         self._directory = release.parents[1] / DIRECTORY
         self._release, self._account = release, account
         self._in_thread = in_thread
-        self._packages: dict[str, KeptPackages] = {}
-        self.seals, self.fresh = seals, fresh
+        self._packages: dict[str, PackageCache] = {}
+        self.read_only, self.fresh = read_only, fresh
         self.sources = ""
         self.is_used = False
 
     async def attempt(self, work: Callable[[], T]) -> T | None:
         """Run ``work`` in a thread; return None if the disk refuses it."""
         try:
-            result: T = await completed(self._in_thread(work))
+            result: T = await wait_shielded(self._in_thread(work))
         except OSError as error:
             self.log.warn("{path}: {error}", path=str(self._directory), error=str(error))
             for staging in self._directory.glob("*/packages/staging"):
-                await completed(self._in_thread(shutil.rmtree, staging, True))
+                await wait_shielded(self._in_thread(shutil.rmtree, staging, True))
             return None
         return result
 
@@ -71,12 +77,12 @@ class Reuse:
 
     async def packages(
         self, base: str, facts: Iterable[str], env: Mapping[str, str]
-    ) -> KeptPackages | None:
+    ) -> PackageCache | None:
         """Return the kept packages for an installation that is about to begin in ``base``."""
 
-        def surveyed() -> KeptPackages:
+        def surveyed() -> PackageCache:
             directory = self._place(base) / "packages"
-            kept = KeptPackages(directory, self._release, self._account, links=self.seals)
+            kept = PackageCache(directory, self._release, self._account, links=self.read_only)
             kept.survey(base, (*facts, base), env, self.sources)
             self._packages[base] = kept
             return kept

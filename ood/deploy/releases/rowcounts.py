@@ -26,7 +26,9 @@ async def count_rows(databases: IDatabases, login: Login) -> Mapping[str, int]:
     return {table: min(count, ROWS_COUNTED_MAX) for table, count in rows.items()}
 
 
-async def rows_in(databases: IDatabases, name: str, *engines: str) -> Mapping[str, int] | None:
+async def count_app_rows(
+    databases: IDatabases, name: str, *engines: str
+) -> Mapping[str, int] | None:
     """Count the rows in an app's first database of these engines; None if that fails."""
     for login in (login for login in databases.of(name) if login.engine in engines):
         try:
@@ -36,12 +38,12 @@ async def rows_in(databases: IDatabases, name: str, *engines: str) -> Mapping[st
     return None
 
 
-async def with_outcome(databases: IDatabases, name: str, running: Release) -> Release:
+async def with_table_check(databases: IDatabases, name: str, running: Release) -> Release:
     """Return a running release's record, with a failure if its server has created no tables."""
     tables = running.tables
     if tables is None or not tables.is_left_to_server:
         return running
-    rows = await rows_in(databases, name, *SQL)
+    rows = await count_app_rows(databases, name, *SQL)
     if rows is None or has_own_tables(rows):
         return running
     failed = structs.replace(tables, failure="the app created none at startup")

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ood.common import userfiles
-from ood.common.background import InThread, completed
-from ood.deploy.releases.steps import BuildContext, Steps
+from ood.common.background import InThread, wait_shielded
+from ood.deploy.releases.steps import BuildContext, StepRunner
 from ood.errors import ReleaseError
 from ood.model.data.persistent_files import DOWNLOADS, PACKAGES
-from ood.system.usertree import Tree
+from ood.system.usertree import UserTree
 
 ROUNDS_MAX = 100
 """Longest chain of links between downloads; dependencies are rarely nested 20 deep."""
@@ -22,7 +22,7 @@ PATHS_PER_COPY = 200
 """Arguments of one cp, which stay well below the kernel's limit."""
 
 
-async def make_self_contained(steps: Steps, base: str, in_thread: InThread) -> None:
+async def make_self_contained(steps: StepRunner, base: str, in_thread: InThread) -> None:
     """Copy the cached files that the release links to into it, and make its links relative.
 
     :param base: directory where packages are installed, relative to the release.
@@ -32,7 +32,7 @@ async def make_self_contained(steps: Steps, base: str, in_thread: InThread) -> N
     copies = Path(context.target, base, PACKAGES, DOWNLOADS)
     copied: set[str] = set()
     for _ in range(ROUNDS_MAX):
-        missing = sorted(await completed(in_thread(_relink, context, copies)) - copied)
+        missing = sorted(await wait_shielded(in_thread(_relink, context, copies)) - copied)
         if not missing:
             return
         if not copied:
@@ -50,7 +50,7 @@ def _relink(context: BuildContext, copies: Path) -> set[str]:
     """Redirect links from the cache to ``copies``; return the paths in the cache that they need."""
     needed = set()
     try:
-        with Tree(Path(context.target), context.account) as release:
+        with UserTree(Path(context.target), context.account) as release:
             for link, text in list(_links(release)):
                 old = new = Path(os.path.normpath((release.path / link).parent / text))
                 if old.is_relative_to(context.cache):
@@ -65,7 +65,7 @@ def _relink(context: BuildContext, copies: Path) -> set[str]:
     return {str(path) for path in needed if userfiles.exists(context.cache / path)}
 
 
-def _links(release: Tree) -> Iterator[tuple[str, str]]:
+def _links(release: UserTree) -> Iterator[tuple[str, str]]:
     for path, entry in release.scan():
         if entry.is_symlink() and (text := release.link_text(path)):
             yield path, text
@@ -77,9 +77,9 @@ def _with_dependencies(path: Path) -> Path:
     return Path(*parts[: parts.index(PACKAGES) + 1]) if PACKAGES in parts else path
 
 
-def replace_link(release: Tree, link: str, target: Path) -> None:
+def replace_link(release: UserTree, link: str, target: Path) -> None:
     """Atomically replace a link with a relative one to ``target``."""
-    fresh, text = release.unused(link), release.relative(link, target)
+    fresh, text = release.unused_path(link), release.relative(link, target)
     with release.parent(fresh) as (directory, name):
         if os.fstat(directory).st_uid == 0:  # it is sealed, and so the link is root's
             os.symlink(text, name, dir_fd=directory)

@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from ood.common.cgroups import builds_group
+from ood.common.cgroups import builds_cgroup
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.deploy.core.commanderrors import (
     DISK_FULL,
@@ -25,23 +25,23 @@ from ood.deploy.core.commanderrors import (
 from ood.deploy.core.installvariables import (
     SETTINGS_FILES,
     install_variables,
-    referenced,
+    referenced_variables,
     registry_ports,
 )
 from ood.deploy.core.reuse import is_refused_write
-from ood.deploy.releases.reuse import Reuse
-from ood.detect.directory import Directory
+from ood.deploy.releases.reuse import BuildReuse
+from ood.detect.directory import DiskFiles
 from ood.errors import MissingProgramError, ReleaseError, Remedy
 from ood.system.accounts import SystemUser
 from ood.system.command import ResolvedCommand
 from ood.system.confinement import messages, outgoing
-from ood.system.confinement.confiner import BuildConfinement
-from ood.system.confinement.policy import Confinement
-from ood.system.machine import OomKills
-from ood.system.memoryguard import ADD_MEMORY, Consumer, MemoryGuard
+from ood.system.confinement.confiner import BuildSandboxes
+from ood.system.confinement.policy import Sandbox
+from ood.system.machine import KernelOomCounter
+from ood.system.memoryguard import ADD_MEMORY, MemoryConsumer, OomKiller
 from ood.system.processtree import ProcessTree
 from ood.system.runner import Runner
-from ood.system.usertree import Tree
+from ood.system.usertree import UserTree
 
 CHILD_KILLED = 128 + signal.SIGKILL
 """Exit status of a shell whose child was killed."""
@@ -67,7 +67,7 @@ class BuildContext:
     :ivar cache: directory of the app's user for downloads.
     :ivar build_seconds: timeout of commands that install or build.
     :ivar home: the app's own HOME, which a confined build doesn't use.
-    :ivar confinement: None if the app isn't confined.
+    :ivar sandbox: None if the app isn't confined.
     :ivar install_names: further variables that package managers get.
     :ivar is_first: whether the app exists only once this build has succeeded.
     :ivar stand_in_names: variables that package managers get with a useless value.
@@ -79,7 +79,7 @@ class BuildContext:
     cache: str
     build_seconds: float
     home: str = ""
-    confinement: BuildConfinement | None = None
+    sandbox: BuildSandboxes | None = None
     install_names: frozenset[str] = frozenset()
     is_first: bool = False
     stand_in_names: frozenset[str] = frozenset()
@@ -87,7 +87,7 @@ class BuildContext:
     @property
     def install_env(self) -> Mapping[str, str]:
         """The environment of package managers, which has no secrets of a confined app."""
-        if self.confinement is None:
+        if self.sandbox is None:
             return self.env
         return install_variables(self.env, self.install_names, self.stand_in_names)
 
@@ -101,7 +101,7 @@ class BuildContext:
         return replace(self, env={**self.env, **env})
 
 
-class Steps:
+class StepRunner:
     """Runs the commands that build a release.
 
     :ivar progress: called with the progress.
@@ -116,8 +116,8 @@ class Steps:
         runner: Runner,
         context: BuildContext,
         progress: Progress,
-        reuse: Reuse,
-        memory: MemoryGuard,
+        reuse: BuildReuse,
+        memory: OomKiller,
     ) -> None:
         self._memory = memory
         self.runner = runner
@@ -136,10 +136,10 @@ class Steps:
         :param paths: the source's. An app with developers reads only these, because their
             variables and git settings can make such a command run anything.
         """
-        stages = self.context.confinement
+        stages = self.context.sandbox
         if stages is not None and stages.examiner.app.access_id:
-            rights = replace(stages.installing, read=(*stages.installing.read, *paths))
-            self.context = replace(self.context, confinement=replace(stages, fetching=rights))
+            sandbox = replace(stages.installing, read=(*stages.installing.read, *paths))
+            self.context = replace(self.context, confinement=replace(stages, fetching=sandbox))
         self._fetching = True
         try:
             yield
@@ -148,17 +148,17 @@ class Steps:
 
     def use_settings_in(self, directory: str) -> None:
         """Give package managers the variables that their settings in the sources refer to."""
-        files = Directory(Path(self.context.target), confined=True)
+        files = DiskFiles(Path(self.context.target), inside_only=True)
         paths = (os.path.join(place, name) for place in {"", directory} for name in SETTINGS_FILES)
         self._manager_settings = [files.text(path) or "" for path in paths]
-        names = self.context.install_names | referenced(self._manager_settings)
+        names = self.context.install_names | referenced_variables(self._manager_settings)
         self.context = replace(self.context, install_names=names)
 
     def begin(self, step: str) -> None:
         self._step = step
         self.progress(step, "")
 
-    def found(self, program: str, *, env: Mapping[str, str] | None = None) -> str:
+    def find_program(self, program: str, *, env: Mapping[str, str] | None = None) -> str:
         """Return the path of a program.
 
         :param env: environment with the PATH to search instead of the release's.
@@ -179,7 +179,7 @@ class Steps:
         :raises ReleaseError: it can't be written.
         """
         try:
-            with Tree(Path(self.context.target), self.context.account) as tree:
+            with UserTree(Path(self.context.target), self.context.account) as tree:
                 tree.write(name, text.encode())
         except FileExistsError:
             return
@@ -218,7 +218,7 @@ class Steps:
         context, errors = self.context, CommandErrors()
         own = context.install_env if installing else context.env
         base = own if account is None else SYSTEM_ENVIRONMENT
-        program = self.found(argv[0], env=base)
+        program = self.find_program(argv[0], env=base)
         was_refused = False
 
         def on_line(line: str) -> None:
@@ -233,11 +233,11 @@ class Steps:
             (program, *argv[1:]),
             os.path.join(context.target, directory),
             account or self._account(installing),
-            confinement=self._confinement(installing) if account is None else None,
-            group=builds_group(),
+            sandbox=self._sandbox(installing) if account is None else None,
+            group=builds_cgroup(),
         )
-        kills = OomKills()
-        with self._registries(installing), self._guarded(errors) as on_start:
+        kills = KernelOomCounter()
+        with self._registries(installing), self._watch_memory(errors) as on_start:
             outcome = await self.runner.run(
                 command,
                 {**base, **(env or {})},
@@ -251,7 +251,7 @@ class Steps:
             if not why.cause and shutil.disk_usage(context.target).free < FULL_BYTES:
                 why = DISK_FULL
             was_killed = outcome.signal == signal.SIGKILL or outcome.status == CHILD_KILLED
-            if was_killed and kills.rose():
+            if was_killed and kills.has_risen():
                 why = Explanation("the server ran out of memory", ADD_MEMORY)
             if seconds is None and outcome.timed_out:
                 minutes = math.ceil(2 * context.build_seconds / 60)
@@ -276,35 +276,37 @@ class Steps:
 
     def _account(self, installing: bool) -> SystemUser:
         """Let a build download despite ``allowOutgoing``; a migration is limited like the app."""
-        account, stages = self.context.account, self.context.confinement
+        account, stages = self.context.account, self.context.sandbox
         if stages is None or not stages.examiner.app.allow_outgoing:
             return account
         if installing and stages.examiner.app.clone_of:
-            return outgoing.marked(account, outgoing.INSTALLS)
+            return outgoing.with_marker_group(account, outgoing.INSTALLS)
         if installing or self._fetching:
-            return outgoing.marked(account, outgoing.DOWNLOADS)
-        return account if self.has_migrated else outgoing.marked(account, outgoing.BUILDS)
+            return outgoing.with_marker_group(account, outgoing.DOWNLOADS)
+        return (
+            account if self.has_migrated else outgoing.with_marker_group(account, outgoing.BUILDS)
+        )
 
     def _registries(self, installing: bool) -> AbstractContextManager[None]:
         """Let a clone's package manager reach its registries and proxies within the block."""
-        stages = self.context.confinement
+        stages = self.context.sandbox
         if stages is None or not (installing and stages.examiner.app.clone_of):
             return nullcontext()
         settings = (*self._manager_settings, stages.examiner.app.source or "")
-        return stages.opened(registry_ports(self.context.env, settings))
+        return stages.open_ports(registry_ports(self.context.env, settings))
 
     @contextmanager
-    def _guarded(self, errors: CommandErrors) -> Iterator[Callable[[int], None]]:
+    def _watch_memory(self, errors: CommandErrors) -> Iterator[Callable[[int], None]]:
         """Yield a function that puts a process under the memory guard until the block ends.
 
         :raises ReleaseError: the guard has killed it.
         """
-        started: list[Consumer] = []
+        started: list[MemoryConsumer] = []
 
         def on_start(pid: int) -> None:
             app, tree = self.context.env["OOD_APP"], ProcessTree(self.runner.clock, pid)
             # Unlike a build, a migration can't simply be repeated, so it doesn't go first.
-            started.append(Consumer(app, tree, is_build=not self.has_migrated))
+            started.append(MemoryConsumer(app, tree, is_build=not self.has_migrated))
             self._memory.consumers.update(started)
 
         try:
@@ -314,8 +316,8 @@ class Steps:
         if started and (why := started[0].killed):
             raise ReleaseError(f"{self._step} failed: {why.text}", why.advice, errors.lines)
 
-    def _confinement(self, installing: bool) -> Confinement | None:
-        stages = self.context.confinement
+    def _sandbox(self, installing: bool) -> Sandbox | None:
+        stages = self.context.sandbox
         if stages is None:
             return None
         if self._fetching:
@@ -324,7 +326,7 @@ class Steps:
 
     def _refusal(self, lines: Sequence[str], installing: bool) -> Explanation | None:
         """Explain the failure of a command that its confinement has stopped."""
-        stages = self.context.confinement
+        stages = self.context.sandbox
         if stages is None or self._fetching:
             return None
         withheld = self.context.env.keys() - self.context.install_env.keys() if installing else ()
@@ -332,10 +334,10 @@ class Steps:
         if named := sorted(words.intersection(withheld)):
             examiner = stages.examiner
             names = (*examiner.app.install_env, *named)
-            advice = messages.advise(examiner.name, "installEnv", names, examiner.then)
+            advice = messages.setting_advice(examiner.name, "installEnv", names, examiner.then)
             return Explanation(
                 f"install scripts of dependencies don't get {', '.join(named)}", advice
             )
-        attempts = (attempt for line in lines for attempt in messages.attempts(line))
+        attempts = (attempt for line in lines for attempt in messages.failed_attempts(line))
         refusal = next(filter(None, map(stages.examiner.refusal, attempts)), None)
         return None if refusal is None else Explanation(refusal.explanation, refusal.advice)

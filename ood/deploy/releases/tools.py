@@ -15,16 +15,14 @@ from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.releases.files import ReleaseFiles
 from ood.interfaces.data import IDatabases
 from ood.model.deployment.public_url import PublicUrl, public_url
-from ood.model.deployment.release import (
-    placed,
-)
+from ood.model.deployment.release import resolve_app
 from ood.model.document import App
 from ood.model.values.placeholders import with_databases
 from ood.system.command import NodeRuntime
 
 
 @dataclass(frozen=True, kw_only=True)
-class Tools:
+class BuildDependencies:
     files: ReleaseFiles
     analyzer: Analyzer
     runtime: NodeRuntime
@@ -33,9 +31,11 @@ class Tools:
     in_thread: InThread
     url: PublicUrl = public_url
 
-    def resolved(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
+    def resolve_env(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
         """Replace the placeholders in ``env`` as for a worker, and leave removed variables out."""
-        filled = placed(str(self.files.apps), name, structs.replace(app, env=env), self.url).env
+        filled = resolve_app(
+            str(self.files.apps), name, structs.replace(app, env=env), self.url
+        ).env
         own = {key: filled[key] for key in env if not app.is_removed(f"env.{key}")}
         databases = self.databases
         return own if databases is None else with_databases(own, databases.placeholders(name))

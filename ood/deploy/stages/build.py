@@ -11,41 +11,39 @@ from msgspec import structs
 
 from ood.deploy.planning.advice import how_to_set
 from ood.deploy.planning.build import (
-    Job,
+    BuildJob,
     check_buildable,
-    check_inside,
-    job_for,
+    check_inside_release,
     may_have_frontend,
+    plan_build_job,
     sources_plan,
-    unknown_manager,
+    unknown_manager_advice,
 )
-from ood.deploy.planning.ownapi import connection_for
-from ood.deploy.planning.processes import other_commands
-from ood.deploy.planning.request import is_settled, request_for
-from ood.deploy.planning.serving import OLD_OPENSSL, Serving, built, can_wrap
+from ood.deploy.planning.ownapi import plan_api_connection
+from ood.deploy.planning.processes import suggest_unused_commands
+from ood.deploy.planning.request import analysis_request, is_set_up_in_place
+from ood.deploy.planning.serving import (
+    OLD_OPENSSL,
+    ServingDecision,
+    can_wrap_start,
+    require_servable,
+)
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases import api_url_rewrite, pruning
 from ood.deploy.releases.installing import Installation
-from ood.deploy.releases.managers import npm_major, on_machine
+from ood.deploy.releases.managers import installed_managers, npm_major
 from ood.deploy.releases.selfcontained import make_self_contained
-from ood.deploy.releases.steps import Steps
-from ood.deploy.releases.tools import Tools
-from ood.deploy.stages.migration import Migration
-from ood.detect.building.facts import (
-    BUILD_COMMAND,
-    Recipe,
-    ServingFacts,
-)
+from ood.deploy.releases.steps import StepRunner
+from ood.deploy.releases.tools import BuildDependencies
+from ood.deploy.stages.migration import MigrationStage
+from ood.detect.building.facts import BUILD_COMMAND, BuildRecipe, ServingFacts
 from ood.detect.building.managers import LOCK_FILES
 from ood.detect.core.plan import Copy
 from ood.detect.core.project import PACKAGE
-from ood.detect.directory import Directory
-from ood.detect.request import BUILT, Request, Start
+from ood.detect.directory import DiskFiles
+from ood.detect.request import BUILT, AnalysisRequest, StartScript
 from ood.errors import MissingProgramError, ReleaseError
-from ood.model.plan import (
-    Plan,
-    merged,
-)
+from ood.model.plan import Plan, merge_plans
 from ood.system.command import NodeRuntime
 
 FILES_SECONDS_MAX = 300.0
@@ -54,20 +52,22 @@ FRONTEND = "frontend"
 """The name of a front end's entries."""
 
 
-def sources_request(situation: Situation, steps: Steps) -> Request:
-    return request_for(situation, steps.context.target, on_machine(steps.context.env.get("PATH")))
+def sources_request(situation: Situation, steps: StepRunner) -> AnalysisRequest:
+    return analysis_request(
+        situation, steps.context.target, installed_managers(steps.context.env.get("PATH"))
+    )
 
 
-class Build:
+class BuildStage:
     """:ivar found: the settings that serve the built release.
     :ivar facts: with those of the build's output, once there is some.
     """
 
-    def __init__(self, tools: Tools, situation: Situation, steps: Steps) -> None:
+    def __init__(self, deps: BuildDependencies, situation: Situation, steps: StepRunner) -> None:
         check_buildable(situation)
-        self._tools, self._situation, self._steps = tools, situation, steps
-        self._connection = connection_for(situation)
-        self._serving = Serving(situation, situation.facts.build.expected)
+        self._deps, self._situation, self._steps = deps, situation, steps
+        self._connection = plan_api_connection(situation)
+        self._serving = ServingDecision(situation, situation.facts.build.expected)
         self._type_errors: ReleaseError | None = None
         self.notes: list[str] = []
         self.found: Mapping[str, Any] = {}
@@ -76,20 +76,22 @@ class Build:
     def decide(self, *, needs_tools: bool) -> None:
         """:param needs_tools: whether the release command needs development dependencies."""
         situation, facts = self._situation, self.facts.build
-        self._job = job_for(situation, facts.recipe, needs_tools=needs_tools)
+        self._job = plan_build_job(situation, facts.recipe, needs_tools=needs_tools)
         pages = facts.frontend
-        self._frontend = job_for(situation, pages.recipe, name=FRONTEND) if pages else None
+        self._frontend = plan_build_job(situation, pages.recipe, name=FRONTEND) if pages else None
         self._advice = (
-            [] if is_settled(situation) else [Plan(suggestions=tuple(other_commands(situation)))]
+            []
+            if is_set_up_in_place(situation)
+            else [Plan(suggestions=tuple(suggest_unused_commands(situation)))]
         )
         if (manager := facts.recipe.manager) and manager.name != "npm":  # that comes with Node
-            self._advice.append(unknown_manager(situation, manager.name, manager.version))
+            self._advice.append(unknown_manager_advice(situation, manager.name, manager.version))
 
     @property
     def plan(self) -> Plan:
-        parts = (self._frontend, self._job, self._serving, self._connection)
-        return merged(
-            sources_plan(self._situation), *(part.plan for part in parts if part), *self._advice
+        decisions = (self._frontend, self._job, self._serving, self._connection)
+        return merge_plans(
+            sources_plan(self._situation), *(each.plan for each in decisions if each), *self._advice
         )
 
     async def edit(self) -> None:
@@ -100,8 +102,8 @@ class Build:
             self._steps.write(path, text)
 
     async def _write(self, files: Mapping[str, str]) -> None:
-        check_inside(*files)
-        present = Directory(Path(self._steps.context.target), confined=True)
+        check_inside_release(*files)
+        present = DiskFiles(Path(self._steps.context.target), inside_only=True)
         for path, text in files.items():
             if present.has(path):
                 await self._steps.replace(path, text)
@@ -109,7 +111,7 @@ class Build:
                 self._steps.write(path, text)
 
     async def run(
-        self, runtime: NodeRuntime, hidden: Collection[str], migration: Migration
+        self, runtime: NodeRuntime, hidden: Collection[str], migration: MigrationStage
     ) -> None:
         """:param hidden: the files that ood has added."""
         situation, steps, connection = self._situation, self._steps, self._connection
@@ -117,29 +119,29 @@ class Build:
         if self._frontend is not None:
             await self._build_frontend(self._frontend, runtime)
             steps.context = context
-        async with self._tools.analyzer.standing_by(context.target, context.account):
+        async with self._deps.analyzer.prestart(context.target, context.account):
             self._job = await self._carry_out(self._job, runtime)
             if connection.address is not None:
-                await api_url_rewrite.connect_server(
+                await api_url_rewrite.rewrite_api_urls(
                     steps, self.facts.build.directory, connection.address
                 )
             facts = await self._examine(hidden)
 
         before_start = (
-            migration.before_start(self.facts) if can_wrap(situation, facts.server) else ""
+            migration.before_start(self.facts) if can_wrap_start(situation, facts.server) else ""
         )
-        self._serving = Serving(situation, facts, self.facts.runtime, before_start)
+        self._serving = ServingDecision(situation, facts, self.facts.runtime, before_start)
         await self._arrange(facts)
-        await make_self_contained(steps, self._job.recipe.base, self._tools.in_thread)
+        await make_self_contained(steps, self._job.recipe.base, self._deps.in_thread)
         self.found = found = self._serving.settings
         if connection.env and facts.server:
             self.found = {**found, "env": {**connection.env, **found.get("env", {})}}
         if before_start:
-            facts = structs.replace(facts, start=Start(found["script"], found["interpreter"]))
+            facts = structs.replace(facts, start=StartScript(found["script"], found["interpreter"]))
         build = structs.replace(self.facts.build, edits=())  # whole files, which nobody needs later
         self.facts = structs.replace(self.facts, build=build, serving=facts)
 
-    async def _build_frontend(self, job: Job, runtime: NodeRuntime) -> None:
+    async def _build_frontend(self, job: BuildJob, runtime: NodeRuntime) -> None:
         try:
             self._frontend = await self._carry_out(job, runtime)
         except MissingProgramError:
@@ -156,10 +158,12 @@ class Build:
         self.notes.append(f"warning: deployed without its front end: {error.message}")
         self.notes += (*error.details, *map(str, error.remedies))
 
-    async def _carry_out(self, job: Job, runtime: NodeRuntime) -> Job:
+    async def _carry_out(self, job: BuildJob, runtime: NodeRuntime) -> BuildJob:
         """Return the job that has succeeded."""
         if job.recipe.manager is not None and job.recipe.manager.name == "npm":
-            self._advice.append(unknown_manager(self._situation, "npm", str(npm_major(runtime))))
+            self._advice.append(
+                unknown_manager_advice(self._situation, "npm", str(npm_major(runtime)))
+            )
         installation = Installation(self._situation, self._steps, runtime, job)
         await installation.run()
         self.notes += installation.warnings
@@ -178,7 +182,7 @@ class Build:
             frontend=frontend.recipe.directory if frontend else None,
         )
         self.facts = self.facts.with_built(
-            await self._tools.analyzer.analyse(request, steps.context.account)
+            await self._deps.analyzer.analyse(request, steps.context.account)
         )
         facts = self.facts.serving
         if self._type_errors is not None and not (facts.server or facts.site):
@@ -192,7 +196,7 @@ class Build:
                 await steps.run(("node", OLD_OPENSSL, "--version"))
             except ReleaseError:
                 facts = structs.replace(facts, needs_md4=False)
-        return built(situation, facts)
+        return require_servable(situation, facts)
 
     async def _arrange(self, facts: ServingFacts) -> None:
         """Put the built files where they are served from."""
@@ -206,26 +210,26 @@ class Build:
                 recipe, os.path.join(recipe.directory, facts.site.directory)
             )
         if serving.ports and serving.pages:
-            await api_url_rewrite.connect_pages(self._steps, serving.pages, serving.ports)
+            await api_url_rewrite.strip_localhost_urls(self._steps, serving.pages, serving.ports)
         for copy in serving.copies:
             await self._copy(copy)
         await self._write(serving.files)
 
     async def _copy(self, copy: Copy) -> None:
         steps = self._steps
-        files = Directory(Path(steps.context.target), confined=True)
+        files = DiskFiles(Path(steps.context.target), inside_only=True)
         if files.has(copy.source) or files.has_directory(copy.source):
             steps.begin(f"copying {copy.source} to the back end")
             await steps.run(("mkdir", "-p", "--", os.path.dirname(copy.target) or "."))
             await steps.run(("cp", "-aT", "--", copy.source, copy.target), FILES_SECONDS_MAX)
 
-    async def _remove_packages(self, recipe: Recipe) -> None:
+    async def _remove_packages(self, recipe: BuildRecipe) -> None:
         if recipe.manager is not None:
             await self._steps.reuse.note_writes()
             paths = {os.path.join(path, "node_modules") for path in (recipe.base, recipe.directory)}
             await self._steps.run(("rm", "-rf", "--", *sorted(paths)), FILES_SECONDS_MAX)
 
-    async def _remove_manifests(self, recipe: Recipe, published: str) -> None:
+    async def _remove_manifests(self, recipe: BuildRecipe, published: str) -> None:
         """Keep a package that is published as a whole from showing them."""
         if recipe.manager and os.path.normpath(published) == os.path.normpath(recipe.directory):
             await self._steps.run(("rm", "-f", PACKAGE, *LOCK_FILES), directory=recipe.directory)

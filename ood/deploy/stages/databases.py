@@ -7,13 +7,13 @@ from pathlib import Path
 
 from msgspec import UNSET, structs
 
-from ood.deploy.planning.databases import DatabaseDecision, Observed, Provided
+from ood.deploy.planning.databases import DatabaseDecision, ObservedDatabases, ProvidedDatabases
 from ood.deploy.planning.situation import Situation
-from ood.deploy.releases.steps import Steps
-from ood.deploy.releases.tools import Tools
+from ood.deploy.releases.steps import StepRunner
+from ood.deploy.releases.tools import BuildDependencies
 from ood.detect.core.project import Project
-from ood.detect.databases.advice import env_file_wins, local_logins, question
-from ood.detect.directory import Directory
+from ood.detect.databases.advice import database_question, env_file_wins, local_logins
+from ood.detect.directory import DiskFiles
 from ood.detect.facts import Facts
 from ood.detect.variables.facts import ENV_FILES
 from ood.errors import MissingPackagesError, OodError
@@ -26,32 +26,34 @@ from ood.net.listen import port_is_free
 from ood.text.dotenv import assignments
 
 
-class Databases:
+class DatabaseStage:
     """:ivar provided: valid after :meth:`decide`."""
 
-    def __init__(self, tools: Tools, situation: Situation, steps: Steps) -> None:
-        self._tools, self._situation, self._steps = tools, situation, steps
+    def __init__(self, deps: BuildDependencies, situation: Situation, steps: StepRunner) -> None:
+        self._deps, self._situation, self._steps = deps, situation, steps
         self._dead: Collection[str] = ()
         self._disabled: Collection[str] = ()
         self.notes: list[str] = []
-        self.provided, self.plan = Provided(), Plan()
+        self.provided, self.plan = ProvidedDatabases(), Plan()
 
     async def decide(self) -> None:
         """:raises QuestionError: the administrator can be asked whether to create a database."""
-        situation, databases = self._situation, self._tools.databases
+        situation, databases = self._situation, self._deps.databases
         if not situation.app.is_program:
             return
         if databases is not None:
             replaced = () if env_file_wins(situation.facts) else situation.engines
             engines = TITLES.keys() - {*replaced}
-            self._dead = await dead_logins(situation.facts, databases, situation.app.user, engines)
+            self._dead = await engines_with_dead_logins(
+                situation.facts, databases, situation.app.user, engines
+            )
         if self._decide().asks:
-            raise question(self.provided.missing)
+            raise database_question(self.provided.missing)
 
     def _decide(self) -> DatabaseDecision:
-        name, databases = self._situation.name, self._tools.databases
+        name, databases = self._situation.name, self._deps.databases
         known = databases.placeholders(name) if databases else {}
-        observed = Observed(
+        observed = ObservedDatabases(
             dead=self._dead,
             ports={engine: database_port(known, engine) for engine in TITLES},
             logins=databases.of(name) if databases else (),
@@ -62,7 +64,7 @@ class Databases:
         return decision
 
     async def provision(self) -> None:
-        situation, steps, databases = self._situation, self._steps, self._tools.databases
+        situation, steps, databases = self._situation, self._steps, self._deps.databases
         if databases is not None and self.provided.new:
             for engine in self.provided.new:
                 await self._create(databases, engine)
@@ -73,7 +75,7 @@ class Databases:
         given = {**own, **situation.app.env}
         env = {key: text for key, text in given.items() if key in own or DATABASE.search(text)}
         env |= {key: text for key, text in situation.configured.items() if DATA in text}
-        resolved = self._tools.resolved(situation.name, situation.app, env)
+        resolved = self._deps.resolve_env(situation.name, situation.app, env)
         steps.context = steps.context.with_variables(resolved)
 
     async def _create(self, databases: IDatabases, engine: str) -> None:
@@ -85,7 +87,7 @@ class Databases:
         self.notes += (f"has {named}, which no other app can use", *databases.remarks(name, login))
 
     async def _edit_env_files(self) -> None:
-        files = Directory(Path(self._steps.context.target), confined=True)
+        files = DiskFiles(Path(self._steps.context.target), inside_only=True)
         project = Project(files, self._situation.facts.build.directory)
         for file in ENV_FILES:
             text = project.text(file)
@@ -100,7 +102,7 @@ def _commented_out(text: str, names: Collection[str]) -> str:
     return "\n".join(f"# set by ood: {line}" if at in numbers else line for at, line in lines)
 
 
-async def dead_logins(
+async def engines_with_dead_logins(
     facts: Facts, databases: IDatabases, user: str | None, engines: Collection[str]
 ) -> set[str]:
     """Return those of ``engines`` for which the sources have a login on localhost that fails.

@@ -11,39 +11,39 @@ from typing import Any
 
 from msgspec import structs
 
-from ood.common.rights import check_rights
+from ood.common.rights import check_locks_held
 from ood.deploy.core import drizzle
-from ood.deploy.core.commanderrors import FailureKind, PrintedError, failure_kind
+from ood.deploy.core.commanderrors import ErrorLineFinder, FailureKind, failure_kind
 from ood.deploy.core.migrationcommands import CLIENTS, at_each_start, at_first_start
 from ood.deploy.planning import migrationplan, pending
-from ood.deploy.planning.advice import attributed, how_to_set
-from ood.deploy.planning.databases import Provided
+from ood.deploy.planning.advice import explain_command_origin, how_to_set
+from ood.deploy.planning.databases import ProvidedDatabases
 from ood.deploy.planning.migration import (
-    Database,
-    Decision,
-    decide,
+    MainDatabase,
+    MigrationDecision,
+    decide_migration,
     main_database,
 )
-from ood.deploy.planning.pending import MONGODB_JOURNAL, journal_rows
+from ood.deploy.planning.pending import MONGODB_JOURNAL, count_applied
 from ood.deploy.planning.situation import Situation
-from ood.deploy.releases.inherited_state import build_settings
-from ood.deploy.releases.rowcounts import rows_in
-from ood.deploy.releases.steps import Steps
-from ood.deploy.releases.tools import Tools
-from ood.detect.databases.diagnosis import advice, refused_login
+from ood.deploy.releases.inherited_state import build_settings_digest
+from ood.deploy.releases.rowcounts import count_app_rows
+from ood.deploy.releases.steps import StepRunner
+from ood.deploy.releases.tools import BuildDependencies
+from ood.detect.databases.diagnosis import diagnose_refused_login, need_advice
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import (
     MIGRATES,
     RELEASE_COMMAND,
     SETS_UP,
     SchemaFacts,
+    SchemaStep,
     StartupFacts,
-    Step,
 )
 from ood.errors import ReleaseError, Remedy
 from ood.model.data.engines import MONGODB, SQL, SQLITE
-from ood.model.data.tables import has_own_tables, is_journal, listed
-from ood.model.deployment.release import MIGRATING, Tables
+from ood.model.data.tables import abbreviate_names, has_own_tables, is_migrations_table
+from ood.model.deployment.release import MIGRATING, SchemaSetup
 from ood.model.plan import Plan
 from ood.system.command import OWN_PROGRAMS
 from ood.text.encoding import without_colours
@@ -52,18 +52,22 @@ VALIDATED = ("PORT", "HOST", "LOG_LEVEL")
 """Variables of a server that migrations need too, if they load its validated settings."""
 UNUSED_PORT = "3000"
 """Passes for a port; a release command opens none."""
-LOGIN_PARTS = ("url", "host", "port", "database", "user", "password")
+LOGIN_FIELDS = ("url", "host", "port", "database", "user", "password")
 
 
-class Migration:
+class MigrationStage:
     """:ivar in_build: whether install or build scripts may change the app's data.
     :ivar is_due: whether there is anything to run; known once it is validated.
     """
 
-    def __init__(self, tools: Tools, situation: Situation, steps: Steps) -> None:
-        self._tools, self._situation, self._steps = tools, situation, steps
+    def __init__(self, deps: BuildDependencies, situation: Situation, steps: StepRunner) -> None:
+        self._deps, self._situation, self._steps = deps, situation, steps
         self._schema = situation.facts.schema
-        self._provided, self._database, self._decision = Provided(), Database(), Decision()
+        self._provided, self._database, self._decision = (
+            ProvidedDatabases(),
+            MainDatabase(),
+            MigrationDecision(),
+        )
         self._env: dict[str, str] = {}
         self._observed: dict[str, str | bool] = {}  # fields of the record
         self.notes: list[str] = []
@@ -75,21 +79,23 @@ class Migration:
         return migrationplan.plan_of(self._situation, self._provided, self._decision)
 
     @property
-    def record(self) -> Tables:
+    def record(self) -> SchemaSetup:
         return structs.replace(self._decision.record, **self._observed)
 
     @property
     def is_pending(self) -> bool:
-        return pending.in_steps(self._comparable(), self._database, self._decision.steps)
+        return pending.steps_will_migrate(self._comparable(), self._database, self._decision.steps)
 
     @property
     def is_pending_in_build(self) -> bool:
-        return pending.in_build(self._comparable(), self._database)
+        return pending.build_will_migrate(self._comparable(), self._database)
 
     def _comparable(self) -> Situation:
         """Leave out a current release that ran other commands, which its facts may not show."""
         situation, current = self._situation, self._situation.current
-        is_same = current is not None and current.build_settings == build_settings(situation.app)
+        is_same = current is not None and current.build_settings == build_settings_digest(
+            situation.app
+        )
         return situation if is_same else replace(situation, current=None)
 
     @property
@@ -105,7 +111,7 @@ class Migration:
         offered = migrationplan.offered_steps(self._situation, self._decision)
         return bool(self.record.failure) or any(step.needs_tools for step in offered)
 
-    async def decide(self, provided: Provided) -> None:
+    async def decide(self, provided: ProvidedDatabases) -> None:
         """Complete the plan for the databases that the app will have."""
         self._provided, self._database = provided, main_database(provided)
         if self._database.rows is None:
@@ -115,17 +121,17 @@ class Migration:
 
     def _decide(self, facts: Facts) -> None:
         self._situation = replace(self._situation, facts=facts)
-        self._decision = decide(self._situation, self._provided, self._database)
+        self._decision = decide_migration(self._situation, self._provided, self._database)
 
     async def _count(self) -> Mapping[str, int] | None:
-        database, databases, rows = self._database, self._tools.databases, None
+        database, databases, rows = self._database, self._deps.databases, None
         if databases is not None and not database.is_bypassed:
-            rows = await rows_in(databases, self._situation.name, database.engine)
+            rows = await count_app_rows(databases, self._situation.name, database.engine)
         self._database = replace(database, rows=rows)
         return rows
 
     async def provision(self) -> None:
-        for _, path, text in migrationplan.edits(self._situation):
+        for _, path, text in migrationplan.push_prompt_edits(self._situation):
             await self._steps.replace(path, text)
 
     def before_start(self, facts: Facts) -> str:
@@ -149,9 +155,9 @@ class Migration:
         self._decide(facts)
         situation, decision = self._situation, self._decision
         if decision.is_held:
-            raise migrationplan.refusal(situation, decision)
+            raise migrationplan.undecided_error(situation, decision)
         if decision.changes:
-            self.notes.append(migrationplan.unapplied(situation, decision))
+            self.notes.append(migrationplan.unapplied_warning(situation, decision))
         self._warn_of_unfinished()
         self._env = self._variables(found.get("env", {}))
         self.is_due = bool(decision.steps or decision.namespaces or decision.sessions)
@@ -171,7 +177,7 @@ class Migration:
         own = {name: value for name, value in situation.configured.items() if name != "PATH"}
         return {
             **{name: value for name, value in server.items() if name in lacking},
-            **self._tools.resolved(situation.name, situation.app, own),
+            **self._deps.resolve_env(situation.name, situation.app, own),
             "HOME": context.home,
         }
 
@@ -200,19 +206,19 @@ class Migration:
             if not decision.is_trial:
                 raise
             self._report_failure(_summary(error))
-            self.notes.append(migrationplan.guessed(self._situation, decision.steps[0]))
+            self.notes.append(migrationplan.inferred_step_note(self._situation, decision.steps[0]))
         else:
             if decision.steps and decision.is_empty:
                 self._confirm(before)
         if decision.sessions and not self.record.failure:
             await self._add_sessions(decision.sessions, before)
 
-    async def _add_sessions(self, step: Step, before: Mapping[str, int]) -> None:
+    async def _add_sessions(self, step: SchemaStep, before: Mapping[str, int]) -> None:
         dropped = before.keys() - (self._database.rows or {}).keys()
         if self._decision.is_empty or any(f'"{table}"' in step.sql for table in dropped):
             await self._attempt(step)
 
-    async def _attempt(self, step: Step) -> None:
+    async def _attempt(self, step: SchemaStep) -> None:
         try:
             await self._execute(step)
         except ReleaseError as error:
@@ -220,21 +226,23 @@ class Migration:
 
     async def _run_steps(self) -> None:
         for step in self._decision.steps:
-            with attributed(self._situation, migrationplan.entry_of(self._situation, step)):
-                recorded = journal_rows(self._database.rows)
+            with explain_command_origin(
+                self._situation, migrationplan.entry_of(self._situation, step)
+            ):
+                recorded = count_applied(self._database.rows)
                 output, printed = await self._execute(step)
                 await self._count()
-                if drizzle.pushes(step.expanded):
+                if drizzle.is_push(step.expanded):
                     self._check_push(step, output)
                 else:
                     self._check_journal(step, printed, recorded or 0)
 
-    async def _execute(self, step: Step) -> tuple[Sequence[str], PrintedError]:
-        steps, build, printed = self._steps, self._situation.facts.build, PrintedError()
+    async def _execute(self, step: SchemaStep) -> tuple[Sequence[str], ErrorLineFinder]:
+        steps, build, printed = self._steps, self._situation.facts.build, ErrorLineFinder()
         places = dict.fromkeys((step.directory, build.directory, build.base))
         programs = (os.path.join(steps.context.target, place, OWN_PROGRAMS) for place in places)
         steps.context = steps.context.with_program_directories(*programs)
-        check_rights()
+        check_locks_held()
         steps.has_migrated = True
         steps.begin(f"{MIGRATING} ({step.name})")
         try:
@@ -256,14 +264,14 @@ class Migration:
 
     def _login(self) -> dict[str, str]:
         """Return the variables for ood's own commands."""
-        engine, databases = self._database.engine, self._tools.databases
+        engine, databases = self._database.engine, self._deps.databases
         if engine == SQLITE:
             env = {**self._steps.context.env, **self._env}
             return {"OOD_DATABASE_URL": env.get(self._provided.file, "")}
         if databases is None or engine not in SQL or self._database.is_bypassed:
             return {}
         known = databases.placeholders(self._situation.name)
-        return {f"OOD_DATABASE_{key.upper()}": known[f"{{{engine}.{key}}}"] for key in LOGIN_PARTS}
+        return {f"OOD_DATABASE_{key.upper()}": known[f"{{{engine}.{key}}}"] for key in LOGIN_FIELDS}
 
     # -- the result
 
@@ -272,8 +280,8 @@ class Migration:
         facts = self._situation.current_facts
         return facts.schema if facts and not self._decision.is_empty else SchemaFacts()
 
-    def _check_push(self, step: Step, output: Sequence[str]) -> None:
-        if not drizzle.has_given_up(step.expanded, output):
+    def _check_push(self, step: SchemaStep, output: Sequence[str]) -> None:
+        if not drizzle.is_unconfirmed_push(step.expanded, output):
             return
         if self._previous.models_digest == self._schema.models_digest != "":
             # As with a table of sessions, which it wants to drop each time.
@@ -292,9 +300,9 @@ class Migration:
             raise error
         self._report_failure(_summary(error))
 
-    def _check_journal(self, step: Step, printed: PrintedError, before: int) -> None:
+    def _check_journal(self, step: SchemaStep, printed: ErrorLineFinder, before: int) -> None:
         """Examine a command that has exited with 0: many scripts print their error and go on."""
-        total, recorded = self._schema.numbered_migrations, journal_rows(self._database.rows)
+        total, recorded = self._schema.numbered_migrations, count_applied(self._database.rows)
         new = total - self._previous.numbered_migrations if step.kind == MIGRATES else 0
         # After a rollback, the journal already has the new ones.
         is_short = recorded is not None and new > 0 and recorded < min(before + new, total)
@@ -317,7 +325,9 @@ class Migration:
     def _confirm(self, before: Mapping[str, int]) -> None:
         """Record what the steps have made of an empty database."""
         step, engine, rows = self._decision.steps[-1], self._database.engine, self._database.rows
-        if created := [table for table in rows or () if not (table in before or is_journal(table))]:
+        if created := [
+            table for table in rows or () if not (table in before or is_migrations_table(table))
+        ]:
             self.notes.append(f"created {len(created)} table{'s' * (len(created) > 1)}")
         elif engine in SQL and rows is not None and not has_own_tables(rows):
             if self._schema.release:
@@ -328,7 +338,7 @@ class Migration:
         if not self._decision.is_trial or self.record.step:
             return
         has_journal = bool(step.orm) or any(
-            is_journal(table) or (engine, table) == (MONGODB, MONGODB_JOURNAL)
+            is_migrations_table(table) or (engine, table) == (MONGODB, MONGODB_JOURNAL)
             for table in rows or ()
         )
         if has_journal and step.kind == MIGRATES and step.is_repeatable:
@@ -336,7 +346,7 @@ class Migration:
         elif created or rows is None:
             self._observed |= {"step": SETS_UP, "origin": step.origin}
             if step.is_repeatable and not step.title:
-                self.notes.append(migrationplan.not_repeated(self._situation, step))
+                self.notes.append(migrationplan.not_repeated_note(self._situation, step))
 
     def _report_failure(self, reason: str) -> None:
         """Let a new database do without its step; the next update tries again."""
@@ -348,16 +358,18 @@ class Migration:
         again = f"To try again: ood update {quote(self._situation.name)}"
         self.notes.append(f"its tables are not set up: {reason}. {again}")
 
-    def _explained(self, error: ReleaseError, step: Step) -> ReleaseError:
+    def _explained(self, error: ReleaseError, step: SchemaStep) -> ReleaseError:
         """Add the cause of a command's failure, if the app's databases or variables show it."""
         situation, missing = self._situation, self._provided.missing
         if missing:
             hint = f"to create the app's database, add: --database {quote(','.join(missing))}"
-            hint = hint if situation.is_first else advice(situation.name, missing[0])
+            hint = hint if situation.is_first else need_advice(situation.name, missing[0])
             return ReleaseError(error.message, hint, error.log)
         found: tuple[str, str | Remedy] | None = (
             self._provided.unreached
-            or refused_login(situation.facts.databases, self._database.engine, "\n".join(error.log))
+            or diagnose_refused_login(
+                situation.facts.databases, self._database.engine, "\n".join(error.log)
+            )
             or self._unset(error)
         )
         if step.client_user:
@@ -377,7 +389,7 @@ class Migration:
         if not (names := [variable.name for variable in missing]):
             return None
         remedy = how_to_set(self._situation, "to set one", f"env.{names[0]}", "VALUE")
-        return f"it reads environment variables that are not set: {listed(names)}", remedy
+        return f"it reads environment variables that are not set: {abbreviate_names(names)}", remedy
 
 
 class _DiagnosedError(ReleaseError):

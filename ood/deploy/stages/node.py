@@ -8,19 +8,19 @@ from msgspec import structs
 
 from ood.common import userfiles
 from ood.deploy.planning.recorded import node_entry
-from ood.deploy.releases.steps import Steps
-from ood.deploy.releases.tools import Tools
+from ood.deploy.releases.steps import StepRunner
+from ood.deploy.releases.tools import BuildDependencies
 from ood.model.document import App
 from ood.model.plan import Plan
 from ood.model.values.node_versions import NodeChoice
 from ood.system.command import NodeRuntime
 
 
-class Node:
+class NodeStage:
     """:ivar choice: None for the machine's own."""
 
-    def __init__(self, tools: Tools, app: App, steps: Steps) -> None:
-        self._tools, self._app, self._steps = tools, app, steps
+    def __init__(self, deps: BuildDependencies, app: App, steps: StepRunner) -> None:
+        self._deps, self._app, self._steps = deps, app, steps
         self.choice: NodeChoice | None = None
         self.plan = Plan()
 
@@ -32,7 +32,7 @@ class Node:
 
     async def decide(self, directory: str) -> None:
         """Plan the version without downloading any."""
-        nodes, app = self._tools.nodes, self._in(directory)
+        nodes, app = self._deps.nodes, self._in(directory)
         if nodes is not None and app is not None:
             choice, is_installed = await nodes.expected(app)
             entry = structs.replace(node_entry(choice), pending=not is_installed)
@@ -40,8 +40,8 @@ class Node:
 
     async def provision(self, directory: str = "") -> NodeRuntime:
         """Install the version that the sources require, as far as they show that yet."""
-        nodes, app, progress = self._tools.nodes, self._in(directory), self._steps.progress
+        nodes, app, progress = self._deps.nodes, self._in(directory), self._steps.progress
         if nodes is not None and app is not None:
             self.choice = await nodes.choose(app, lambda step: progress(step, ""), installs=True)
             self.plan = Plan(entries=(node_entry(self.choice),))
-        return self._tools.runtime.for_app(structs.replace(self._app, node_choice=self.choice))
+        return self._deps.runtime.for_app(structs.replace(self._app, node_choice=self.choice))

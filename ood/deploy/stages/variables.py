@@ -9,8 +9,8 @@ from collections.abc import Mapping
 
 from ood.deploy.planning.situation import Situation
 from ood.deploy.planning.variables import plan_variables
-from ood.deploy.releases.steps import Steps
-from ood.deploy.releases.tools import Tools
+from ood.deploy.releases.steps import StepRunner
+from ood.deploy.releases.tools import BuildDependencies
 from ood.model.apps.variables import SECRET_BYTES
 from ood.model.deployment.build_variables import ACTIONS_KEY
 from ood.model.values.placeholders import DATA
@@ -19,11 +19,11 @@ MKDIR_SECONDS_MAX = 60.0
 """Enough for a busy disk."""
 
 
-class Variables:
+class VariableStage:
     """:ivar env: the variables that ood supplies, with placeholders."""
 
-    def __init__(self, tools: Tools, situation: Situation, steps: Steps) -> None:
-        self._tools, self._situation, self._steps = tools, situation, steps
+    def __init__(self, deps: BuildDependencies, situation: Situation, steps: StepRunner) -> None:
+        self._deps, self._situation, self._steps = deps, situation, steps
         self._supply = plan_variables(situation)
         self.plan = self._supply.plan
         self.env: Mapping[str, str] = {}
@@ -41,7 +41,7 @@ class Variables:
         used |= {
             name: situation.configured[name] for name in needed if name in situation.configured
         }
-        resolved = self._tools.resolved(situation.name, situation.app, used)
+        resolved = self._deps.resolve_env(situation.name, situation.app, used)
         paths = [
             resolved[entry.name] for entry in self.plan.entries if entry.value.startswith(DATA)
         ]

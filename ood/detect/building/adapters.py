@@ -26,7 +26,7 @@ _PRESET_FILES = ("nuxt.config", "app.config", "nitro.config")
 
 
 @dataclass(frozen=True)
-class Adapter:
+class NodeAdapter:
     """:ivar file: the framework's configuration file, without extension.
     :ivar others: matches the names of cloud adapters.
     :ivar package: the Node adapter's package.
@@ -44,7 +44,7 @@ class Adapter:
 
 
 ADAPTERS = (
-    Adapter(
+    NodeAdapter(
         "svelte.config",
         re.compile(r"@sveltejs/adapter-(?:vercel|netlify|cloudflare(?:-workers)?)"),
         "@sveltejs/adapter-node",
@@ -52,7 +52,7 @@ ADAPTERS = (
         "@sveltejs/kit",
         {"1": "1", "2": "5"},
     ),
-    Adapter(  # before 3.2, it can't be told to build for Node
+    NodeAdapter(  # before 3.2, it can't be told to build for Node
         "svelte.config",
         re.compile(r"@sveltejs/adapter-auto"),
         "@sveltejs/adapter-node",
@@ -60,7 +60,7 @@ ADAPTERS = (
         "@sveltejs/adapter-auto",
         {"1": "1", "2": "1", "3": "5"},
     ),
-    Adapter(
+    NodeAdapter(
         "astro.config",
         re.compile(r"@astrojs/(?:vercel|netlify|cloudflare)(?:/\w+)?"),
         "@astrojs/node",
@@ -71,7 +71,7 @@ ADAPTERS = (
 )
 
 
-def for_node(project: Project) -> tuple[dict[str, str], str]:
+def node_adapter_edits(project: Project) -> tuple[dict[str, str], str]:
     """Return the files that make a site build for Node, and the package that they need, if any."""
     index = index_of(project)
     for adapter in ADAPTERS:
@@ -92,7 +92,7 @@ def for_node(project: Project) -> tuple[dict[str, str], str]:
     return {}, ""
 
 
-def with_any_host(project: Project) -> dict[str, str]:
+def allowed_hosts_edits(project: Project) -> dict[str, str]:
     """Astro takes every unlisted host for localhost, and then refuses the site's own forms."""
     file = index_of(project).configuration("astro.config")
     if any(file.words("allowedDomains")) or not any(file.words("@astrojs/node", f"./{FILE}")):

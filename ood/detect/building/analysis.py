@@ -12,8 +12,8 @@ from ood.detect import detection
 from ood.detect.building import appjson, backends, frontends, managers, serving, vercel, workspaces
 from ood.detect.building.adapters import ADD
 from ood.detect.building.commands import start_of_command
-from ood.detect.building.dockerfile import image
-from ood.detect.building.edits import Editor
+from ood.detect.building.dockerfile import parse_dockerfile
+from ood.detect.building.edits import SourceEditor
 from ood.detect.building.facts import (
     API,
     BUILD_COMMAND,
@@ -21,39 +21,39 @@ from ood.detect.building.facts import (
     INSTALL_COMMAND,
     START_COMMAND,
     BuildFacts,
+    BuildRecipe,
+    DeclaredProcess,
     Frontend,
-    Process,
-    Recipe,
 )
-from ood.detect.building.overlay import Overlay
+from ood.detect.building.overlay import FileOverlay
 from ood.detect.building.start import expected_serving
-from ood.detect.core.plan import Build, BuildPlan, Server
+from ood.detect.core.plan import BuildCommand, BuildPlan, Server
 from ood.detect.core.plugins import plugin_directories
 from ood.detect.core.project import PACKAGE, Files, Project
-from ood.detect.core.scripts import expanded
+from ood.detect.core.scripts import expand_command
 from ood.detect.orms.analysis import missing_generators
 from ood.detect.orms.prisma import GENERATES
-from ood.detect.request import Request, Start
+from ood.detect.request import AnalysisRequest, StartScript
 from ood.detect.source.index import index_of
 from ood.model.plan import NONE
 
 
-def analyse_build(files: Files, request: Request) -> tuple[Files, BuildFacts]:
+def analyse_build(files: Files, request: AnalysisRequest) -> tuple[Files, BuildFacts]:
     """Return the files as they will be after the planned edits, and how to build them."""
-    editor = Editor(files, request)
+    editor = SourceEditor(files, request)
     editor.prepare_tree()
     answers = request.answers
-    plan = detection.plan(editor.files, answers, request.programs)
+    plan = detection.plan_build(editor.files, answers, request.programs)
     at_top = not answers.get(DIRECTORY) and (
         editor.files.has(PACKAGE) or INSTALL_COMMAND in request.commands
     )
     if (directory := _directory_by_commands(plan, request, at_top=at_top)) is not None:
         answers = {**answers, DIRECTORY: directory or "."}
-        plan = detection.plan(editor.files, answers, request.programs)
+        plan = detection.plan_build(editor.files, answers, request.programs)
     if plan.question is not None:
         return files, BuildFacts(question=plan.question)
     if editor.add_packages(plan.directory):
-        plan = detection.plan(editor.files, answers, request.programs)
+        plan = detection.plan_build(editor.files, answers, request.programs)
     adapter = editor.prepare_package(plan)
     recipe = _recipe(editor.files, plan, replace(request, answers=answers), adapter)
     frontend = _frontend(editor, plan, request)
@@ -75,13 +75,15 @@ def analyse_build(files: Files, request: Request) -> tuple[Files, BuildFacts]:
         health_path=appjson.health_path(project),
         plugin_directories=plugin_directories(project),
         generated=dict(_generated(project)),
-        processes=(*_processes(project), *appjson.jobs(project), *vercel.jobs(project)),
+        processes=(*_processes(project), *appjson.cron_jobs(project), *vercel.cron_jobs(project)),
         unused_commands=dict(_unused_commands(project, request)),
     )
     return editor.files, _with_api(facts, project, request)
 
 
-def _directory_by_commands(plan: BuildPlan, request: Request, *, at_top: bool) -> str | None:
+def _directory_by_commands(
+    plan: BuildPlan, request: AnalysisRequest, *, at_top: bool
+) -> str | None:
     """Return the app's directory if the administrator's commands overrule the detected one.
 
     A project's documentation gives its commands for the top of its repository.
@@ -97,24 +99,26 @@ def _directory_by_commands(plan: BuildPlan, request: Request, *, at_top: bool) -
     return (request.current_directory or "") if plan.question and has_commands and at_top else None
 
 
-def _recipe(files: Files, plan: BuildPlan, request: Request, adapter: str) -> Recipe:
+def _recipe(files: Files, plan: BuildPlan, request: AnalysisRequest, adapter: str) -> BuildRecipe:
     """:param adapter: a package to add before the build; may be empty."""
     base, manager = Project(files, plan.base), plan.manager
     project = Project(files, Project(files).path(plan.directory))
     if manager is None:
-        return Recipe(directory=project.directory)
+        return BuildRecipe(directory=project.directory)
     builds = [*_generators(project, plan), *plan.build]
     # A start command may generate a client that the build needs, too.
     builds.sort(key=lambda build: not GENERATES.search(" ".join(build.arguments)))
     if adapter:
-        builds.insert(0, Build((*ADD.get(manager.name, ("add",)), adapter), project.directory))
+        builds.insert(
+            0, BuildCommand((*ADD.get(manager.name, ("add",)), adapter), project.directory)
+        )
     fallback = None
     if manager.because != PACKAGE and sum(map(base.has, managers.LOCK_FILES)) > 1:
-        others = Overlay(files, {base.path(manager.because): None})
-        other = detection.plan(others, request.answers, request.programs)
+        others = FileOverlay(files, {base.path(manager.because): None})
+        other = detection.plan_build(others, request.answers, request.programs)
         if other.manager is not None and other.manager.because != PACKAGE:
             fallback = _recipe(others, other, request, adapter)
-    return Recipe(
+    return BuildRecipe(
         directory=project.directory,
         base=base.path(""),
         members=tuple(map(base.path, workspaces.members(base, workspaces.patterns(base)))),
@@ -126,38 +130,38 @@ def _recipe(files: Files, plan: BuildPlan, request: Request, adapter: str) -> Re
     )
 
 
-def _generators(project: Project, plan: BuildPlan) -> Iterator[Build]:
+def _generators(project: Project, plan: BuildPlan) -> Iterator[BuildCommand]:
     """Yield the commands for ORMs' clients that no script of the project generates."""
     assert plan.manager is not None
-    lines = [workspaces.commands(project, *managers.LIFECYCLE)]
+    lines = [workspaces.expand_scripts(project, *managers.LIFECYCLE)]
     for build in plan.build:
         line = shlex.join((plan.manager.name, *build.arguments))
-        lines.append(expanded(Project(project.files, build.directory), line))
+        lines.append(expand_command(Project(project.files, build.directory), line))
     for orm in missing_generators(project, "\n".join(lines)):
         if orm.generate is not None:
             arguments = managers.program_arguments(plan.manager, (*shlex.split(orm.generate.line),))
-            yield Build(arguments, orm.directory, evidence=orm.generate.evidence)
+            yield BuildCommand(arguments, orm.directory, evidence=orm.generate.evidence)
 
 
-def _frontend(editor: Editor, server: BuildPlan, request: Request) -> Frontend | None:
+def _frontend(editor: SourceEditor, server: BuildPlan, request: AnalysisRequest) -> Frontend | None:
     if not server.frontend or BUILD_COMMAND in request.commands:
         return None
     request = replace(request, answers={**request.answers, DIRECTORY: server.frontend})
-    plan = detection.plan(editor.files, request.answers, request.programs)
+    plan = detection.plan_build(editor.files, request.answers, request.programs)
     adapter = editor.prepare_package(plan)
     recipe = _recipe(editor.files, plan, request, adapter)
     pages = Project(editor.files, recipe.directory)
     return Frontend(
         recipe=recipe,
-        variables=backends.api_variables(pages),
+        variables=backends.api_url_defaults(pages),
         strips_prefix=backends.strips_prefix(pages, Project(editor.files, server.directory)),
     )
 
 
-def _with_api(facts: BuildFacts, project: Project, request: Request) -> BuildFacts:
+def _with_api(facts: BuildFacts, project: Project, request: AnalysisRequest) -> BuildFacts:
     """Add how the app's pages call their API."""
     if API in request.answers:
-        question = detection.plan(project.files).question
+        question = detection.plan_build(project.files).question
         return replace(facts, api=backends.api_use(project, question.site if question else None))
     if facts.frontend is not None:
         pages = Project(project.files, facts.frontend.recipe.directory)
@@ -168,7 +172,7 @@ def _with_api(facts: BuildFacts, project: Project, request: Request) -> BuildFac
     return facts
 
 
-def _is_built(project: Project, start: Start) -> bool:
+def _is_built(project: Project, start: StartScript) -> bool:
     return detection.is_built(project) if start.interpreter == "npm" else project.has(start.script)
 
 
@@ -181,23 +185,24 @@ def _generated(project: Project) -> Iterator[tuple[str, str]]:
             yield posixpath.normpath(path), value.place
 
 
-def _processes(project: Project) -> Iterator[Process]:
-    for name, command in serving.processes(project).items():
+def _processes(project: Project) -> Iterator[DeclaredProcess]:
+    for name, command in serving.procfile_commands(project).items():
         if name not in {serving.RELEASE, serving.main_process(project)}:
             start = start_of_command(project, command)
             script = start.serving.script if start and isinstance(start.serving, Server) else ""
-            yield Process(
+            yield DeclaredProcess(
                 name=name, command=command, script=script, evidence=project.path("Procfile")
             )
 
 
-def _unused_commands(project: Project, request: Request) -> Iterator[tuple[str, str]]:
-    if command := appjson.after_release(project):
+def _unused_commands(project: Project, request: AnalysisRequest) -> Iterator[tuple[str, str]]:
+    if command := appjson.postdeploy_command(project):
         yield f'{project.path(appjson.FILE)}, "postdeploy"', command
-    command = image(project.text("Dockerfile")).start()
+    command = parse_dockerfile(project.text("Dockerfile")).start()
     is_chosen = request.start or START_COMMAND in request.commands or serving.main_process(project)
     is_used = any(
-        start.serving and start.evidence.endswith("Dockerfile") for start in serving.starts(project)
+        start.serving and start.evidence.endswith("Dockerfile")
+        for start in serving.declared_starts(project)
     )
     if ".sh" in command and not is_chosen and not is_used:
         yield project.path("Dockerfile"), command

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from ood.detect.building.facts import Process
-from ood.detect.core.project import Project, texts
+from ood.detect.building.facts import DeclaredProcess
+from ood.detect.core.project import Project, string_entries
 
 FILE = "app.json"
 
 
-def before_release(project: Project) -> str:
+def predeploy_command(project: Project) -> str:
     """Return the command that has to succeed before a release is used; empty without one."""
     return _scripts(project).get("predeploy", "")
 
@@ -20,25 +20,27 @@ def health_path(project: Project) -> str:
     """Return the path of the health check; empty without one."""
     checks = _object(project.settings(FILE).get("healthchecks")).get("web")
     for check in checks if isinstance(checks, list) else ():
-        path = texts(check).get("path", "")
-        if path.startswith("/") and texts(check).get("type", "startup") != "liveness":
+        path = string_entries(check).get("path", "")
+        if path.startswith("/") and string_entries(check).get("type", "startup") != "liveness":
             return path
     return ""
 
 
-def after_release(project: Project) -> str:
+def postdeploy_command(project: Project) -> str:
     return _scripts(project).get("postdeploy", "")
 
 
-def jobs(project: Project) -> Iterator[Process]:
+def cron_jobs(project: Project) -> Iterator[DeclaredProcess]:
     listed = project.settings(FILE).get("cron")
-    for job in map(texts, listed if isinstance(listed, list) else ()):
+    for job in map(string_entries, listed if isinstance(listed, list) else ()):
         if (command := job.get("command")) and (schedule := job.get("schedule")):
-            yield Process(name="", command=command, schedule=schedule, evidence=project.path(FILE))
+            yield DeclaredProcess(
+                name="", command=command, schedule=schedule, evidence=project.path(FILE)
+            )
 
 
 def _scripts(project: Project) -> Mapping[str, str]:
-    return texts(_object(project.settings(FILE).get("scripts")).get("dokku"))
+    return string_entries(_object(project.settings(FILE).get("scripts")).get("dokku"))
 
 
 def _object(value: object) -> Mapping[str, Any]:

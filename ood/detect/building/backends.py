@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from ood.detect.building import frontends
-from ood.detect.building.browsercode import files_of, script_of
-from ood.detect.building.facts import API_PREFIX, ApiUse, LocalCall
-from ood.detect.core.project import BrokenPackageError, Project, texts
+from ood.detect.building.browsercode import browser_files, script_of
+from ood.detect.building.facts import API_PREFIX, ApiUse, LocalhostCall
+from ood.detect.core.project import BrokenPackageError, Project, string_entries
 from ood.detect.interfaces import IDetector
 from ood.detect.source.environment import reads_in
 from ood.detect.source.file import SourceFile
@@ -17,7 +17,7 @@ from ood.detect.source.scopes import definition_of
 from ood.detect.source.syntax import STRINGS
 from ood.detect.variables.envfiles import example_files, file_variables
 from ood.detect.variables.facts import ENV_FILES
-from ood.errors import SiteWithApi
+from ood.errors import FrontendWithApi
 
 CALLS_MAX = 200
 """Addresses on localhost to examine; a front end has a few dozen."""
@@ -36,19 +36,19 @@ _PAGES = (
 """Where frameworks have the page for a path."""
 
 
-def beside(
+def find_frontend_with_api(
     root: Project, directories: Sequence[str], detectors: Sequence[IDetector]
-) -> SiteWithApi | None:
+) -> FrontendWithApi | None:
     """Return the site formed by two packages; None unless they are a front end and its API."""
     projects = [Project(root.files, one) for one in directories]
     apis = [one for one in projects if frontends.is_api(one, detectors)]
     pages = [one for one in projects if one not in apis and _renders(one)]
     if len(projects) != 2 or len(apis) != 1 or len(pages) != 1:
         return None
-    code = frontends.sources(apis[0])
+    code = frontends.server_sources(apis[0])
     knows_api = _knows_prefix(code)
     mounted = {API_PREFIX, *_mounted(code), *(["/socket.io"] if apis[0].uses("socket.io") else [])}
-    return SiteWithApi(
+    return FrontendWithApi(
         frontend=pages[0].directory,
         api=apis[0].directory,
         paths=tuple(sorted(mounted)) if knows_api else (API_PREFIX,),
@@ -82,7 +82,7 @@ def _ports(server: Project) -> Iterator[int]:
     """Yield the ports that a server may have on its developer's machine, the likeliest first."""
     examples = example_files(server) if index_of(server).reads_code else ()
     values = [file_variables(server, (name,)).get("PORT", "") for name in (".env", *examples)]
-    code = frontends.sources(server)
+    code = frontends.server_sources(server)
     nodes = [read.fallback for file in code for read in reads_in(file) if read.name == "PORT"]
     nodes += [call.argument(0) for file in code for call in file.calls("listen")]
     nodes += [value for file in code for value in file.properties("port") if len(value.keys) < 3]
@@ -93,7 +93,7 @@ def _ports(server: Project) -> Iterator[int]:
 
 
 def _all_code(server: Project) -> list[SourceFile]:
-    return [*frontends.sources(server), *index_of(server, nested=False).files()]
+    return [*frontends.server_sources(server), *index_of(server, nested=False).files()]
 
 
 def strips_prefix(pages: Project, server: Project) -> bool:
@@ -108,7 +108,7 @@ def strips_prefix(pages: Project, server: Project) -> bool:
     return False
 
 
-def local_calls(pages: Project, server: Project) -> tuple[LocalCall, ...]:
+def local_calls(pages: Project, server: Project) -> tuple[LocalhostCall, ...]:
     """Return the ports on localhost that a front end calls.
 
     Its server's are those that the server or the development proxy names. If it calls none of
@@ -120,15 +120,15 @@ def local_calls(pages: Project, server: Project) -> tuple[LocalCall, ...]:
     proxies = [
         node.text for file in frontends.bundler_files(pages) for node in file.properties("proxy")
     ]
-    proxies.append(texts(pages.package).get("proxy", ""))
+    proxies.append(string_entries(pages.package).get("proxy", ""))
     own = {*_ports(server), *(int(port) for port, _ in _LOCAL_URL.findall(" ".join(proxies)))}
     called = {port for _, port, _ in urls}
     if not own and len(called) == 1:
         own = called
     elif own.isdisjoint(called):
-        code = frontends.sources(server)
+        code = frontends.server_sources(server)
         own = {port for _, port, path in urls if _has_path(code, path)}
-    calls = (LocalCall(port=port, file=file, is_own=port in own) for file, port, _ in urls)
+    calls = (LocalhostCall(port=port, file=file, is_own=port in own) for file, port, _ in urls)
     return tuple(dict.fromkeys(calls))
 
 
@@ -136,7 +136,7 @@ def _local_urls(pages: Project, server: Project) -> Iterator[tuple[str, int, str
     """Yield the file, port and path of each."""
     others = {file.place for file in frontends.bundler_files(pages)}
     others |= {file.place for file in frontends.loaded_by_start(server)}
-    for file in files_of(pages, nested=False):
+    for file in browser_files(pages, nested=False):
         for port, path in () if file.place in others else _LOCAL_URL.findall(file.text):
             yield file.place, int(port), path
     for name in (*ENV_FILES, *_examples(pages)):
@@ -156,12 +156,12 @@ def _examples(pages: Project) -> tuple[str, ...]:
     return (*example_files(pages), ".env.development") if is_wanted else ()
 
 
-def api_variables(pages: Project) -> dict[str, str]:
+def api_url_defaults(pages: Project) -> dict[str, str]:
     """Return the variables for a front end's API, as in its examples.
 
     One that has none, and that the code puts before ``/api``, is empty instead of "undefined".
     """
-    code, own = [*files_of(pages, nested=False)], file_variables(pages)
+    code, own = [*browser_files(pages, nested=False)], file_variables(pages)
     readers = (script_of(file) for file in code if _API_VARIABLE.search(file.text))
     unset = {
         read.name: ""
@@ -174,9 +174,9 @@ def api_variables(pages: Project) -> dict[str, str]:
     return {name: value for name, value in values.items() if name not in own}
 
 
-def api_use(pages: Project, site: SiteWithApi | None) -> ApiUse:
+def api_use(pages: Project, with_api: FrontendWithApi | None) -> ApiUse:
     """Describe a server-rendered front end whose API is another app."""
-    paths = tuple(path for path in (site.paths if site else ()) if path != API_PREFIX)
+    paths = tuple(path for path in (with_api.paths if with_api else ()) if path != API_PREFIX)
     public = {
         f"NUXT_PUBLIC_{_CAPITAL.sub('_', key).upper()}": string.name
         for table in index_of(pages).configuration("nuxt.config").properties("public")
@@ -185,7 +185,7 @@ def api_use(pages: Project, site: SiteWithApi | None) -> ApiUse:
         if _LOCAL_URL.match(string.name)
     }
     return ApiUse(
-        variables=api_variables(pages),
+        variables=api_url_defaults(pages),
         nuxt_variables=public if pages.uses("nuxt") else None,
         paths=paths,
         pages=tuple(

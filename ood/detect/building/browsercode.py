@@ -14,7 +14,7 @@ _NAME = re.compile(r"\.(?:[cm]?[jt]sx?|vue|svelte|html)\Z")
 _SCRIPT_TAG = re.compile(r"</?script\b[^>]{0,500}>")
 
 
-def files_of(project: Project, *, nested: bool) -> Iterator[SourceFile]:
+def browser_files(project: Project, *, nested: bool) -> Iterator[SourceFile]:
     """Yield a project's code, pages and components, with the scripts among its static files."""
     index = index_of(project, nested=nested)
     places = (f"{top}/{rest}" for top in ("public", "static", "assets") for rest in ("*", "*/*"))

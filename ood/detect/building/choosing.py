@@ -5,16 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ood.detect.building import backends, frontends, serving, workspaces
-from ood.detect.building.dockerfile import image
+from ood.detect.building.dockerfile import parse_dockerfile
 from ood.detect.building.facts import DIRECTORY
 from ood.detect.building.startquestion import CHOICES_MAX
 from ood.detect.building.workspaces import STARTS
-from ood.detect.core.plan import (
-    Build,
-    Question,
-    Server,
-    Serving,
-)
+from ood.detect.core.plan import BuildCommand, Question, Server, Serving
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.databases.drivers import DRIVERS, SQLITE_DRIVER
 from ood.detect.databases.engines import SERVER_DIRECTORIES
@@ -35,47 +30,47 @@ def app_directory(root: Project, detectors: Sequence[IDetector], answer: str) ->
     """Return the site's directory, or a question."""
     answer = answer.strip("/")
     if answer and not root.has_directory(answer):
-        sites = _sites(root, detectors)
+        candidates = _app_directories(root, detectors)
         text = f"The source code has no directory {answer}. Which one should be used?"
-        return Question(DIRECTORY, text, _choices(root, sites, detectors))
+        return Question(DIRECTORY, text, _choices(root, candidates, detectors))
     if answer:
         return answer
-    if delegated := workspaces.started_by(root):
+    if delegated := workspaces.started_package(root):
         return delegated
-    together = workspaces.started_together(root)
+    together = workspaces.concurrent_packages(root)
     if (not together and _runs_itself(root, detectors)) or container_builds(root):
         return ""
-    found = together or _sites(root, detectors)
+    found = together or _app_directories(root, detectors)
     if not found and not root.package:
-        found = workspaces.beside(root)[:2]  # if there is just one, run it
+        found = workspaces.standalone_packages(root)[:2]  # if there is just one, run it
         return found[0] if len(found) == 1 else ""
     if len(found) < 2:
         return next(iter(found), "")
-    main = workspaces.without_accessories(found)
+    main = workspaces.without_auxiliary(found)
     for one in main:
         server = Project(root.files, one)
         pages = {
             *frontends.served_by(root, server),
             frontends.separate_frontend(root, server, detectors),
         }
-        is_site = serving.detector_of(server, detectors) or frontends.is_api(server, detectors)
-        if is_site and {*main} == {one, *pages} - {""}:
+        is_app = serving.detector_of(server, detectors) or frontends.is_api(server, detectors)
+        if is_app and {*main} == {one, *pages} - {""}:
             return one
     text = "The source code contains several apps. Which one should be used?"
     has_api = any(frontends.is_api(Project(root.files, one), detectors) for one in found)
     if together or (len(found) == 2 and has_api):
         text = f"{' and '.join(found)} are separate apps (see: ood help projects). Which one?"
-    site = backends.beside(root, main, detectors)
-    return Question(DIRECTORY, text, _choices(root, found, detectors), site)
+    with_api = backends.find_frontend_with_api(root, main, detectors)
+    return Question(DIRECTORY, text, _choices(root, found, detectors), with_api)
 
 
-def container_builds(root: Project) -> tuple[Build, ...]:
+def container_builds(root: Project) -> tuple[BuildCommand, ...]:
     """Return the commands that build a server out of several packages, by its Dockerfile."""
-    if not workspaces.patterns(root) or serving.contained_server(root) is None:
+    if not workspaces.patterns(root) or serving.dockerfile_server(root) is None:
         return ()
     return tuple(
-        Build(one, root.directory, evidence="Dockerfile")
-        for one in image(root.text("Dockerfile")).builds
+        BuildCommand(one, root.directory, evidence="Dockerfile")
+        for one in parse_dockerfile(root.text("Dockerfile")).builds
     )
 
 
@@ -98,7 +93,7 @@ def _runs_itself(root: Project, detectors: Sequence[IDetector]) -> bool:
         return root.has("Procfile") or root.has("index.html") or serving.is_server(root)
     if serving.detector_of(root, detectors) is not None and not workspaces.patterns(root):
         return True
-    found = next(serving.results(root, detectors), None)
+    found = next(serving.find_results(root, detectors), None)
     if found is not None:
         return serving.started_file(root) is not None or not _is_below(root, found.serving)
     return not workspaces.patterns(root) and _has_start(root)
@@ -109,7 +104,7 @@ def _is_below(root: Project, served: Serving) -> bool:
     script = served.script if isinstance(served, Server) else ""
     return any(
         script.startswith(f"{one}/") and _has_start(Project(root.files, one))
-        for one in workspaces.beside(root)
+        for one in workspaces.standalone_packages(root)
     )
 
 
@@ -117,15 +112,15 @@ def _has_start(root: Project) -> bool:
     return any(name in root.scripts for name in (*STARTS, *BUILDS))
 
 
-def api_below(root: Project, detectors: Sequence[IDetector]) -> str:
+def nested_api_directory(root: Project, detectors: Sequence[IDetector]) -> str:
     """Return the package of a server with a database, if the root has only its front end."""
-    below = [name for name in SERVER_DIRECTORIES if name in workspaces.beside(root)]
+    below = [name for name in SERVER_DIRECTORIES if name in workspaces.standalone_packages(root)]
     if len(below) != 1 or not frontends.is_frontend(root, detectors):
         return ""
     if serving.detector_of(root, detectors) is None:  # its pages would be among the server's files
         return ""
     server = Project(root.files, below[0])
-    if below[0] not in _sites(root, detectors) or not frontends.is_api(server, detectors):
+    if below[0] not in _app_directories(root, detectors) or not frontends.is_api(server, detectors):
         return ""
     is_started = isinstance(serving.started_file(root), Server)
     return below[0] if not is_started and _has_database(server) else ""
@@ -140,7 +135,7 @@ def _has_database(server: Project) -> bool:
     return any(index_of(server).imports("node:sqlite"))
 
 
-def _sites(root: Project, detectors: Sequence[IDetector]) -> Sequence[str]:
+def _app_directories(root: Project, detectors: Sequence[IDetector]) -> Sequence[str]:
     """Return the directories of packages that can be a site, the likeliest first."""
     declared = workspaces.packages(root)
     if not declared and not root.package:
@@ -149,14 +144,14 @@ def _sites(root: Project, detectors: Sequence[IDetector]) -> Sequence[str]:
     if whole := _umbrella_package(root, declared, found):
         return (whole,)
     return sorted(
-        found, key=lambda name: (not workspaces.without_accessories([name]), declared.index(name))
+        found, key=lambda name: (not workspaces.without_auxiliary([name]), declared.index(name))
     )
 
 
-def _umbrella_package(root: Project, declared: Sequence[str], parts: Sequence[str]) -> str:
-    """Return the package with a program that depends on all ``parts``; empty if none does."""
-    names = {str(Project(root.files, one).package.get("name")) for one in parts}
-    packages = (Project(root.files, one) for one in declared if parts)
+def _umbrella_package(root: Project, declared: Sequence[str], components: Sequence[str]) -> str:
+    """Return the package with a program that depends on all ``components``; empty if none does."""
+    names = {str(Project(root.files, one).package.get("name")) for one in components}
+    packages = (Project(root.files, one) for one in declared if components)
     whole = (one for one in packages if one.package.get("bin") and names <= {*one.dependencies})
     return next((one.directory for one in whole), "")
 

@@ -14,12 +14,12 @@ from dataclasses import dataclass, replace
 
 from ood.detect.building.devservers import is_development
 from ood.detect.building.facts import COMMAND_FILE
-from ood.detect.building.nodecall import WITH_VALUE, node_call
+from ood.detect.building.nodecall import WITH_VALUE, parse_node_call
 from ood.detect.core.framework import package_program
 from ood.detect.core.plan import Server, Serving, Site
-from ood.detect.core.project import Project, texts
+from ood.detect.core.project import Project, string_entries
 from ood.detect.core.scripts import DEPTH_MAX as EXPANDED_DEPTH
-from ood.detect.core.scripts import expanded
+from ood.detect.core.scripts import expand_command
 from ood.detect.orms.prisma import GENERATES
 from ood.detect.source.index import index_of
 from ood.model.values.placeholders import PORT
@@ -85,7 +85,7 @@ _YAML_SCRIPT = re.compile(r"""\bscript:\s*["']?([\w./@-]+)""")
 
 
 @dataclass(frozen=True)
-class Start:
+class StartTarget:
     """The program or files that a command starts.
 
     :ivar serving: the server or files; None if the framework decides that, or if nothing serves.
@@ -97,26 +97,26 @@ class Start:
     evidence: str = ""
 
 
-NOTHING = Start(None)
+NOTHING = StartTarget(None)
 
 
-def by_shell(command: str) -> Start:
+def shell_start(command: str) -> StartTarget:
     """Return a start for a command that requires a shell."""
-    return Start(Server(COMMAND_FILE, "sh", command_line=command), plain=True)
+    return StartTarget(Server(COMMAND_FILE, "sh", command_line=command), plain=True)
 
 
-def as_written(project: Project, line: str) -> Server | None:
+def literal_node_server(project: Project, line: str) -> Server | None:
     """Return the server of a plain call of Node, with nothing dropped or added; otherwise None."""
-    line = expanded(project, line) if _CALL.fullmatch(line) else line
+    line = expand_command(project, line) if _CALL.fullmatch(line) else line
     env, words = _unwrapped(_words(line))
-    call = node_call(words[1:]) if words[:1] == ["node"] else None
+    call = parse_node_call(words[1:]) if words[:1] == ["node"] else None
     if call is None:
         return None
     options, name, args = call
     return Server(project.script_file(name) or name, args=args, node_args=options, env=env)
 
 
-def replacing_shell(line: str) -> str:
+def with_exec(line: str) -> str:
     """Let a simple command replace its shell, so that it gets the signals itself."""
     words = _words(line)
     if not words or words[0] in {"exec", "."}:
@@ -134,19 +134,19 @@ def _words(command: str) -> list[str]:
         return []
 
 
-def start_of_script(project: Project, name: str, depth: int = 0) -> Start:
+def start_of_script(project: Project, name: str, depth: int = 0) -> StartTarget:
     """Return the program that a script in package.json starts."""
     command = project.scripts.get(name, "").strip()
     if not command or depth > DEPTH_MAX:
         return NOTHING
-    through_npm, before = Start(Server(name, "npm")), project.scripts.get(f"pre{name}", "")
+    through_npm, before = StartTarget(Server(name, "npm")), project.scripts.get(f"pre{name}", "")
     if f"post{name}" in project.scripts:
         return through_npm
     if _builds(project, before) and (found := start_of_command(project, command, depth)):
         return found
     line = f"({before}) && {command}" if before else command
     rest = without_builds(project, line)
-    return through_npm if rest == line else Start(by_shell(rest).serving)
+    return through_npm if rest == line else StartTarget(shell_start(rest).serving)
 
 
 def without_builds(project: Project, command: str) -> str:
@@ -155,7 +155,7 @@ def without_builds(project: Project, command: str) -> str:
     A release has their results already, and they are read-only.
     """
     *before, last = [part.strip() for part in _STEP.findall(command)] or [""]
-    if expanded(project, command).count("&&") > STEPS_MAX:
+    if expand_command(project, command).count("&&") > STEPS_MAX:
         return command
     kept = _other_steps(project, before, 0)
     only_cleans = all(step in kept or step.startswith(("rm ", "rimraf ")) for step in before)
@@ -184,7 +184,7 @@ def _other_steps(project: Project, steps: list[str], depth: int) -> list[str]:
     return [first, *_other_steps(project, rest, depth)]
 
 
-def start_of_command(project: Project, command: str, depth: int = 0) -> Start | None:
+def start_of_command(project: Project, command: str, depth: int = 0) -> StartTarget | None:
     """Return the program that a command starts; None if only a shell can tell."""
     *before, last = (part.strip() for part in command.split("&&"))
     env, words = _unwrapped(_words(last))
@@ -196,19 +196,19 @@ def start_of_command(project: Project, command: str, depth: int = 0) -> Start | 
     return with_env(started, env)
 
 
-def with_env(start: Start, env: Mapping[str, str]) -> Start:
+def with_env(start: StartTarget, env: Mapping[str, str]) -> StartTarget:
     """Add variables to a start; existing ones take precedence."""
     if not isinstance(start.serving, Server):
         return start
     return replace(start, serving=replace(start.serving, env={**env, **start.serving.env}))
 
 
-def _through_npm(start: Start) -> bool:
+def _through_npm(start: StartTarget) -> bool:
     return isinstance(start.serving, Server) and start.serving.interpreter == "npm"
 
 
 def _builds(project: Project, command: str) -> bool:
-    whole = expanded(
+    whole = expand_command(
         project, command, [name for name in project.scripts if name.startswith("build")]
     )
     has_build = any(one.search(whole) for one in (_BUILDS_PACKAGE, BUNDLES))
@@ -272,7 +272,7 @@ def _program_name(word: str) -> str:
     return name if directory == "node_modules/.bin" or directory.startswith("/") else word
 
 
-def _started(project: Project, words: list[str], depth: int) -> Start | None:
+def _started(project: Project, words: list[str], depth: int) -> StartTarget | None:
     program, rest = _program_name(words[0]), words[1:]
     if program in _RUNNERS:
         return _script(project, rest, depth)
@@ -283,15 +283,15 @@ def _started(project: Project, words: list[str], depth: int) -> Start | None:
     if program in _MONITORS:
         return _monitor_start(project, rest)
     if program in _NODE:
-        return plain_node(project, rest)
+        return start_of_node_call(project, rest)
     if program == "nodemon":
         return _nodemon_start(project, rest, depth)
     if program == "tsx":
-        return plain_node(project, ["--import", "tsx", *rest])
+        return start_of_node_call(project, ["--import", "tsx", *rest])
     return _program(project, program, rest)
 
 
-def _script(project: Project, rest: list[str], depth: int) -> Start | None:
+def _script(project: Project, rest: list[str], depth: int) -> StartTarget | None:
     """Return the program that ``npm run NAME`` or a similar command starts."""
     if not _EVERYWHERE.isdisjoint(rest):
         return NOTHING
@@ -301,7 +301,7 @@ def _script(project: Project, rest: list[str], depth: int) -> Start | None:
     return start_of_script(project, words[0], depth + 1)
 
 
-def _nodemon_start(project: Project, words: list[str], depth: int) -> Start | None:
+def _nodemon_start(project: Project, words: list[str], depth: int) -> StartTarget | None:
     """Return the program that nodemon runs; it takes its own options after the script, too."""
     program = ""
     rest: list[str] = []
@@ -320,13 +320,13 @@ def _nodemon_start(project: Project, words: list[str], depth: int) -> Start | No
         rest = ["."]
     if not program and rest:
         ending = posixpath.splitext(rest[0])[1].removeprefix(".")
-        program = texts(project.settings("nodemon.json").get("execMap")).get(ending, "")
+        program = string_entries(project.settings("nodemon.json").get("execMap")).get(ending, "")
     if not program:
-        return plain_node(project, rest)
+        return start_of_node_call(project, rest)
     return start_of_command(project, f"{program} {shlex.join(rest)}", depth)
 
 
-def _monitor_start(project: Project, rest: list[str]) -> Start | None:
+def _monitor_start(project: Project, rest: list[str]) -> StartTarget | None:
     """Return the program that PM2 or a similar monitor would run."""
     before, _, args = (" ".join(rest)).partition(" -- ")
     words = [word for word in before.split() if word not in ("start", "restart")]
@@ -336,22 +336,22 @@ def _monitor_start(project: Project, rest: list[str]) -> Start | None:
     elif _PM2_FILE.fullmatch(file):
         scripts = index_of(project).file(file, declared=True).properties("script")
         file = next((script.string for script in scripts if script.string), "")
-    return plain_node(project, [file, *args.split()]) if file else NOTHING
+    return start_of_node_call(project, [file, *args.split()]) if file else NOTHING
 
 
-def _files(program: str, rest: list[str]) -> Start | None:
+def _files(program: str, rest: list[str]) -> StartTarget | None:
     """Return the directory that a file server publishes, which ood serves itself."""
     names = [word for word in rest if not word.startswith("-") and not word.isdigit()]
     directory = names[0].removeprefix("./").strip("/") if names else ""
     if not directory or directory == "." or directory.startswith(".."):
         return None  # it would publish the sources
     single = program == "serve" and not {"-s", "--single"}.isdisjoint(rest)
-    return Start(Site(directory, "index.html" if single else ""))
+    return StartTarget(Site(directory, "index.html" if single else ""))
 
 
-def plain_node(project: Project, words: list[str]) -> Start | None:
+def start_of_node_call(project: Project, words: list[str]) -> StartTarget | None:
     """Return the script that ``node WORDS`` starts; None if the words are ambiguous."""
-    call = node_call([word for word in words if word != "--watch"])
+    call = parse_node_call([word for word in words if word != "--watch"])
     if call is None:
         return None
     options, name, args = call
@@ -359,7 +359,7 @@ def plain_node(project: Project, words: list[str]) -> Start | None:
     if script.endswith(TYPESCRIPT) and not options:
         options = next((_LOADERS[one] for one in _LOADERS if project.uses(one)), ())
     server = Server(script, args=args, node_args=tuple(_usable_options(project, options)))
-    return Start(server, plain=True)
+    return StartTarget(server, plain=True)
 
 
 def _usable_options(project: Project, options: tuple[str, ...]) -> Iterator[str]:
@@ -381,12 +381,12 @@ def _misses_file(project: Project, option: list[str]) -> bool:
     return name == "--env-file" and not project.has(file)
 
 
-def _program(project: Project, name: str, rest: list[str]) -> Start | None:
+def _program(project: Project, name: str, rest: list[str]) -> StartTarget | None:
     """Return an installed program as a file that Node runs; None if it isn't one."""
     for package in _candidate_packages(project, name):
         script = package_program(project, package, name)
         if script is not None and _is_javascript(project, script):
-            return Start(Server(script, args=tuple(rest)))
+            return StartTarget(Server(script, args=tuple(rest)))
     return None
 
 

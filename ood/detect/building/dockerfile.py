@@ -26,7 +26,7 @@ _NO_BUILD = re.compile(r"\s(?:install|i|ci|add|dlx|exec)\s")
 
 
 @dataclass(frozen=True)
-class Image:
+class DockerStage:
     """The program of a stage in a Dockerfile.
 
     :ivar entrypoint: run with ``command`` as its arguments; empty without one.
@@ -55,17 +55,17 @@ class Image:
         return f"{self.entrypoint} {self.command}".strip()
 
 
-def image(text: str) -> Image:
+def parse_dockerfile(text: str) -> DockerStage:
     """Parse the last stage of a Dockerfile."""
-    stages: dict[str, Image] = {}
+    stages: dict[str, DockerStage] = {}
     builds: list[tuple[str, ...]] = []
     scripts: list[str] = []
-    current, name = Image(), ""
+    current, name = DockerStage(), ""
     for instruction, value in _instructions(text):
         if instruction == "FROM":
             stages[name] = current
             base, *named = re.sub(r"--\S+\s+", "", value).split()
-            current = stages.get(base.lower(), Image())
+            current = stages.get(base.lower(), DockerStage())
             name = named[1].lower() if len(named) > 1 else ""
         elif instruction == "CMD":
             current = replace(current, command=_command(value))
@@ -93,7 +93,7 @@ def image(text: str) -> Image:
     return replace(current, builds=tuple(builds), scripts=tuple(dict.fromkeys(scripts)))
 
 
-def _copied(value: str, here: str, stages: Mapping[str, Image]) -> Iterator[tuple[str, str]]:
+def _copied(value: str, here: str, stages: Mapping[str, DockerStage]) -> Iterator[tuple[str, str]]:
     """Yield the paths that COPY takes from another stage, except packages."""
     options, words = {}, value.split()
     while words and words[0].startswith("--"):
@@ -129,7 +129,7 @@ def _command(value: str) -> str:
     return shlex.join(map(str, words)) if isinstance(words, list) else value
 
 
-def _with_variables(stage: Image, variables: Mapping[str, str]) -> Image:
+def _with_variables(stage: DockerStage, variables: Mapping[str, str]) -> DockerStage:
     paths = {name: text for name, text in variables.items() if _PATH.fullmatch(text)}
     env = {name: text for name, text in variables.items() if not text.startswith("/")}
     return replace(stage, env={**stage.env, **env}, paths={**stage.paths, **paths})

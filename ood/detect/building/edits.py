@@ -7,24 +7,24 @@ from collections.abc import Mapping
 import msgspec
 
 from ood.detect.building import adapters
-from ood.detect.building.examples import package_elsewhere, uncopied_modules
-from ood.detect.building.facts import BUILD_COMMAND, INSTALL_COMMAND, Edit
+from ood.detect.building.examples import misplaced_manifest, uncopied_modules
+from ood.detect.building.facts import BUILD_COMMAND, INSTALL_COMMAND, SourceEdit
 from ood.detect.building.lettercase import corrected_imports
-from ood.detect.building.overlay import Overlay
+from ood.detect.building.overlay import FileOverlay
 from ood.detect.core.plan import BuildPlan
 from ood.detect.core.project import PACKAGE, Files, Project
-from ood.detect.request import Request
-from ood.detect.variables.envfiles import absent_files
+from ood.detect.request import AnalysisRequest
+from ood.detect.variables.envfiles import missing_env_files
 from ood.model.plan import DECLARED, EDIT, INFERRED
 
 
-class Editor:
+class SourceEditor:
     """:ivar files: the sources with all edits so far."""
 
-    def __init__(self, files: Files, request: Request) -> None:
+    def __init__(self, files: Files, request: AnalysisRequest) -> None:
         self.files, self._request = files, request
         self._guesses = BUILD_COMMAND not in request.commands
-        self.edits: dict[str, Edit] = {}
+        self.edits: dict[str, SourceEdit] = {}
 
     def _add(
         self,
@@ -37,10 +37,10 @@ class Editor:
         """Return whether the edit applies."""
         if not files or f"{EDIT}:{name}" in self._request.skipped:
             return False
-        self.files = Overlay(self.files, files)
+        self.files = FileOverlay(self.files, files)
         files = {**self.edits[name].files, **files} if name in self.edits else files
         evidence = evidence or next(iter(files))
-        self.edits[name] = Edit(
+        self.edits[name] = SourceEdit(
             name=name, summary=summary, files=files, evidence=evidence, basis=basis
         )
         return True
@@ -48,7 +48,7 @@ class Editor:
     def prepare_tree(self) -> None:
         root = Project(self.files)
         if INSTALL_COMMAND not in self._request.commands and (
-            path := package_elsewhere(self.files)
+            path := misplaced_manifest(self.files)
         ):
             self._add("manifest", f"copy {path} to", {PACKAGE: root.text(path)}, path, INFERRED)
         if self._guesses:
@@ -78,7 +78,7 @@ class Editor:
         }
         self._add("app-files", "create", needed, manifest)
         self._add(
-            "env-files", "create an empty", dict.fromkeys(absent_files(project), ""), manifest
+            "env-files", "create an empty", dict.fromkeys(missing_env_files(project), ""), manifest
         )
         for example, real in uncopied_modules(project) if self._guesses else ():
             files = {project.path(real): project.text(example)}
@@ -86,8 +86,8 @@ class Editor:
                 "example-modules", "copy the example of", files, project.path(example), INFERRED
             )
         if self._guesses and plan.build:
-            files, adapter = adapters.for_node(project)
+            files, adapter = adapters.node_adapter_edits(project)
             package = adapter if self._add("adapter", "build for Node.js in", files) else ""
-        files = adapters.with_any_host(Project(self.files, plan.directory))
+        files = adapters.allowed_hosts_edits(Project(self.files, plan.directory))
         self._add("allowed-hosts", "accept the app's host names in", files)
         return package

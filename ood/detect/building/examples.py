@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from ood.detect.core.project import PACKAGE, Files, Project
 from ood.detect.source.index import index_of
-from ood.detect.source.roles import Role
+from ood.detect.source.roles import FileRole
 
 _EXAMPLE = re.compile(r"[._-](?:example|sample|default|template|dist|tmpl)(?=\.|$)", re.IGNORECASE)
 _SETTINGS = re.compile(r".*(?:config|settings|conf)\b.*\.(?:ya?ml|json5?|toml|ini|js|cjs|ts)")
@@ -72,7 +72,7 @@ def uncopied_modules(project: Project) -> Iterator[tuple[str, str]]:
         stem = "/" + posixpath.basename(real.removesuffix(".ts").removesuffix("/index"))
         unresolved = (
             specifier.removesuffix(".js").endswith(stem)
-            for file in index.files(stem, roles=Role.OWN)
+            for file in index.files(stem, roles=FileRole.OWN)
             for specifier, _ in file.imports
             if not index.resolver.imported(file.path, specifier)
         )
@@ -80,7 +80,7 @@ def uncopied_modules(project: Project) -> Iterator[tuple[str, str]]:
             yield path, real
 
 
-def package_elsewhere(files: Files) -> str:
+def misplaced_manifest(files: Files) -> str:
     """Return the package.json of an app whose files are above it; empty if there is none.
 
     Some apps copy it into place with a set-up command.

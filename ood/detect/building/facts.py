@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 import msgspec
 
-from ood.detect.core.plan import Build, Copy, PackageManager, Question, Server, Site
-from ood.detect.request import Start
+from ood.detect.core.plan import BuildCommand, Copy, PackageManager, Question, Server, Site
+from ood.detect.request import StartScript
 from ood.model.plan import DECLARED
 
 DIRECTORY = "directory"
@@ -28,7 +28,7 @@ COMMAND_FILE = "ood-start.sh"
 """The file for a start command that needs a shell."""
 
 
-class Edit(msgspec.Struct, frozen=True, kw_only=True):
+class SourceEdit(msgspec.Struct, frozen=True, kw_only=True):
     """A change to the sources, before anything is installed.
 
     :ivar summary: says what changes, before the names of the files.
@@ -42,7 +42,7 @@ class Edit(msgspec.Struct, frozen=True, kw_only=True):
     basis: str = DECLARED
 
 
-class Recipe(msgspec.Struct, frozen=True, kw_only=True):
+class BuildRecipe(msgspec.Struct, frozen=True, kw_only=True):
     """How one package is installed and built; see :class:`~ood.detect.core.plan.BuildPlan`.
 
     :ivar members: the packages of its workspace.
@@ -54,12 +54,12 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     members: tuple[str, ...] = ()
     manager: PackageManager | None = None
     whole: bool = False
-    builds: tuple[Build, ...] = ()
+    builds: tuple[BuildCommand, ...] = ()
     env: Mapping[str, str] = {}
-    fallback: Recipe | None = None
+    fallback: BuildRecipe | None = None
 
 
-class LocalCall(msgspec.Struct, frozen=True, kw_only=True):
+class LocalhostCall(msgspec.Struct, frozen=True, kw_only=True):
     """A port on localhost that code for the browser names.
 
     :ivar is_own: whether that is the app's server, on its developer's machine.
@@ -77,7 +77,7 @@ class Frontend(msgspec.Struct, frozen=True, kw_only=True):
     :ivar strips_prefix: whether its development proxy removes ``/api``, unknown to the server.
     """
 
-    recipe: Recipe
+    recipe: BuildRecipe
     variables: Mapping[str, str] = {}
     strips_prefix: bool = False
 
@@ -97,7 +97,7 @@ class ApiUse(msgspec.Struct, frozen=True, kw_only=True):
     pages: tuple[str, ...] = ()
 
 
-class Process(msgspec.Struct, frozen=True, kw_only=True):
+class DeclaredProcess(msgspec.Struct, frozen=True, kw_only=True):
     """A declared cron job or background worker.
 
     :ivar name: empty if it has none.
@@ -131,7 +131,7 @@ class ServingFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar needs_md4: whether a package uses a hash that OpenSSL 3 has disabled.
     """
 
-    start: Start | None = None
+    start: StartScript | None = None
     title: str = ""
     evidence: str = ""
     basis: str = DECLARED
@@ -164,16 +164,16 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     command_directory: str = ""
     question: Question | None = None
     lacking: str = ""
-    recipe: Recipe = Recipe()
+    recipe: BuildRecipe = BuildRecipe()
     is_built: bool = False
-    edits: tuple[Edit, ...] = ()
+    edits: tuple[SourceEdit, ...] = ()
     frontend: Frontend | None = None
-    local_calls: tuple[LocalCall, ...] = ()
+    local_calls: tuple[LocalhostCall, ...] = ()
     api: ApiUse | None = None
     expected: ServingFacts = ServingFacts()
     unshown_frontend: str = ""
     health_path: str = ""
     plugin_directories: tuple[str, ...] = ()
     generated: Mapping[str, str] = {}
-    processes: tuple[Process, ...] = ()
+    processes: tuple[DeclaredProcess, ...] = ()
     unused_commands: Mapping[str, str] = {}

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from ood.detect.building import workspaces
 from ood.detect.building.managers import LIFECYCLE, run_arguments
 from ood.detect.building.serving import PUBLISHED, detector_of, server_framework, started_file
-from ood.detect.core.plan import Build, Server, Site
+from ood.detect.core.plan import BuildCommand, Server, Site
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.interfaces import IDetector
 from ood.detect.source.file import SourceFile
@@ -52,13 +52,15 @@ _BUILT = re.compile(r"^(?:dist|build|lib|out)/(?:src/)?")
 """Output directories of compilers."""
 
 
-def builds(root: Project, project: Project) -> Iterator[Build]:
+def frontend_builds(root: Project, project: Project) -> Iterator[BuildCommand]:
     """Yield the commands that install and build the frontends."""
     for directory in served_by(root, project):
         pages = Project(root.files, directory)
         is_nuxt = pages.uses("nuxt") and "generate" in pages.scripts  # its build is a server
         for arguments in (("install",), run_arguments("generate" if is_nuxt else "build")):
-            yield Build(arguments, directory, evidence=_sends(project, pages), is_inferred=True)
+            yield BuildCommand(
+                arguments, directory, evidence=_sends(project, pages), is_inferred=True
+            )
 
 
 def served_by(root: Project, project: Project, among: Sequence[str] | None = None) -> list[str]:
@@ -66,10 +68,10 @@ def served_by(root: Project, project: Project, among: Sequence[str] | None = Non
 
     :param among: their directories; by default those outside of a workspace.
     """
-    own = workspaces.commands(project, *BUILDING)
+    own = workspaces.expand_scripts(project, *BUILDING)
     return [
         directory
-        for directory in (workspaces.beside(root) if among is None else among)
+        for directory in (workspaces.standalone_packages(root) if among is None else among)
         if directory != project.directory
         and not _names(own, directory.rpartition("/")[2])
         and _is_buildable(Project(root.files, directory))
@@ -81,7 +83,7 @@ def _sends(server: Project, pages: Project) -> str:
     """Return the evidence that a server sends a front end's pages; empty if there is none."""
     name = re.escape(posixpath.basename(pages.directory))
     output = re.compile(rf"(?<![\w.-]){name}/+(?:dist|build|out)(?![\w.-])")
-    for file in sources(server):
+    for file in server_sources(server):
         for string in file.strings(rf"(?<![\w.-]){name}(?![\w .-])"):
             whole = string.passed_to or string.parent or string
             is_published = whole.name in {*_PUBLISHERS, "sendFile"} or any(_dirnames(whole))
@@ -111,7 +113,7 @@ def bundler_files(pages: Project) -> list[SourceFile]:
     return [index_of(pages).configuration(stem) for stem in BUNDLERS]
 
 
-def sources(server: Project) -> list[SourceFile]:
+def server_sources(server: Project) -> list[SourceFile]:
     """Return a server's code: what its start loads, and the files at the top of its package."""
     index = index_of(server, nested=False)
     top = map(index.file, index.named(r"^(?:src/)?[^/]*\.[cm]?[jt]s\Z"))
@@ -160,7 +162,7 @@ def separate_frontend(root: Project, server: Project, detectors: Sequence[IDetec
 
 def _has_pages(server: Project, detectors: Sequence[IDetector]) -> bool:
     """Whether a server has pages of its own: rendered, built or static."""
-    code = sources(server)
+    code = server_sources(server)
     renders = (call.receiver for file in code for call in file.calls("render"))
     if any(renders) or any(any(file.words("view engine")) for file in code):
         return True
@@ -193,7 +195,7 @@ def _may_send_files(file: SourceFile) -> bool:
     )
 
 
-def built_beside(root: Project, server: Project) -> str:
+def sibling_pages_directory(root: Project, server: Project) -> str:
     """Return the directory of another package's built pages; empty unless there is just one."""
     others = (one for one in workspaces.packages(root) if one != server.directory)
     candidates = (f"{one}/{out}" for one in others for out in ("dist", "build"))
@@ -257,7 +259,7 @@ def unshown_frontend(root: Project, server: Project, detectors: Sequence[IDetect
     :return: ``.`` for the root; empty if the sources have none.
     """
     candidates = dict.fromkeys((*workspaces.packages(root), *filter(NAMES.fullmatch, root.names())))
-    for directory in workspaces.without_accessories([*candidates]):
+    for directory in workspaces.without_auxiliary([*candidates]):
         if is_frontend(Project(root.files, directory), detectors):
             return directory
     return (server.directory or ".") if any(map(server.has, PAGES)) else ""

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
 
-from ood.detect.building.browsercode import files_of, script_of
+from ood.detect.building.browsercode import browser_files, script_of
 from ood.detect.core.project import Project
 
 CHARACTERS_MAX = 1_000_000
@@ -22,7 +22,7 @@ Names = Callable[[str], Sequence[str]]
 def corrected_imports(project: Project) -> Iterator[tuple[str, str]]:
     """Yield the path and the corrected text of each file that has such imports."""
     names, left = cache(project.names), CHARACTERS_MAX
-    for file in files_of(project, nested=True):
+    for file in browser_files(project, nested=True):
         correct, text = partial(_corrected, names, posixpath.dirname(file.path)), file.text
         is_program = text.startswith("#!")  # it must stay executable
         if is_program or all(correct(path) == path for path in _QUOTED_PATH.findall(text)):

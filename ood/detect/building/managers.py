@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from ood.detect.core.plan import PackageManager
-from ood.detect.core.project import Project, texts
-from ood.text.yamltext import scalars
+from ood.detect.core.project import Project, string_entries
+from ood.text.yamltext import yaml_scalars
 
 _PINNED = re.compile(r"(npm|pnpm|yarn|bun)@(\d+(?:\.\d+){0,2}(?:-[\w.]+)?)(?:\+.*)?")
 _PNPM_OWN = ("packageManagerDependencies", "pnpm", "version")
@@ -35,7 +35,7 @@ LIFECYCLE = ("preinstall", "install", "postinstall", "preprepare", "prepare", "p
 
 
 @dataclass(frozen=True)
-class Arguments:
+class InstallArguments:
     """Arguments of a package manager.
 
     :ivar everything: install everything in the lock file.
@@ -51,31 +51,31 @@ class Arguments:
 _QUIET = ("--no-audit", "--no-fund")
 _NETWORK_TIMEOUT = "--network-timeout=300000"
 """npm's timeout in ms; by default Yarn 1 gives up on a slow connection after 30 s."""
-_CLASSIC = Arguments(
+_CLASSIC = InstallArguments(
     ("install", _NETWORK_TIMEOUT, "--frozen-lockfile", "--production=false"),
     ("install", _NETWORK_TIMEOUT, "--frozen-lockfile", "--production=true"),
     {"--frozen-lockfile": "--pure-lockfile"},
 )
-_YARN_2 = Arguments(  # has no "workspaces focus" without a plugin
+_YARN_2 = InstallArguments(  # has no "workspaces focus" without a plugin
     ("install", "--immutable"), ("install", "--immutable"), {"--immutable": "--no-immutable"}
 )
-_MODERN = Arguments(
+_MODERN = InstallArguments(
     ("install", "--immutable"),
     ("workspaces", "focus", "--all", "--production"),
     {"--immutable": "--no-immutable"},
 )
-ARGUMENTS: Mapping[str, Arguments] = {
-    "npm": Arguments(
+ARGUMENTS: Mapping[str, InstallArguments] = {
+    "npm": InstallArguments(
         ("ci", *_QUIET, "--include=dev"),
         ("ci", *_QUIET, "--omit=dev"),
         {"ci": "install"},
     ),
-    "pnpm": Arguments(
+    "pnpm": InstallArguments(
         ("install", "--frozen-lockfile", "--prod=false"),
         ("install", "--frozen-lockfile", "--prod"),
         {"--frozen-lockfile": "--no-frozen-lockfile"},
     ),
-    "bun": Arguments(
+    "bun": InstallArguments(
         ("install", "--frozen-lockfile"),
         ("install", "--frozen-lockfile", "--production"),
         {"--frozen-lockfile": "--no-save"},
@@ -133,7 +133,7 @@ def _pinned(project: Project) -> tuple[str, str]:
     engines = project.package.get("devEngines")
     asked = engines.get("packageManager") if isinstance(engines, dict) else None
     for one in asked if isinstance(asked, list) else [asked]:
-        wanted = texts(one)
+        wanted = string_entries(one)
         if wanted.get("name") in {*ARGUMENTS, "yarn"}:
             return wanted["name"], _major(wanted.get("version", ""))
     return "", ""
@@ -167,7 +167,8 @@ def _has_policy(project: Project, name: str) -> bool:
 
 def _pnpm_version(project: Project) -> str:
     head = {
-        scalar.path[-3:]: scalar.value for scalar in scalars(project.text("pnpm-lock.yaml")[:1000])
+        scalar.path[-3:]: scalar.value
+        for scalar in yaml_scalars(project.text("pnpm-lock.yaml")[:1000])
     }
     if own := _PINNED.fullmatch(f"pnpm@{head.get(_PNPM_OWN)}"):
         return own[2]
@@ -193,7 +194,7 @@ def _yarn_version(project: Project, version: str) -> tuple[str, str]:
     return (MODERN_YARN if settings else CLASSIC_YARN), path
 
 
-def arguments_of(manager: PackageManager) -> Arguments:
+def arguments_of(manager: PackageManager) -> InstallArguments:
     if manager.name != "yarn":
         return ARGUMENTS[manager.name]
     of_major = {"1": _CLASSIC, "2": _YARN_2, "3": _YARN_2}
@@ -212,7 +213,7 @@ def without_lock(manager: PackageManager, arguments: tuple[str, ...]) -> tuple[s
     return tuple(unlocked.get(one, one) for one in arguments)
 
 
-def has_lifecycle(project: Project) -> bool:
+def has_install_scripts(project: Project) -> bool:
     """Whether the installation runs scripts of the project, which may need everything."""
     return any(name in project.scripts for name in LIFECYCLE)
 

@@ -18,7 +18,7 @@ WITHOUT_VALUE = frozenset(
 """Node's options without a value."""
 
 
-def node_call(words: list[str]) -> tuple[tuple[str, ...], str, tuple[str, ...]] | None:
+def parse_node_call(words: list[str]) -> tuple[tuple[str, ...], str, tuple[str, ...]] | None:
     """Return options, file and arguments of ``node WORDS``; None if they are ambiguous."""
     position = 0
     while position < len(words) and words[position].startswith("-"):

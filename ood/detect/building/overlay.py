@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from ood.detect.core.project import Files
 
 
-class Overlay:
+class FileOverlay:
     """:param changes: the new content by path; None hides a file."""
 
     def __init__(self, files: Files, changes: Mapping[str, str | None]) -> None:

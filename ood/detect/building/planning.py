@@ -10,15 +10,15 @@ from ood.detect.building import frontends, managers, serving, workspaces
 from ood.detect.building.choosing import (
     BUILDS,
     DOCUMENTATION,
-    api_below,
     app_directory,
     container_builds,
+    nested_api_directory,
 )
-from ood.detect.building.dockerfile import image
+from ood.detect.building.dockerfile import parse_dockerfile
 from ood.detect.building.facts import CONVENTIONS, DIRECTORY, STAYS
 from ood.detect.building.startbuilds import start_builds
 from ood.detect.core.plan import (
-    Build,
+    BuildCommand,
     BuildPlan,
     PackageManager,
     Question,
@@ -54,7 +54,9 @@ def plan(
     :raises BrokenPackageError: package.json can't be read.
     """
     root = Project(files)
-    api = "" if answers.get(DIRECTORY) or STAYS in answers else api_below(root, detectors)
+    api = (
+        "" if answers.get(DIRECTORY) or STAYS in answers else nested_api_directory(root, detectors)
+    )
     directory = api or app_directory(root, detectors, answers.get(DIRECTORY, ""))
     if isinstance(directory, Question):
         return BuildPlan("several apps", question=directory)
@@ -63,17 +65,19 @@ def plan(
     title = serving.title_of(project, detector)
     base = root if _is_member(root, directory) else project
     manager = managers.manager_of(base, programs)
-    present = next(serving.results(project, detectors, conventions=CONVENTIONS in answers), None)
+    present = next(
+        serving.find_results(project, detectors, conventions=CONVENTIONS in answers), None
+    )
     expected = present.serving if present is not None else None
     if manager is None:
-        lacking = serving.lacking(project, programs)
+        lacking = serving.missing_runtime(project, programs)
         return BuildPlan(title, directory, expected=expected, lacking=lacking)
     contained = () if directory else container_builds(root)
     packed = manager.because == PACKAGE and present is not None and _is_built(project, present)
     build = () if packed else contained or _builds(base, project, manager, detector, present)
     if build and not contained and CONVENTIONS not in answers:
         build = _as_in_dockerfile(project, build)
-    before = (*frontends.builds(root, project), *_own_packages(root, project, expected))
+    before = (*frontends.frontend_builds(root, project), *_own_packages(root, project, expected))
     own = (*(() if packed or contained else _preparations(project, build)), *build)
     builds = (*before, *own)
     if not packed and not contained:
@@ -85,7 +89,7 @@ def plan(
         base=base.directory,
         manager=manager,
         whole=_has_development(base, project)
-        and (managers.has_lifecycle(base) or present is None or not present.prune),
+        and (managers.has_install_scripts(base) or present is None or not present.prune),
         build=builds,
         env={**_lenient(root, project), **(detector.build_env if detector is not None else {})},
         files=detector.files if detector is not None else {},
@@ -93,11 +97,11 @@ def plan(
         if contained or answers.get(DIRECTORY)
         else (api and ".") or frontends.separate_frontend(root, project, detectors),
         expected=expected,
-        lacking=serving.lacking(project, programs),
+        lacking=serving.missing_runtime(project, programs),
     )
 
 
-def _is_refined(guess: Build, started: Sequence[Build]) -> bool:
+def _is_refined(guess: BuildCommand, started: Sequence[BuildCommand]) -> bool:
     """Whether the start script runs a build tool's plain command with arguments of its own."""
     length = len(guess.arguments)
     return guess.arguments[0] != "run" and any(
@@ -134,26 +138,28 @@ def _builds(
     manager: PackageManager,
     detector: IDetector | None,
     present: Result | None,
-) -> tuple[Build, ...]:
+) -> tuple[BuildCommand, ...]:
     """Return the commands that build the project and the sibling packages it needs."""
-    if base is not project and workspaces.started_by(base) == project.directory:
+    if base is not project and workspaces.started_package(base) == project.directory:
         name = str(base.package.get("name")).rpartition("/")[2]
         script = next((one for one in (*BUILDS, f"build:{name}") if one in base.scripts), None)
         if script is not None:  # a project started from the root is also built from there
-            return (Build(managers.run_arguments(script), base.directory),)
-    needed = workspaces.built_before(base, project.directory) if base is not project else ()
+            return (BuildCommand(managers.run_arguments(script), base.directory),)
+    needed = workspaces.build_order(base, project.directory) if base is not project else ()
     before = [
-        Build(managers.run_arguments("build"), one)
+        BuildCommand(managers.run_arguments("build"), one)
         for one in needed
         if "build" in Project(project.files, one).scripts
     ]
     return (*before, *_own_build(project, manager, detector, present))
 
 
-def _as_in_dockerfile(project: Project, builds: tuple[Build, ...]) -> tuple[Build, ...]:
+def _as_in_dockerfile(
+    project: Project, builds: tuple[BuildCommand, ...]
+) -> tuple[BuildCommand, ...]:
     """Replace the conventional build script if the project's Dockerfile runs others instead."""
     *before, last = builds
-    scripts = image(project.text("Dockerfile")).scripts
+    scripts = parse_dockerfile(project.text("Dockerfile")).scripts
     names = [name for name in scripts if name in project.scripts and _WHOLE_BUILD.fullmatch(name)]
     is_replaced = last.directory == project.directory and last.arguments[-1] not in names
     if not (names and is_replaced):
@@ -162,15 +168,17 @@ def _as_in_dockerfile(project: Project, builds: tuple[Build, ...]) -> tuple[Buil
     return (*before, *(replace(own, arguments=managers.run_arguments(name)) for name in names))
 
 
-def _preparations(project: Project, builds: Sequence[Build]) -> Iterator[Build]:
+def _preparations(project: Project, builds: Sequence[BuildCommand]) -> Iterator[BuildCommand]:
     """Yield the preparatory steps that the build script takes for granted."""
     scripts = [one.arguments[-1] for one in builds if one.directory == project.directory]
-    for directory in (one for name in scripts for one in workspaces.uninstalled(project, name)):
-        yield Build(("install",), directory)
-    for name in image(project.text("Dockerfile")).scripts:
+    for directory in (
+        one for name in scripts for one in workspaces.uninstalled_packages(project, name)
+    ):
+        yield BuildCommand(("install",), directory)
+    for name in parse_dockerfile(project.text("Dockerfile")).scripts:
         is_done = name in scripts or (builds and _BUILDS_ITSELF.match(name))
         if name in project.scripts and _PREPARES.fullmatch(name) and not is_done:
-            yield Build(
+            yield BuildCommand(
                 managers.run_arguments(name), project.directory, evidence=project.path("Dockerfile")
             )
 
@@ -183,17 +191,19 @@ def _lenient(root: Project, project: Project) -> Mapping[str, str]:
     )
 
 
-def _own_packages(root: Project, project: Project, serving: Serving | None) -> Iterator[Build]:
+def _own_packages(
+    root: Project, project: Project, serving: Serving | None
+) -> Iterator[BuildCommand]:
     """Yield the install command for a nested package that contains the server."""
     script = serving.script if isinstance(serving, Server) else ""
     if isinstance(serving, Server) and serving.interpreter == "npm":
-        for directory in workspaces.uninstalled(project, script):
+        for directory in workspaces.uninstalled_packages(project, script):
             if Project(root.files, directory).dependencies.keys() - project.dependencies.keys():
-                yield Build(("install",), directory)
-    for one in () if script.startswith("node_modules/") else workspaces.beside(root):
+                yield BuildCommand(("install",), directory)
+    for one in () if script.startswith("node_modules/") else workspaces.standalone_packages(root):
         below = project.path(script).startswith(f"{one}/") and one != project.directory
         if below and Project(root.files, one).dependencies:
-            yield Build(("install",), one)
+            yield BuildCommand(("install",), one)
 
 
 def _own_build(
@@ -201,7 +211,7 @@ def _own_build(
     manager: PackageManager,
     detector: IDetector | None,
     present: Result | None,
-) -> tuple[Build, ...]:
+) -> tuple[BuildCommand, ...]:
     own = detector.build if detector is not None else ()
     is_server = present is not None and isinstance(present.serving, Server)
     names = [one for one in BUILDS if not (is_server and one == DOCUMENTATION)]
@@ -211,7 +221,7 @@ def _own_build(
     script = next((name for name in names if name in project.scripts), None)
     if script is not None:
         unchecked = managers.program_arguments(manager, own) if own else ()
-        return (Build(managers.run_arguments(script), project.directory, unchecked),)
+        return (BuildCommand(managers.run_arguments(script), project.directory, unchecked),)
     command: tuple[str, ...] = ()
     builder = getattr(detector, "builder", "")  # plugins may lack it
     has_builder = not builder or project.uses(builder) or Project(project.files).uses(builder)
@@ -224,4 +234,4 @@ def _own_build(
         command = ("tsc",)
     if not command:
         return ()
-    return (Build(managers.program_arguments(manager, command), project.directory),)
+    return (BuildCommand(managers.program_arguments(manager, command), project.directory),)

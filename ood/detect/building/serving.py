@@ -10,8 +10,8 @@ from shlex import quote
 
 from ood.detect.building.commands import (
     NOTHING,
-    Start,
-    by_shell,
+    StartTarget,
+    shell_start,
     start_of_command,
     start_of_script,
     with_env,
@@ -19,14 +19,14 @@ from ood.detect.building.commands import (
     without_generators,
 )
 from ood.detect.building.devservers import mentions_development
-from ood.detect.building.dockerfile import image
+from ood.detect.building.dockerfile import parse_dockerfile
 from ood.detect.building.workspaces import STARTS
 from ood.detect.core.framework import Framework, Output, own_program
 from ood.detect.core.plan import Copy, Result, Server, Serving, Site
-from ood.detect.core.project import ENDINGS, Project, texts
-from ood.detect.core.scripts import expanded
+from ood.detect.core.project import ENDINGS, Project, string_entries
+from ood.detect.core.scripts import expand_command
 from ood.detect.interfaces import IDetector
-from ood.detect.source.imports import needs_development
+from ood.detect.source.imports import imports_dev_dependency
 from ood.detect.source.index import index_of
 
 DEVELOPMENT = ("dev", "start:dev", "develop", "start")
@@ -88,7 +88,7 @@ def title_of(project: Project, detector: IDetector | None) -> str:
     return server_framework(project) or "Node.js"
 
 
-def results(
+def find_results(
     project: Project, detectors: Sequence[IDetector], *, conventions: bool = False
 ) -> Iterator[Result]:
     """Yield the ways to serve the project in its current state, likeliest first.
@@ -96,7 +96,7 @@ def results(
     :param conventions: whether they beat a command of the project that isn't a plain call of Node.
     """
     for result in _results(project, detector_of(project, detectors), conventions=conventions):
-        yield replace(result, prune=result.prune and prunable(project, result.serving))
+        yield replace(result, prune=result.prune and is_prunable(project, result.serving))
 
 
 def _results(
@@ -107,7 +107,7 @@ def _results(
     known = [replace(output, evidence=project.path("package.json")) for output in outputs]
     is_built = any(isinstance(one.serving, Server) for one in known)
     is_static, later = bool(known) and not is_built, []
-    for start in starts(project, development=not is_built):
+    for start in declared_starts(project, development=not is_built):
         if start.serving is None or not exists(project, start.serving):
             continue
         result = Result(title, start.serving, project.directory, evidence=start.evidence)
@@ -122,7 +122,7 @@ def _results(
     yield from _by_convention(project, title)
 
 
-def is_production(project: Project, start: Start) -> bool:
+def is_production(project: Project, start: StartTarget) -> bool:
     """Whether a start has steps or variables of its own, and runs no development tool."""
     server = start.serving
     script = start.evidence.partition('"')[2] or "start"  # one named "production" may only build
@@ -130,13 +130,13 @@ def is_production(project: Project, start: Start) -> bool:
         return False
     if server.interpreter == "node":
         return bool(server.env)
-    line = expanded(project, server.command_line or f"npm run {quote(server.script)}")
+    line = expand_command(project, server.command_line or f"npm run {quote(server.script)}")
     return bool(_OWN_STEPS.search(line)) and not mentions_development(line)
 
 
 def _contained(project: Project, title: str) -> Iterator[Result]:
     """Yield a server whose Dockerfile copies its files to other locations."""
-    server, container = contained_server(project), image(project.text("Dockerfile"))
+    server, container = dockerfile_server(project), parse_dockerfile(project.text("Dockerfile"))
     if server is not None:
         copies = [Copy(*one) for one in container.copies if any(project.matching(one[0]))]
         relatives = ((one.source, posixpath.relpath(server.script, one.target)) for one in copies)
@@ -151,9 +151,9 @@ def _contained(project: Project, title: str) -> Iterator[Result]:
             )
 
 
-def contained_server(project: Project) -> Server | None:
+def dockerfile_server(project: Project) -> Server | None:
     """Return the server that a Dockerfile assembles by copying files, or None."""
-    container = image(project.text("Dockerfile"))
+    container = parse_dockerfile(project.text("Dockerfile"))
     start = start_of_command(project, container.start()) if container.copies else None
     server = start.serving if start is not None and start.plain else None
     return server if isinstance(server, Server) and not exists(project, server) else None
@@ -185,16 +185,16 @@ def _with_framework(declared: Result, known: Sequence[Result]) -> Result:
     return declared
 
 
-def starts(project: Project, *, development: bool = True) -> Iterator[Start]:
+def declared_starts(project: Project, *, development: bool = True) -> Iterator[StartTarget]:
     """Yield the starts that the project's own files specify.
 
     :param development: whether the script ``dev`` counts.
     """
     if main := main_process(project):
-        command = processes(project)[main]
-        start = start_of_command(project, command) or by_shell(without_builds(project, command))
+        command = procfile_commands(project)[main]
+        start = start_of_command(project, command) or shell_start(without_builds(project, command))
         yield replace(start, evidence=project.path("Procfile"))
-    container = image(project.text("Dockerfile"))
+    container = parse_dockerfile(project.text("Dockerfile"))
     start = with_env(_start_of_container(project, container.start()), container.env)
     yield replace(start, evidence=project.path("Dockerfile"))
     for name in (*STARTS, DEVELOPMENT[0]):
@@ -202,12 +202,12 @@ def starts(project: Project, *, development: bool = True) -> Iterator[Start]:
         if name in STARTS or (development and start.plain):
             yield replace(start, evidence=f'{project.path("package.json")}, "{name}"')
     if _is_deno(project):
-        tasks = (texts(project.settings(one).get("tasks")) for one in _DENO_FILES)
+        tasks = (string_entries(project.settings(one).get("tasks")) for one in _DENO_FILES)
         named = next((name for task in tasks for name in STARTS if name in task), None)
-        yield by_shell(f"exec deno task {named}" if named else "exec deno run -A main.ts")
+        yield shell_start(f"exec deno task {named}" if named else "exec deno run -A main.ts")
 
 
-def _start_of_container(project: Project, line: str) -> Start:
+def _start_of_container(project: Project, line: str) -> StartTarget:
     """Return what a Dockerfile starts; many are made for a developer's mounted sources."""
     parts = [part for part in line.split("&&") if not _INSTALLS.fullmatch(part.strip())]
     command = without_generators("&&".join(parts).strip())
@@ -217,7 +217,9 @@ def _start_of_container(project: Project, line: str) -> Start:
         return NOTHING
     watching = (part.strip(" \t'\"") for part in parts if _WATCHES.search(part))
     is_for_developers = any(start_of_command(project, part) == NOTHING for part in watching)
-    return NOTHING if is_for_developers or not _AS_WRITTEN.fullmatch(command) else by_shell(command)
+    return (
+        NOTHING if is_for_developers or not _AS_WRITTEN.fullmatch(command) else shell_start(command)
+    )
 
 
 def server_framework(project: Project) -> str:
@@ -227,10 +229,10 @@ def server_framework(project: Project) -> str:
 
 def started_file(project: Project) -> Serving | None:
     """Return the server or files that the project starts directly, built or not."""
-    return next((one.serving for one in starts(project) if one.plain), None)
+    return next((one.serving for one in declared_starts(project) if one.plain), None)
 
 
-def lacking(project: Project, programs: Collection[str]) -> str:
+def missing_runtime(project: Project, programs: Collection[str]) -> str:
     """Return the alternative runtime that a project needs, if it isn't installed."""
     start = next((project.scripts[name] for name in STARTS if name in project.scripts), "")
     other = _OTHER_RUNTIME.search(start)
@@ -242,14 +244,14 @@ def _is_deno(project: Project) -> bool:
     return not project.package and any(map(project.has, _DENO_FILES))
 
 
-def processes(project: Project) -> dict[str, str]:
+def procfile_commands(project: Project) -> dict[str, str]:
     """Return the commands in a Procfile by their names."""
     return {name: text.strip() for name, text in _PROCESS.findall(project.text("Procfile"))}
 
 
 def main_process(project: Project) -> str:
     """Return the name of a Procfile's server, or of its only program; empty without one."""
-    names = [name for name in processes(project) if name != RELEASE]
+    names = [name for name in procfile_commands(project) if name != RELEASE]
     return WEB if WEB in names else names[0] if len(names) == 1 else ""
 
 
@@ -269,7 +271,7 @@ def _is_source(project: Project, serving: Serving) -> bool:
     )
 
 
-def prunable(project: Project, serving: Serving) -> bool:
+def is_prunable(project: Project, serving: Serving) -> bool:
     """Whether the result runs without the build's dependencies.
 
     npm may start any program, and a package that is loaded before the app must be found.
@@ -281,7 +283,7 @@ def prunable(project: Project, serving: Serving) -> bool:
     words = (*serving.node_args, serving.script)
     if any(name in word for name in project.development for word in words):
         return False
-    return not needs_development(project, (serving.script, *serving.args))
+    return not imports_dev_dependency(project, (serving.script, *serving.args))
 
 
 def _by_convention(project: Project, title: str) -> Iterator[Result]:
@@ -316,7 +318,7 @@ def _is_library(project: Project, path: str) -> bool:
     )
 
 
-def by_program(project: Project, detectors: Sequence[IDetector]) -> Result | None:
+def result_for_bin(project: Project, detectors: Sequence[IDetector]) -> Result | None:
     """Return the program of an npm package; such an app may contain nothing else."""
     file = own_program(project, str(project.package.get("name", "")))
     if file is None or not project.has(file):
@@ -358,16 +360,16 @@ def is_server(project: Project) -> bool:
     return any(project.has(name + end) for name in USUAL_NAMES for end in ENDINGS)
 
 
-def chosen(project: Project, script: str, detectors: Sequence[IDetector]) -> Result:
+def result_for_script(project: Project, script: str, detectors: Sequence[IDetector]) -> Result:
     """Return the result for a user's choice: a script of package.json, or a file."""
     title = title_of(project, detector_of(project, detectors))
     if script in project.scripts:
         started = start_of_script(project, script).serving or Server(script, "npm")
-        return Result(title, started, project.directory, prune=prunable(project, started))
+        return Result(title, started, project.directory, prune=is_prunable(project, started))
     return Result(title, Server(script), project.directory, prune=False)
 
 
-def declared(project: Project, server: Server, detectors: Sequence[IDetector]) -> Result:
+def result_for_server(project: Project, server: Server, detectors: Sequence[IDetector]) -> Result:
     """Return the result for a server that a setting names."""
     detector = detector_of(project, detectors)
     result = Result(title_of(project, detector), server, project.directory)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from ood.detect import detection
 from ood.detect.building import frontends, serving
-from ood.detect.building.commands import as_written, replacing_shell
+from ood.detect.building.commands import literal_node_server, with_exec
 from ood.detect.building.examples import missing_settings, required_settings
 from ood.detect.building.facts import (
     BUILD_COMMAND,
@@ -19,16 +19,16 @@ from ood.detect.building.facts import (
     ExampleFile,
     ServingFacts,
 )
-from ood.detect.building.overlay import Overlay
+from ood.detect.building.overlay import FileOverlay
 from ood.detect.building.serving import exists
 from ood.detect.core.plan import Copy, Question, Result, Server, Site
 from ood.detect.core.project import PACKAGE, Project
-from ood.detect.request import Request, Start
+from ood.detect.request import AnalysisRequest, StartScript
 from ood.detect.source.imports import hashes_with_md4
 from ood.model.plan import DECLARED, EDIT, INFERRED
 
 
-def analyse_serving(project: Project, request: Request) -> tuple[Project, ServingFacts]:
+def analyse_serving(project: Project, request: AnalysisRequest) -> tuple[Project, ServingFacts]:
     """Return the built project with the file of its start command, and how it starts."""
     facts = _described(project, _result(project, request))
     if (server := facts.server) is None:
@@ -36,19 +36,19 @@ def analyse_serving(project: Project, request: Request) -> tuple[Project, Servin
     if BUILD_COMMAND not in request.commands:
         facts = _with_pages(facts, server, project, request)
     if server.command_line:
-        files = Overlay(project.files, {project.path(server.script): server.command_line})
+        files = FileOverlay(project.files, {project.path(server.script): server.command_line})
         project = Project(files, project.directory)
     return project, replace(facts, needs_md4=hashes_with_md4(project))
 
 
-def expected_serving(project: Project, request: Request, *, builds: bool) -> ServingFacts:
+def expected_serving(project: Project, request: AnalysisRequest, *, builds: bool) -> ServingFacts:
     """Return the start if the sources settle it; otherwise one without server or site."""
     detector = serving.detector_of(project, detection.detectors())
     title, found = serving.title_of(project, detector), _result(project, request)
     is_chosen = request.start or SCRIPT in request.answers or START_COMMAND in request.commands
     if is_chosen and not request.only_files:
         return _described(project, found)
-    first = next((start for start in serving.starts(project) if start.serving), None)
+    first = next((start for start in serving.declared_starts(project) if start.serving), None)
     if first and first.serving and not request.only_files:
         wins = CONVENTIONS not in request.answers and serving.is_production(project, first)
         if not (first.plain or wins):  # it may turn out to be a program of a package
@@ -60,22 +60,22 @@ def expected_serving(project: Project, request: Request, *, builds: bool) -> Ser
     return _described(project, found)
 
 
-def _result(project: Project, request: Request) -> Result | Question | None:
+def _result(project: Project, request: AnalysisRequest) -> Result | Question | None:
     if request.only_files:
         return _files(project)
     if line := request.commands.get(START_COMMAND):
-        server = as_written(project, line)
-        server = server or Server(COMMAND_FILE, "sh", command_line=replacing_shell(line))
-        return serving.declared(project, server, detection.detectors())
+        server = literal_node_server(project, line)
+        server = server or Server(COMMAND_FILE, "sh", command_line=with_exec(line))
+        return serving.result_for_server(project, server, detection.detectors())
     if start := request.start:
         is_script = start.script in project.scripts and not project.has(start.script)
         server = Server(start.script, "npm" if is_script else start.interpreter)
-        return Result("", server, prune=serving.prunable(project, server))
-    return detection.result(project.files, project.directory, request.answers)
+        return Result("", server, prune=serving.is_prunable(project, server))
+    return detection.detect_serving(project.files, project.directory, request.answers)
 
 
 def _files(project: Project) -> Result | None:
-    found = detection.result(project.files, project.directory, only_files=True)
+    found = detection.detect_serving(project.files, project.directory, only_files=True)
     if isinstance(found, Result):
         return found
     return None if project.has(PACKAGE) else Result("files", Site())
@@ -96,12 +96,12 @@ def _described(project: Project, found: Result | Question | None) -> ServingFact
         ExampleFile(example=example, path=path, is_required=(example, path) in required)
         for example, path in missing_settings(project)
     )
-    start = Start(server.script, server.interpreter)
+    start = StartScript(server.script, server.interpreter)
     return replace(facts, server=server, start=start, prune=found.prune, examples=tuple(examples))
 
 
 def _with_pages(
-    facts: ServingFacts, server: Server, project: Project, request: Request
+    facts: ServingFacts, server: Server, project: Project, request: AnalysisRequest
 ) -> ServingFacts:
     """Add the built pages that the server doesn't find by itself."""
     pages, handed = "", None
@@ -109,7 +109,7 @@ def _with_pages(
         frontend = Project(project.files, request.frontend)
         if (built := _files(frontend)) and isinstance(built.serving, Site):
             pages = posixpath.normpath(frontend.path(built.serving.directory))
-    source = pages or frontends.built_beside(Project(project.files), project)
+    source = pages or frontends.sibling_pages_directory(Project(project.files), project)
     if source and f"{EDIT}:pages" not in request.skipped:
         target, sends_all = frontends.missing_static_directory(project, server)
         pages, handed = "" if sends_all else pages, Copy(source, target) if target else None

@@ -9,9 +9,9 @@ from itertools import pairwise
 from ood.detect.building import frontends, workspaces
 from ood.detect.building.commands import BUNDLES, start_of_command, start_of_script, without_builds
 from ood.detect.building.managers import program_arguments, run_arguments
-from ood.detect.building.serving import main_process, processes
+from ood.detect.building.serving import main_process, procfile_commands
 from ood.detect.building.workspaces import STARTS
-from ood.detect.core.plan import Build, PackageManager, Server
+from ood.detect.core.plan import BuildCommand, PackageManager, Server
 from ood.detect.core.project import PACKAGE, Project
 
 COMMANDS_MAX = 200
@@ -30,8 +30,8 @@ Script = tuple[str, str]
 
 
 def start_builds(
-    root: Project, project: Project, manager: PackageManager, planned: Sequence[Build]
-) -> Iterator[Build]:
+    root: Project, project: Project, manager: PackageManager, planned: Sequence[BuildCommand]
+) -> Iterator[BuildCommand]:
     """Yield the builds of the start scripts that ``planned`` doesn't run already."""
     done = {
         script
@@ -43,22 +43,22 @@ def start_builds(
     for start in (*_bypassed(root, project), *_served(root, project, planned)):
         for directory, name in _reached(root, start):
             if BUNDLES.fullmatch(name):
-                build = Build(program_arguments(manager, (*name.split(),)), directory)
+                build = BuildCommand(program_arguments(manager, (*name.split(),)), directory)
             elif _BUILDS.fullmatch(name):
-                build = Build(run_arguments(name), directory)
+                build = BuildCommand(run_arguments(name), directory)
             else:
                 continue
             if (directory, name) not in done and build not in planned:
                 done.update(_reached(root, (directory, name)))
                 if directory not in installed:
                     installed.add(directory)
-                    yield Build(("install",), directory)
+                    yield BuildCommand(("install",), directory)
                 yield build
 
 
 def _bypassed(root: Project, project: Project) -> Iterator[Script]:
     """Yield what the site's start commands run, unless npm or a shell runs them as they are."""
-    line = processes(project).get(main_process(project), "")
+    line = procfile_commands(project).get(main_process(project), "")
     if start_of_command(project, line) is not None or without_builds(project, line) != line:
         yield from _called(root, project, line.rpartition("&&")[0])
     if name := next((name for name in STARTS if name in project.scripts), ""):
@@ -66,11 +66,11 @@ def _bypassed(root: Project, project: Project) -> Iterator[Script]:
         if isinstance(server, Server) and server.interpreter != "npm":
             yield project.directory, name
     name = next((name for name in STARTS if name in root.scripts), "")
-    if project.directory and project.directory == workspaces.started_by(root):
+    if project.directory and project.directory == workspaces.started_package(root):
         yield "", name
 
 
-def _served(root: Project, project: Project, planned: Sequence[Build]) -> list[Script]:
+def _served(root: Project, project: Project, planned: Sequence[BuildCommand]) -> list[Script]:
     """Return the builds of a workspace's front ends that the server sends, if nothing runs them."""
     if not project.directory or any(not build.directory for build in planned):
         return []

@@ -29,7 +29,7 @@ DEPTH_MAX = 3
 """How deep in its output a compiler may have put a file."""
 
 
-def which_start(files: Files, directory: str) -> Question:
+def start_question(files: Files, directory: str) -> Question:
     project = Project(files, directory)
     scripts = project.scripts
     missing = _misnamed(project)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from shlex import join
 
-from ood.detect.building.facts import Process
-from ood.detect.core.project import Project, texts
+from ood.detect.building.facts import DeclaredProcess
+from ood.detect.core.project import Project, string_entries
 
 FILE = "vercel.json"
 REQUEST = (
@@ -17,11 +17,11 @@ REQUEST = (
 """Makes Vercel's request. With curl's -H, the secret would show in the process list."""
 
 
-def jobs(project: Project) -> Iterator[Process]:
+def cron_jobs(project: Project) -> Iterator[DeclaredProcess]:
     listed = project.settings(FILE).get("crons")
-    for job in map(texts, listed if isinstance(listed, list) else ()):
+    for job in map(string_entries, listed if isinstance(listed, list) else ()):
         if (path := job.get("path", "")).startswith("/") and (schedule := job.get("schedule")):
-            yield Process(
+            yield DeclaredProcess(
                 name=path.partition("?")[0],
                 command=join(("node", "-e", REQUEST, path)),
                 schedule=schedule,

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from ood.detect.building.managers import LIFECYCLE
 from ood.detect.core.project import PACKAGE, Project
-from ood.text.yamltext import ITEM, scalars
+from ood.text.yamltext import ITEM, yaml_scalars
 
 STARTS = (
     *("start:prod", "start:production", "start-prod", "production", "prod"),
@@ -45,7 +45,7 @@ def patterns(root: Project) -> tuple[str, ...]:
     if isinstance(declared, dict):
         declared = declared.get("packages")
     found = [one for one in declared if isinstance(one, str)] if isinstance(declared, list) else []
-    pnpm = scalars(root.text("pnpm-workspace.yaml"))
+    pnpm = yaml_scalars(root.text("pnpm-workspace.yaml"))
     found += (scalar.value for scalar in pnpm if scalar.path == ("packages", ITEM))
     return tuple(one.removeprefix("./").rstrip("/") for one in found)
 
@@ -76,23 +76,23 @@ def packages(root: Project) -> Sequence[str]:
     return members(root, patterns(root) or _USUAL)
 
 
-def beside(root: Project) -> Sequence[str]:
+def standalone_packages(root: Project) -> Sequence[str]:
     """Return the directories of packages outside of a workspace."""
     return () if patterns(root) else packages(root)
 
 
-def started_together(root: Project) -> Sequence[str]:
+def concurrent_packages(root: Project) -> Sequence[str]:
     """Return the directories of packages that the root's start script runs side by side."""
     command = next((_expand_script(root, name) for name in STARTS if name in root.scripts), "")
     packages = _entered(root, command)
     return packages if len(packages) > 1 else ()
 
 
-def uninstalled(project: Project, script: str) -> Sequence[str]:
+def uninstalled_packages(project: Project, script: str) -> Sequence[str]:
     """Return the directories of packages that a script works in, and that nothing installs."""
     if patterns(project) or script not in project.scripts:
         return ()
-    scripts = commands(project, f"pre{script}", script, *LIFECYCLE)
+    scripts = expand_scripts(project, f"pre{script}", script, *LIFECYCLE)
     installing = "\n".join(filter(_INSTALLS.search, scripts.splitlines()))
     entered = _entered(project, _expand_script(project, script))
     return [one for one in entered if one not in _entered(project, installing)]
@@ -105,7 +105,7 @@ def _entered(project: Project, command: str) -> Sequence[str]:
     return [one for one in others if project.files.has(f"{one}/{PACKAGE}")]
 
 
-def commands(project: Project, *names: str) -> str:
+def expand_scripts(project: Project, *names: str) -> str:
     """Return the named scripts that exist and the scripts they run, one per line."""
     return "\n".join(_expand_script(project, one) for one in names if one in project.scripts)
 
@@ -117,7 +117,7 @@ def _expand_script(root: Project, name: str, above: frozenset[str] = frozenset()
     return "\n".join((command, *(_expand_script(root, one, above) for one in called)))
 
 
-def started_by(root: Project) -> str:
+def started_package(root: Project) -> str:
     """Return the directory of the package whose script the root's start script runs.
 
     :return: empty if there is none.
@@ -131,7 +131,7 @@ def started_by(root: Project) -> str:
     return next((one for one, name in names if found[1] in {one, name}), "")
 
 
-def built_before(root: Project, directory: str) -> Sequence[str]:
+def build_order(root: Project, directory: str) -> Sequence[str]:
     """Return the packages that the one in ``directory`` depends on, in build order."""
     names = {
         str(project.package.get("name")): project
@@ -153,6 +153,6 @@ def _visit(
     order[project.directory] = None
 
 
-def without_accessories(directories: Sequence[str]) -> Sequence[str]:
+def without_auxiliary(directories: Sequence[str]) -> Sequence[str]:
     """Return the packages that aren't documentation, tests and the like."""
     return [one for one in directories if not _ACCESSORY.search(one)]

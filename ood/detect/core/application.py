@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from ood.detect.core.framework import package_program
 from ood.detect.core.plan import Result, Server
-from ood.detect.core.project import ENDINGS, Project, texts
+from ood.detect.core.project import ENDINGS, Project, string_entries
 
 FIRST = 0
 """Rank of known apps: nothing else in their releases identifies them."""
@@ -21,7 +21,7 @@ CODE = (*ENDINGS, ".ts", ".mts", ".html")
 
 def application_of(project: Project) -> str:
     """Return the package for which a release was created; empty if it has its own sources."""
-    return texts(project.package.get("ood")).get("app", "")
+    return string_entries(project.package.get("ood")).get("app", "")
 
 
 def only_package(project: Project, added: Collection[str] = ()) -> str:
@@ -55,7 +55,7 @@ class Application:
     :ivar program: the package's program to run; empty: the one named like the package.
     :ivar script: a file to run instead: one of ``files``, or of the package itself, which then is
         the release because it has no program.
-    :ivar shared: paths in its directory that it writes to; directories end with a slash.
+    :ivar persistent: paths in its directory that it writes to; directories end with a slash.
     :ivar files: files that it needs on its first start.
     :ivar makes_database: see :class:`~ood.detect.core.plan.Server`, also for ``health``.
     """
@@ -66,7 +66,7 @@ class Application:
     script: str = ""
     args: tuple[str, ...] = ()
     env: Mapping[str, str] = field(default_factory=dict)
-    shared: tuple[str, ...] = ()
+    persistent: tuple[str, ...] = ()
     files: Mapping[str, str] = field(default_factory=dict)
     makes_database: bool = False
     health: str = ""
@@ -88,7 +88,7 @@ class Application:
                 script,
                 args=self.args,
                 env=self.env,
-                writes=self.shared,
+                writes=self.persistent,
                 makes_database=self.makes_database,
                 health=self.health,
             )

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from ood.detect.core.plan import Copy, Result, Server, Serving, Site
 from ood.detect.core.project import Project
 from ood.detect.source.index import index_of
-from ood.model.values.placeholders import fill
+from ood.model.values.placeholders import fill_placeholders
 
 GENERAL = 50
 """Rank of tools that other frameworks are built on, such as Vite."""
@@ -97,8 +97,8 @@ class Framework:
         for output in self.outputs:
             here = f"{project.directory}/" if project.directory else ""
             known = {"{out}": self.out.of(project), "{here}": here}
-            for found in project.matching(fill(output.needs, known)):
-                star = _star(fill(output.needs, known), found)
+            for found in project.matching(fill_placeholders(output.needs, known)):
+                star = _star(fill_placeholders(output.needs, known), found)
                 result = self._result(project, output, {**known, "*": star})
                 if result is not None:
                     yield result if safe else replace(result, prune=False)
@@ -106,15 +106,18 @@ class Framework:
     def _result(self, project: Project, output: Output, known: Mapping[str, str]) -> Result | None:
         serving = output.serving
         if isinstance(serving, Site):
-            served: Serving = replace(serving, directory=fill(serving.directory, known))
+            served: Serving = replace(
+                serving, directory=fill_placeholders(serving.directory, known)
+            )
         else:
-            script = program(project, fill(serving.script, known))
+            script = resolve_program(project, fill_placeholders(serving.script, known))
             if script is None:
                 return None
-            args = tuple(fill(one, known) for one in serving.args)
+            args = tuple(fill_placeholders(one, known) for one in serving.args)
             served = replace(serving, script=script, args=args)
         copies = tuple(
-            Copy(fill(one.source, known), fill(one.target, known)) for one in output.copies
+            Copy(fill_placeholders(one.source, known), fill_placeholders(one.target, known))
+            for one in output.copies
         )
         title = f"{self.title}, {output.title}" if output.title else self.title
         return Result(title, served, project.directory, copies, output.prune)
@@ -126,7 +129,7 @@ def _star(pattern: str, found: str) -> str:
     return found[len(head) : len(found) - len(tail)] if star else "*"
 
 
-def program(project: Project, script: str) -> str | None:
+def resolve_program(project: Project, script: str) -> str | None:
     """Return the file that ``script`` names: itself, or with ``{bin:PACKAGE}`` a package's program.
 
     :return: None if the package is not installed or has no program.

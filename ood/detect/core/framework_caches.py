@@ -40,7 +40,7 @@ PACKAGE_CACHES = {
 _STANDALONE_SERVER = re.compile(r"(.*?)/standalone/(?:.*/)?server\.js")
 
 
-def cache_test(shipped: Collection[str]) -> Callable[[str], bool]:
+def cache_predicate(shipped: Collection[str]) -> Callable[[str], bool]:
     """Return a predicate for the paths of known caches in a release with the files ``shipped``."""
     outs = "|".join(map(re.escape, _next_outs(shipped)))
     patterns = [*CACHES, *(f"(?:{outs})/{pattern}" for pattern in NEXT_CACHES)]

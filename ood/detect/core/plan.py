@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from ood.errors import Choice, SiteWithApi
+from ood.errors import Choice, FrontendWithApi
 
 FIRST_START_MS = 300_000
 """Time for a program that creates its database on the first start: minutes on a small machine."""
@@ -93,7 +93,7 @@ Serving = Server | Site
 class Question:
     """A question to the user.
 
-    :ivar option: name of the answer for :func:`~ood.detect.detection.plan`.
+    :ivar option: name of the answer for :func:`~ood.detect.detection.plan_build`.
     :ivar choices: likely answers, the likeliest first; empty for free text.
     :ivar site: a site that can be created without an answer.
     """
@@ -101,7 +101,7 @@ class Question:
     option: str
     text: str
     choices: tuple[Choice, ...] = ()
-    site: SiteWithApi | None = None
+    site: FrontendWithApi | None = None
 
 
 @dataclass(frozen=True)
@@ -134,7 +134,7 @@ class Copy:
 
 
 @dataclass(frozen=True)
-class Build:
+class BuildCommand:
     """A build command.
 
     :ivar arguments: for the package manager.
@@ -175,7 +175,7 @@ class BuildPlan:
     base: str = ""
     manager: PackageManager | None = None
     whole: bool = False
-    build: tuple[Build, ...] = ()
+    build: tuple[BuildCommand, ...] = ()
     env: Mapping[str, str] = field(default_factory=dict)
     files: Mapping[str, str] = field(default_factory=dict)
     frontend: str = ""

@@ -81,7 +81,7 @@ class Project:
 
     def table(self, key: str) -> Mapping[str, str]:
         """Return the string-valued entries of an object in package.json."""
-        return texts(self.package.get(key))
+        return string_entries(self.package.get(key))
 
     @cached_property
     def scripts(self) -> Mapping[str, str]:
@@ -151,7 +151,7 @@ class Project:
                 yield from self.matching(f"{above}/{name}{slash}{rest}".lstrip("/"))
 
 
-def texts(value: object) -> Mapping[str, str]:
+def string_entries(value: object) -> Mapping[str, str]:
     """Return an object's entries whose values are strings."""
     if not isinstance(value, dict):
         return {}

@@ -27,7 +27,7 @@ WORD = re.compile(r"[\w@./-]+")
 CODE = re.compile(r"\.[cm]?[jt]s\Z")
 
 
-def expanded(project: Project, command: str, kept: Container[str] = ()) -> str:
+def expand_command(project: Project, command: str, kept: Container[str] = ()) -> str:
     """Return a command with the scripts that it calls, and their hooks, in place of the calls.
 
     :param kept: scripts whose calls stay.
@@ -47,13 +47,15 @@ def expanded(project: Project, command: str, kept: Container[str] = ()) -> str:
     return command
 
 
-def sequence(project: Project, command: str, kept: Container[str] = ()) -> str:
-    """Like :func:`expanded`, for a line of :data:`COMMAND`; empty if it has conditions or loops."""
+def expand_sequence(project: Project, command: str, kept: Container[str] = ()) -> str:
+    """Like :func:`expand_command`, for a line of :data:`COMMAND`; empty if it has conditions or loops."""
 
     def calls(series: re.Match[str]) -> str:
         return " && ".join(f"npm run {quote(name)}" for name in series[1].split())
 
-    line = expanded(project, _RUNS_SCRIPT.sub(calls, expanded(project, command, kept)), kept)
+    line = expand_command(
+        project, _RUNS_SCRIPT.sub(calls, expand_command(project, command, kept)), kept
+    )
     return "" if _COMPOUND.search(line) else line
 
 
@@ -65,15 +67,15 @@ def start_command(project: Project, interpreter: str, script: str) -> str:
 
     if interpreter == "node":
         return ""
-    line = expanded(
+    line = expand_command(
         project, f"npm run {quote(script or 'start')}" if interpreter == "npm" else text(script)
     )
-    return expanded(
+    return expand_command(
         project, _SHELL_FILE.sub(lambda call: text(call[1]) or call[0], line, DEPTH_MAX)
     )
 
 
-def own_files(project: Project, command: str) -> Iterator[str]:
+def files_named_by(project: Project, command: str) -> Iterator[str]:
     """Yield the project's code files that an expanded command names."""
     for word in dict.fromkeys(WORD.findall(command)):
         path = word if CODE.search(word) and project.has(word) else None

@@ -6,13 +6,13 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from shlex import join, quote
 
-from ood.detect.databases.diagnosis import Diagnosis, add_command, fixed_login
-from ood.detect.databases.facts import DatabaseFacts, Need
+from ood.detect.databases.diagnosis import Diagnosis, add_command, diagnose_fixed_login
+from ood.detect.databases.facts import DatabaseFacts, DatabaseNeed
 from ood.detect.facts import Facts
 from ood.errors import Choice, QuestionError
-from ood.model.data.database_urls import local_login, usual_login
-from ood.model.data.engines import MONGODB, PORTS, POSTGRES, REDIS, TITLES, usual_variable
-from ood.model.deployment.build_variables import is_built_in
+from ood.model.data.database_urls import default_login, local_login
+from ood.model.data.engines import MONGODB, PORTS, POSTGRES, REDIS, TITLES, default_url_variable
+from ood.model.deployment.build_variables import is_build_time_variable
 from ood.model.logins import DATABASE, NONE, Login
 from ood.model.plan import DECLARED, Suggestion
 
@@ -38,12 +38,14 @@ def local_logins(facts: Facts) -> Iterator[Login]:
         spare = (one for one in access.alternatives if not one.remote_host)
         parts = {variable.name: variable.part for variable in (*spare, *access.variables)}
         if access.at_default_address and engine == MONGODB:
-            yield usual_login(engine)
+            yield default_login(engine)
         elif login := local_login(engine, parts, facts.variables.files):
             yield login
 
 
-def unmet(facts: Facts, given: Collection[str], dead: Collection[str]) -> Iterator[Need]:
+def unmet_needs(
+    facts: Facts, given: Collection[str], dead: Collection[str]
+) -> Iterator[DatabaseNeed]:
     """Yield the needs for which an app has no address.
 
     :param given: the variables that its settings have.
@@ -55,19 +57,22 @@ def unmet(facts: Facts, given: Collection[str], dead: Collection[str]) -> Iterat
         if value and not _PLACEHOLDER.search(value)
     }
     for need in (need for need in facts.databases.needs if need.engine in TITLES):
-        locating = {usual_variable(need.engine), *facts.databases.access(need.engine).locating}
+        locating = {
+            default_url_variable(need.engine),
+            *facts.databases.access(need.engine).locating,
+        }
         if locating.isdisjoint(given) and (need.engine in dead or locating.isdisjoint(in_file)):
             yield need
 
 
-def is_required(facts: DatabaseFacts, need: Need, dead: Collection[str]) -> bool:
+def is_required(facts: DatabaseFacts, need: DatabaseNeed, dead: Collection[str]) -> bool:
     """Whether an app seems to fail without a database of ood's."""
     if facts.access(need.engine).at_default_address:
         return need.engine in dead
     return not need.is_optional
 
 
-def question(engines: Sequence[str]) -> QuestionError:
+def database_question(engines: Sequence[str]) -> QuestionError:
     titles = " and ".join(TITLES[engine] for engine in engines)
     text = (
         f"The app needs {titles}. Should ood create a database, and install its server if "
@@ -77,14 +82,14 @@ def question(engines: Sequence[str]) -> QuestionError:
     return QuestionError(text, DATABASE, (Choice(",".join(engines), "yes"), no))
 
 
-def unmet_suggestion(facts: DatabaseFacts, app: str, need: Need) -> Suggestion:
+def unmet_suggestion(facts: DatabaseFacts, app: str, need: DatabaseNeed) -> Suggestion:
     engine, title = need.engine, TITLES[need.engine]
     if facts.access(engine).at_default_address:
         return _default_address(facts, app, engine)
     verb = "can use" if need.is_optional else "needs" if need.basis == DECLARED else "seems to need"
     return Suggestion(
         text=f"The app {verb} {title}, but has no database. If you don't want one, set "
-        f"{usual_variable(engine)} to an empty value.",
+        f"{default_url_variable(engine)} to an empty value.",
         command=add_command(app, engine),
         evidence=need.evidence,
         warning=not need.is_optional,
@@ -116,14 +121,14 @@ def login_suggestions(
     access = facts.access(engine)
     if engine == REDIS and access.at_default_address:
         yield _default_address(facts, app, engine)
-    elif fixed := fixed_login(facts, engine, port):
+    elif fixed := diagnose_fixed_login(facts, engine, port):
         yield fixed.suggestion(app)
-    elif unread := unread_login(facts, app, engine, given):
+    elif unread := diagnose_unread_login(facts, app, engine, given):
         yield Suggestion(text=f"{unread.cause}; {unread.remedy}.", warning=True)
     if access.tls and not any("sslmode=" in value for value in given.values()):
         yield _without_tls(facts, app, engine)
     for name, value in {**access.env, **given}.items():
-        if is_built_in(name) and any(
+        if is_build_time_variable(name) and any(
             f"{{{engine}.{part}}}" in value for part in ("url", "password")
         ):
             yield Diagnosis(
@@ -147,7 +152,7 @@ def _without_tls(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
     return Diagnosis(f"{text} ({access.tls})", remedy).suggestion(app)
 
 
-def unread_login(
+def diagnose_unread_login(
     facts: DatabaseFacts, app: str, engine: str, given: Mapping[str, str]
 ) -> Diagnosis | None:
     """Say if no variable is known to lead an app to a database.
@@ -185,7 +190,7 @@ def storage_suggestions(
         )
 
 
-def redirection(app: str, variable: str, host: str) -> Suggestion:
+def redirection_warning(app: str, variable: str, host: str) -> Suggestion:
     return Suggestion(
         text=f"In the source code, {variable} points to {host}. It now points to ood's database "
         "instead, unless you set all variables of that connection.",

@@ -11,16 +11,16 @@ from shlex import quote
 from msgspec.structs import replace
 
 from ood.detect.core.project import Project
-from ood.detect.core.scripts import expanded
+from ood.detect.core.scripts import expand_command
 from ood.detect.databases.clients import Connection, find_connections
 from ood.detect.databases.engines import find_needs
-from ood.detect.databases.facts import Access, DatabaseFacts
-from ood.detect.databases.literals import hard_coded
-from ood.detect.databases.logins import Logins
+from ood.detect.databases.facts import DatabaseAccess, DatabaseFacts
+from ood.detect.databases.literals import hard_coded_access
+from ood.detect.databases.logins import LoginVariableFinder
 from ood.detect.orms.analysis import find_orms
 from ood.detect.orms.facts import Orm
-from ood.detect.request import Request
-from ood.detect.source.index import Index, index_of
+from ood.detect.request import AnalysisRequest
+from ood.detect.source.index import SourceIndex, index_of
 from ood.model.data.database_urls import LOCATING
 from ood.model.data.engines import REDIS, SQL, SQLITE, TITLES
 
@@ -38,16 +38,16 @@ _ENV_FILE = re.compile(r"""\.env(?:\.[a-z.-]{1,30})?["'`]""")
 _SEPARATORS = bytes(byte if chr(byte).isalnum() and byte < 128 else 32 for byte in range(256))
 
 
-def analyse_databases(project: Project, request: Request) -> DatabaseFacts:
+def analyse_databases(project: Project, request: AnalysisRequest) -> DatabaseFacts:
     index, orms = index_of(project), find_orms(project)
     connections = find_connections(index)
     needs = tuple(find_needs(index, connections, orms))
     main = next((need.engine for need in needs if need.engine != REDIS), "")
-    logins = Logins(index, connections, orms, main)
+    logins = LoginVariableFinder(index, connections, orms, main)
     starts = (
         f"npm run {quote(name)}" for name in project.scripts if name.startswith(("start", "prod"))
     )
-    start = expanded(project, request.commands.get("startCommand") or "; ".join(starts))
+    start = expand_command(project, request.commands.get("startCommand") or "; ".join(starts))
     return DatabaseFacts(
         needs=tuple(need for need in needs if need.engine in TITLES),
         accesses={engine: _access(index, engine, connections, logins) for engine in TITLES},
@@ -61,14 +61,19 @@ def analyse_databases(project: Project, request: Request) -> DatabaseFacts:
     )
 
 
-def _access(index: Index, engine: str, connections: Sequence[Connection], logins: Logins) -> Access:
-    access, (variables, others) = hard_coded(index, engine, connections), logins.variables(engine)
+def _access(
+    index: SourceIndex, engine: str, connections: Sequence[Connection], logins: LoginVariableFinder
+) -> DatabaseAccess:
+    access, (variables, others) = (
+        hard_coded_access(index, engine, connections),
+        logins.variables(engine),
+    )
     takes_address = any(one.evidence and one.part in LOCATING for one in variables)
     is_fixed = access.at_default_address and not takes_address
     return replace(access, variables=variables, alternatives=others, at_default_address=is_fixed)
 
 
-def _in_memory(index: Index) -> Iterator[str]:
+def _in_memory(index: SourceIndex) -> Iterator[str]:
     for node in index.strings(":memory:"):
         is_opened = node.passed_to or (node.parent and node.parent.type == "pair")
         is_for_tests = any(key.lower().startswith(("test", "dev")) for key in node.keys)
@@ -76,14 +81,14 @@ def _in_memory(index: Index) -> Iterator[str]:
             yield node.place
 
 
-def _development_settings(index: Index, orms: Sequence[Orm]) -> Iterator[str]:
+def _development_settings(index: SourceIndex, orms: Sequence[Orm]) -> Iterator[str]:
     for path in (path for orm in orms if orm.is_for_development for path in orm.configuration):
         stem = posixpath.basename(path).partition(".")[0]
         if stem and any(file.mentions("NODE_ENV") for file in index.files(f"/{stem}")):
             yield path
 
 
-def _env_files(index: Index) -> Iterator[str]:
+def _env_files(index: SourceIndex) -> Iterator[str]:
     for node in index.strings(_ENV_FILE):
         call = node.passed_to
         pieces = call.arguments if call and call.name in {"join", "resolve"} else [node]
@@ -91,7 +96,7 @@ def _env_files(index: Index) -> Iterator[str]:
         yield path if node.string else path.lstrip("/")
 
 
-def _words(index: Index) -> str:
+def _words(index: SourceIndex) -> str:
     words: dict[bytes, None] = {}
     for file in (*map(index.file, index.named(r"\.prisma\Z")), *index.files()):
         text = file.text.encode(errors="replace").lower()

@@ -8,11 +8,18 @@ from dataclasses import dataclass, field
 from itertools import chain, islice
 
 from ood.detect.databases.drivers import ANY_SERVER, CLIENTS, NAMED
-from ood.detect.source.index import Index
-from ood.detect.source.roles import Role
+from ood.detect.source.index import SourceIndex
+from ood.detect.source.roles import FileRole
 from ood.detect.source.syntax import Condition, Node
-from ood.detect.source.tracing import Flow
-from ood.detect.source.values import Imported, Joined, Record, Text, Values, Variable
+from ood.detect.source.tracing import DataFlow
+from ood.detect.source.values import (
+    Concatenation,
+    EnvValue,
+    ObjectValue,
+    PackageValue,
+    TextValue,
+    Values,
+)
 from ood.model.data.database_urls import LOCAL, LOCATING, SERVER
 from ood.model.data.engines import MONGODB, REDIS, SQL
 
@@ -44,7 +51,7 @@ _NESTED = ("connection", "dbCredentials", "conObject", "config", "socket", "useF
 _NAMES_DIALECT = frozenset({"dialect", "type", "client"})
 _HAS_LOGIN = frozenset({"database", "url", "connection", "dbCredentials", "use_env_variable"})
 _NOT_PRODUCTION = re.compile(r"dev(?:elopment)?|test(?:ing)?|staging|local", re.IGNORECASE)
-_HOLE = re.compile("\0(\\d+)\0")
+_PLACEHOLDER = re.compile("\0(\\d+)\0")
 """Stands for a computed part of a URL."""
 _URL = re.compile(
     r"(?:[^:/]+://(?:(?P<user>[^:@/]*)(?::(?P<password>[^@]*))?@)?(?P<host>[^:/?]*)"
@@ -66,9 +73,9 @@ class Connection:
     engine: str
     node: Node
     parts: dict[str, Values] = field(default_factory=dict)
-    written_url: Text | None = None
+    written_url: TextValue | None = None
     options: Node | None = None
-    tls: Node | Text | None = None
+    tls: Node | TextValue | None = None
     is_optional: bool = False
     in_script: bool = False
 
@@ -79,14 +86,14 @@ class Connection:
         if values:
             self.parts[part] = (*self.parts.get(part, ()), *values)
 
-    def variables(self, *parts: str) -> list[Variable]:
+    def variables(self, *parts: str) -> list[EnvValue]:
         values = (value for part in parts for value in self.parts.get(part, ()))
-        return [value for value in values if isinstance(value, Variable)]
+        return [value for value in values if isinstance(value, EnvValue)]
 
-    def texts(self, part: str) -> list[Text]:
-        return [value for value in self.parts.get(part, ()) if isinstance(value, Text)]
+    def texts(self, part: str) -> list[TextValue]:
+        return [value for value in self.parts.get(part, ()) if isinstance(value, TextValue)]
 
-    def fixed(self, part: str) -> Text | None:
+    def fixed(self, part: str) -> TextValue | None:
         """Return the text of a part that no variable can change."""
         texts = sorted(self.texts(part), key=lambda text: "test" in text.text)
         return texts[0] if texts and len(texts) == len(self.parts[part]) else None
@@ -106,14 +113,14 @@ class Connection:
         return host is not None and host.text not in {"", *LOCAL} and not self.variables("url")
 
 
-def find_connections(index: Index) -> list[Connection]:
+def find_connections(index: SourceIndex) -> list[Connection]:
     """Return the connections in calls of drivers, and in settings that a tool reads itself."""
-    flow = Flow(index)
+    flow = DataFlow(index)
     every = map(_with_dialect, chain(_in_calls(index, flow), _in_settings(index, flow)))
     found = [*islice((each for each in every if each.engine), CONNECTIONS_MAX)]
     conditions = {condition for each in found for condition in each.node.conditions()}
     for each in found:
-        each.in_script = index.role(each.node.path) is Role.SCRIPT
+        each.in_script = index.role(each.node.path) is FileRole.SCRIPT
         each.is_optional = any(
             (test, not holds) not in conditions and _is_switch(flow, each, Condition(test, holds))
             for test, holds in each.node.conditions()
@@ -121,7 +128,7 @@ def find_connections(index: Index) -> list[Connection]:
     return sorted(found, key=lambda each: each.in_script)
 
 
-def _is_switch(flow: Flow, connection: Connection, condition: Condition) -> bool:
+def _is_switch(flow: DataFlow, connection: Connection, condition: Condition) -> bool:
     """Whether a condition is that the connection's address is set, with no error otherwise."""
     test, holds = condition
     if test.parent is None or any(test.parent.find("throw_statement", nested=False)):
@@ -130,16 +137,18 @@ def _is_switch(flow: Flow, connection: Connection, condition: Condition) -> bool
         test, holds = test.children[0], not holds
     address = {variable.name for variable in connection.variables(*LOCATING)}
     tested = flow.values(test) if holds and address and test.operator != "===" else ()
-    return bool(tested) and all(isinstance(one, Variable) and one.name in address for one in tested)
+    return bool(tested) and all(isinstance(one, EnvValue) and one.name in address for one in tested)
 
 
-def _in_calls(index: Index, flow: Flow) -> Iterator[Connection]:
+def _in_calls(index: SourceIndex, flow: DataFlow) -> Iterator[Connection]:
     passed_on = (  # by the app's models, as db.mongoose
-        (Imported("mongoose", "connect"), call, call.arguments)
+        (PackageValue("mongoose", "connect"), call, call.arguments)
         for call in index.calls("mongoose.connect")
         if call.dotted.endswith(".mongoose.connect")
     )
-    for callee, call, arguments in chain(flow.package_calls(*CLIENTS, roles=Role.OWN), passed_on):
+    for callee, call, arguments in chain(
+        flow.package_calls(*CLIENTS, roles=FileRole.OWN), passed_on
+    ):
         if callee.package in CLIENTS and _CONNECTS.fullmatch(callee.member):
             connection = Connection(CLIENTS[callee.package], call)
             _add_arguments(flow, connection, callee, [*map(flow.values, arguments)])
@@ -147,14 +156,14 @@ def _in_calls(index: Index, flow: Flow) -> Iterator[Connection]:
                 yield connection
 
 
-def _has_defaults(callee: Imported) -> bool:
+def _has_defaults(callee: PackageValue) -> bool:
     """Whether a call opens a connection even without arguments."""
     is_redis = CLIENTS[callee.package] == REDIS and callee.member in {"", "Redis", "createClient"}
     return is_redis or callee.member in {"Pool", "Client"}
 
 
 def _add_arguments(
-    flow: Flow, connection: Connection, callee: Imported, arguments: Sequence[Values]
+    flow: DataFlow, connection: Connection, callee: PackageValue, arguments: Sequence[Values]
 ) -> None:
     if callee.member == "db":
         connection.add("database", arguments[0] if arguments and connection.suits(MONGODB) else ())
@@ -167,11 +176,11 @@ def _add_arguments(
         _add_options(flow, connection, values)
 
 
-def _in_settings(index: Index, flow: Flow) -> Iterator[Connection]:
+def _in_settings(index: SourceIndex, flow: DataFlow) -> Iterator[Connection]:
     words = ("dialect", "use_env_variable", *(f"{q}{name}{q}" for name in NAMED for q in "'\""))
     in_json = map(index.file, index.named(r"(?i)(?:config|database|settings).*\.json\Z"))
     files = (
-        *index.files(*words, roles=Role.OWN),
+        *index.files(*words, roles=FileRole.OWN),
         *(one for one in in_json if one.mentions(*words)),
     )
     for node in (
@@ -184,8 +193,8 @@ def _in_settings(index: Index, flow: Flow) -> Iterator[Connection]:
             yield connection
 
 
-def _add_options(flow: Flow, connection: Connection, values: Values, depth: int = 2) -> None:
-    records = tuple(value for value in values if isinstance(value, Record))
+def _add_options(flow: DataFlow, connection: Connection, values: Values, depth: int = 2) -> None:
+    records = tuple(value for value in values if isinstance(value, ObjectValue))
     if not records:
         return
     for node in (record.node for record in records):
@@ -193,8 +202,10 @@ def _add_options(flow: Flow, connection: Connection, values: Values, depth: int 
             connection.options = node
         options = (node.get("extra", "ssl"), node.get("dialectOptions", "ssl"), node.get("ssl"))
         connection.tls = next(filter(None, options), connection.tls)
-    named = (name for name in flow.member(records, "use_env_variable") if isinstance(name, Text))
-    connection.add("url", tuple(Variable(name.text, node=name.node) for name in named))
+    named = (
+        name for name in flow.member(records, "use_env_variable") if isinstance(name, TextValue)
+    )
+    connection.add("url", tuple(EnvValue(name.text, node=name.node) for name in named))
     for part, keys in _KEYS.items():
         for key in keys.split():
             if part == "url":
@@ -209,13 +220,13 @@ def _add_options(flow: Flow, connection: Connection, values: Values, depth: int 
 
 def _add_url(connection: Connection, values: Values) -> None:
     """Add a URL, which is a variable or is written in the code, with or without variables."""
-    is_variable = any(isinstance(value, Variable) for value in values)
+    is_variable = any(isinstance(value, EnvValue) for value in values)
     for value in values:
-        if isinstance(value, Joined):
+        if isinstance(value, Concatenation):
             _add_url_parts(connection, value.parts)
-        elif isinstance(value, Text) and not is_variable:
+        elif isinstance(value, TextValue) and not is_variable:
             _add_url_parts(connection, ((value,),))
-        elif not isinstance(value, Record | Imported):
+        elif not isinstance(value, ObjectValue | PackageValue):
             connection.add("url", (value,))
 
 
@@ -223,7 +234,7 @@ def _add_url_parts(connection: Connection, pieces: tuple[Values, ...]) -> None:
     texts = {
         index: piece[0]
         for index, piece in enumerate(pieces)
-        if len(piece) == 1 and isinstance(piece[0], Text)
+        if len(piece) == 1 and isinstance(piece[0], TextValue)
     }
     url = "".join(texts[at].text if at in texts else f"\0{at}\0" for at in range(len(pieces)))
     demands = (text for text in texts.values() if _SSLMODE.search(text.text))
@@ -235,12 +246,12 @@ def _add_url_parts(connection: Connection, pieces: tuple[Values, ...]) -> None:
         return
     connection.written_url = connection.written_url or texts.get(0)
     for part, written in match.groupdict().items():
-        if hole := _HOLE.fullmatch(written or ""):
+        if placeholder := _PLACEHOLDER.fullmatch(written or ""):
             is_whole = part == SERVER and match["database"] is None
-            connection.add("url" if is_whole else part, pieces[int(hole[1])])
+            connection.add("url" if is_whole else part, pieces[int(placeholder[1])])
         elif written and "\0" not in written:
             place = next((text for text in texts.values() if written in text.text), None)
-            connection.add(part, (Text(written, place.node),) if place else ())
+            connection.add(part, (TextValue(written, place.node),) if place else ())
 
 
 def _with_dialect(connection: Connection) -> Connection:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from shlex import quote
 from typing import NamedTuple
 
-from ood.detect.databases.facts import Access, DatabaseFacts, Literal
+from ood.detect.databases.facts import DatabaseAccess, DatabaseFacts, LoginLiteral
 from ood.errors import Remedy
 from ood.model.data.database_urls import LOCAL
 from ood.model.data.engines import MONGODB, PORTS, TITLES
@@ -33,24 +33,24 @@ def add_command(app: str, engine: str) -> str:
     return f"ood database add {quote(app)} {quote(engine)}"
 
 
-def advice(app: str, engine: str) -> str:
+def need_advice(app: str, engine: str) -> str:
     return (
         f"it needs {TITLES.get(engine, engine)}; to create a database: {add_command(app, engine)}"
     )
 
 
-def suspicion(app: str, engine: str, evidence: str = "") -> Remedy:
+def likely_need_advice(app: str, engine: str, evidence: str = "") -> Remedy:
     title = TITLES.get(engine, engine) + (f" ({evidence})" if evidence else "")
     return Remedy(f"it seems to need {title}; to create a database", add_command(app, engine))
 
 
-def obstacles(access: Access, engine: str, port: str) -> list[Literal]:
+def conflicting_literals(access: DatabaseAccess, engine: str, port: str) -> list[LoginLiteral]:
     """Return the literals that don't suit a database of ood's, including an implied port.
 
     :param port: that of the database; empty for the default one.
     """
     default = str(PORTS.get(engine))
-    implied = [Literal("port", default, access.portless)] if access.portless else []
+    implied = [LoginLiteral("port", default, access.portless)] if access.portless else []
     suitable = {"port": {port or default}, "host": LOCAL}
     literals = (*access.literals, *implied)
     if engine == MONGODB:  # the app has a server of its own, on which any name works
@@ -58,17 +58,17 @@ def obstacles(access: Access, engine: str, port: str) -> list[Literal]:
     return [one for one in literals if one.text not in suitable.get(one.part, ())]
 
 
-def fixed_login(facts: DatabaseFacts, engine: str, port: str = "") -> Diagnosis | None:
+def diagnose_fixed_login(facts: DatabaseFacts, engine: str, port: str = "") -> Diagnosis | None:
     """Name the parts of a login that no variable can change."""
     access = facts.access(engine)
-    literals = obstacles(access, engine, port)
+    literals = conflicting_literals(access, engine, port)
     if not literals:
         return None
     cause = f"{_fixes(literals)}, so the app doesn't use the database that ood provides"
     return Diagnosis(cause, access.remedy or _options(access, literals))
 
 
-def _fixes(literals: Iterable[Literal]) -> str:
+def _fixes(literals: Iterable[LoginLiteral]) -> str:
     named = (
         f"{_NOUNS.get(one.part, one.part)}{one.text and f' {one.text!r}'} ({one.evidence})"
         for one in literals
@@ -76,7 +76,7 @@ def _fixes(literals: Iterable[Literal]) -> str:
     return f"its source code hard-codes the database {' and '.join(named)}"
 
 
-def _options(access: Access, literals: Sequence[Literal]) -> str:
+def _options(access: DatabaseAccess, literals: Sequence[LoginLiteral]) -> str:
     parts = [literal.part for literal in literals]
     parts += ["password"] if access.passwordless and "user" in parts else []
     reads = {part: f"process.env.DB_{_NOUNS.get(part, part).upper()}" for part in parts}
@@ -86,7 +86,7 @@ def _options(access: Access, literals: Sequence[Literal]) -> str:
     return f"in the source code, pass {' and '.join(changes)} there, without quotes"
 
 
-def refused_login(facts: DatabaseFacts, engine: str, output: str) -> Diagnosis | None:
+def diagnose_refused_login(facts: DatabaseFacts, engine: str, output: str) -> Diagnosis | None:
     """Find the code behind a login or a TLS handshake that ``output`` shows to have failed."""
     access, refused = facts.access(engine), _REFUSED_USER.findall(output)
     if re.search(NO_DATABASE_TLS, output) or (access.tls and re.search(SELF_SIGNED, output)):
@@ -110,7 +110,7 @@ def refused_login(facts: DatabaseFacts, engine: str, output: str) -> Diagnosis |
     return None
 
 
-def bypasses(facts: DatabaseFacts, login: Login) -> bool:
+def bypasses_database(facts: DatabaseFacts, login: Login) -> bool:
     """Whether an app's code leads to another database than one that was given by its URL."""
     suitable = {
         "host": LOCAL if login.host in LOCAL else {login.host},
@@ -121,7 +121,7 @@ def bypasses(facts: DatabaseFacts, login: Login) -> bool:
     return any(one.text not in suitable[one.part] for one in literals if one.part in suitable)
 
 
-def other_mongodb(facts: DatabaseFacts, login: Login) -> Diagnosis | None:
+def diagnose_mongodb_name(facts: DatabaseFacts, login: Login) -> Diagnosis | None:
     """Say if an app's code selects another database than the one in the URL that ood has."""
     literals = facts.access(MONGODB).literals if login.engine == MONGODB and login.external else ()
     names = [one for one in literals if one.part == "database" and one.text != login.database]

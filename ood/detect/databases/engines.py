@@ -6,14 +6,14 @@ import re
 from collections.abc import Container, Iterator, Sequence
 
 from ood.detect.building.examples import missing_settings
-from ood.detect.core.project import PACKAGE, texts
+from ood.detect.core.project import PACKAGE, string_entries
 from ood.detect.databases.clients import Connection
 from ood.detect.databases.drivers import DRIVERS, LIKE_MONGODB, NAMED, SQLITE_DRIVER
-from ood.detect.databases.facts import Need
+from ood.detect.databases.facts import DatabaseNeed
 from ood.detect.databases.names import WORDS
 from ood.detect.orms.facts import Orm
 from ood.detect.source.environment import reads_in
-from ood.detect.source.index import Index
+from ood.detect.source.index import SourceIndex
 from ood.model.data.engines import MONGODB, REDIS, SQL, SQLITE
 from ood.model.plan import DECLARED
 
@@ -30,8 +30,8 @@ _CHOSEN = re.compile(r"\b(?:type|dialect|client)[\"']?[ \t]*:[ \t]*[\"']?([\w-]+
 
 
 def find_needs(
-    index: Index, connections: Sequence[Connection], orms: Sequence[Orm]
-) -> Iterator[Need]:
+    index: SourceIndex, connections: Sequence[Connection], orms: Sequence[Orm]
+) -> Iterator[DatabaseNeed]:
     """Yield the main database, which may be SQLite, and then Redis."""
     project, drivers = index.project, _drivers(index)
     beside = {NAMED.get(image) for name in COMPOSE for image in _IMAGE.findall(project.text(name))}
@@ -41,20 +41,23 @@ def find_needs(
     if named := next(
         (one for one in of_orms if one.basis == DECLARED or one.value in drivers), None
     ):
-        yield Need(named.value, named.evidence, named.basis)
+        yield DatabaseNeed(named.value, named.evidence, named.basis)
     elif main := _main(index, drivers, beside, connections):
         yield _inferred(main, drivers[main], connections)
     if REDIS in drivers:
         yield _inferred(REDIS, drivers[REDIS], connections, is_tested=_tests_for_redis(index))
 
 
-def _drivers(index: Index) -> dict[str, str]:
+def _drivers(index: SourceIndex) -> dict[str, str]:
     """Return the engines for which an app has a driver, each with the file that names it."""
     found: dict[str, str] = {}
     for directory in (".", *SERVER_DIRECTORIES, *index.resolver.workspace.values()):
         path = f"{directory}/{PACKAGE}"
         package = index.project.settings(path)
-        names = {*texts(package.get("dependencies")), *texts(package.get("optionalDependencies"))}
+        names = {
+            *string_entries(package.get("dependencies")),
+            *string_entries(package.get("optionalDependencies")),
+        }
         engines = [engine for engine, drivers in DRIVERS.items() if drivers & names]
         engines += [SQLITE] if any(map(SQLITE_DRIVER.search, names)) else []
         found = dict.fromkeys(engines, index.project.path(path)) | found
@@ -63,7 +66,7 @@ def _drivers(index: Index) -> dict[str, str]:
 
 
 def _main(
-    index: Index,
+    index: SourceIndex,
     drivers: Container[str],
     beside: Container[str | None],
     connections: Sequence[Connection],
@@ -89,13 +92,13 @@ def _main(
 
 def _inferred(
     engine: str, manifest: str, connections: Sequence[Connection], *, is_tested: bool = False
-) -> Need:
+) -> DatabaseNeed:
     own = [each for each in connections if each.suits(engine) and not each.in_script]
     is_optional = is_tested or (bool(own) and all(each.is_optional for each in own))
-    return Need(engine, own[0].node.place if own else manifest, is_optional=is_optional)
+    return DatabaseNeed(engine, own[0].node.place if own else manifest, is_optional=is_optional)
 
 
-def _tests_for_redis(index: Index) -> bool:
+def _tests_for_redis(index: SourceIndex) -> bool:
     """Whether a variable turns Redis on. As a cache, it is often opened far from that test."""
     words = WORDS[REDIS]
     reads = (read for file in index.files(*words.split("|")) for read in reads_in(file))

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 import msgspec
 
 from ood.model.data.database_urls import LOCATING
-from ood.model.data.engines import SQL, usual_variable
+from ood.model.data.engines import SQL, default_url_variable
 from ood.model.plan import INFERRED
 
 
-class Need(msgspec.Struct, frozen=True):
+class DatabaseNeed(msgspec.Struct, frozen=True):
     """A database server that an app uses.
 
     :ivar is_optional: whether the app only connects if a variable is set.
@@ -38,7 +38,7 @@ class LoginVariable(msgspec.Struct, frozen=True):
     remote_host: str = ""
 
 
-class Literal(msgspec.Struct, frozen=True):
+class LoginLiteral(msgspec.Struct, frozen=True):
     """A part of a login that no variable can change.
 
     :ivar text: empty for a password or a URL.
@@ -49,7 +49,7 @@ class Literal(msgspec.Struct, frozen=True):
     evidence: str
 
 
-class Access(msgspec.Struct, frozen=True, kw_only=True):
+class DatabaseAccess(msgspec.Struct, frozen=True, kw_only=True):
     """How an app would reach a database of one engine.
 
     :ivar variables: those that it needs for that.
@@ -66,8 +66,8 @@ class Access(msgspec.Struct, frozen=True, kw_only=True):
 
     variables: tuple[LoginVariable, ...] = ()
     alternatives: tuple[LoginVariable, ...] = ()
-    literals: tuple[Literal, ...] = ()
-    users: tuple[Literal, ...] = ()
+    literals: tuple[LoginLiteral, ...] = ()
+    users: tuple[LoginLiteral, ...] = ()
     portless: str = ""
     passwordless: str = ""
     tls: str = ""
@@ -101,8 +101,8 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar words: those in its code, in lower case and without underscores, to look up columns.
     """
 
-    needs: tuple[Need, ...] = ()
-    accesses: Mapping[str, Access] = {}
+    needs: tuple[DatabaseNeed, ...] = ()
+    accesses: Mapping[str, DatabaseAccess] = {}
     uses_sqlite: bool = False
     file: tuple[LoginVariable, ...] = ()
     in_memory: str = ""
@@ -111,9 +111,9 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     env_files: tuple[str, ...] = ()
     words: str = ""
 
-    def access(self, engine: str) -> Access:
-        usual = LoginVariable(usual_variable(engine), "url", f"{{{engine}.url}}")
-        return self.accesses.get(engine) or Access(variables=(usual,))
+    def access(self, engine: str) -> DatabaseAccess:
+        usual = LoginVariable(default_url_variable(engine), "url", f"{{{engine}.url}}")
+        return self.accesses.get(engine) or DatabaseAccess(variables=(usual,))
 
     @property
     def sql_engine(self) -> str:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from ood.detect.databases.clients import Connection
-from ood.detect.databases.facts import Access, Literal
-from ood.detect.source.index import Index
+from ood.detect.databases.facts import DatabaseAccess, LoginLiteral
+from ood.detect.source.index import SourceIndex
 from ood.detect.source.syntax import Node
-from ood.detect.source.values import Text
+from ood.detect.source.values import TextValue
 from ood.model.data.database_urls import LOCAL, SERVER
-from ood.model.data.engines import MARIADB, MONGODB, POSTGRES, REDIS, SQL, usual_variable
+from ood.model.data.engines import MARIADB, MONGODB, POSTGRES, REDIS, SQL, default_url_variable
 
 TEXT_LENGTH_MAX = 63
 """Characters of a name to keep, which is PostgreSQL's limit."""
@@ -18,7 +18,9 @@ _WITHOUT_PGPORT = ("sequelize", "sequelize-typescript", "@sequelize/core", "@mik
 """Packages that pass the default port to the driver, which would otherwise read PGPORT."""
 
 
-def hard_coded(index: Index, engine: str, connections: Sequence[Connection]) -> Access:
+def hard_coded_access(
+    index: SourceIndex, engine: str, connections: Sequence[Connection]
+) -> DatabaseAccess:
     """Return an access without its variables."""
     every = [each for each in connections if each.suits(engine)]
     own = [
@@ -29,7 +31,7 @@ def hard_coded(index: Index, engine: str, connections: Sequence[Connection]) -> 
     needs_port = engine == MARIADB or (engine == POSTGRES and index.project.uses(*_WITHOUT_PGPORT))
     takes_port = any("port" in each.parts or each.variables("url", SERVER) for each in every)
     passwordless = [each for each in every if not each.variables("password", "url")]
-    return Access(
+    return DatabaseAccess(
         literals=literals,
         users=tuple(_literal("user", user) for each in every if (user := each.fixed("user"))),
         portless=_place(own) if needs_port and not takes_port else "",
@@ -41,13 +43,13 @@ def hard_coded(index: Index, engine: str, connections: Sequence[Connection]) -> 
     )
 
 
-def _literal(part: str, text: Text) -> Literal:
-    return Literal(
+def _literal(part: str, text: TextValue) -> LoginLiteral:
+    return LoginLiteral(
         part, "" if part in {"password", "url"} else text.text[:TEXT_LENGTH_MAX], text.place
     )
 
 
-def _literals(engine: str, connections: Sequence[Connection]) -> Iterator[Literal]:
+def _literals(engine: str, connections: Sequence[Connection]) -> Iterator[LoginLiteral]:
     for part in ("host", "port", "user", "password", "database"):
         texts = [text for each in connections if (text := each.fixed(part))]
         if engine == MONGODB and part == "database":  # a name that the code selects beats the URL's
@@ -72,11 +74,11 @@ def _is_at_default_address(connection: Connection) -> bool:
     return host.text in LOCAL if host else connection.suits(REDIS) and not connection.node.arguments
 
 
-def _demands_tls(index: Index, engine: str, option: Node | Text | None) -> bool:
+def _demands_tls(index: SourceIndex, engine: str, option: Node | TextValue | None) -> bool:
     """PostgreSQL on the same machine has a self-signed certificate, and MariaDB may have none."""
     if option is None or engine not in SQL:
         return False
-    if isinstance(option, Text):
+    if isinstance(option, TextValue):
         return "verify" in option.text or index.project.uses("pg")
     if (test := option.field("condition")) and "production" in test.text.lower():
         option = option.field("alternative" if "!" in test.operator else "consequence") or option
@@ -85,9 +87,9 @@ def _demands_tls(index: Index, engine: str, option: Node | Text | None) -> bool:
     return option.type in {"true", "object"} and not is_lenient
 
 
-def _remedy(index: Index, engine: str, connections: Sequence[Connection]) -> str:
+def _remedy(index: SourceIndex, engine: str, connections: Sequence[Connection]) -> str:
     """Return the change for a login that isn't a list of options in code; otherwise empty."""
-    variable = usual_variable(engine)
+    variable = default_url_variable(engine)
     for each in connections:
         url, options = each.written_url, each.options
         if url is not None:

@@ -15,14 +15,14 @@ from ood.detect.databases.drivers import LIBSQL
 from ood.detect.databases.facts import LoginVariable
 from ood.detect.databases.names import (
     dialect_for,
-    is_plain,
+    find_mentions,
+    is_conventional,
     is_settable,
-    mentions,
-    part_for,
+    url_part_for,
 )
 from ood.detect.orms.facts import Orm
-from ood.detect.source.environment import env_reads, is_test
-from ood.detect.source.index import Index
+from ood.detect.source.environment import env_reads, is_only_tested
+from ood.detect.source.index import SourceIndex
 from ood.detect.variables.envfiles import file_variables
 from ood.model.data.database_urls import LOCATING, SERVER, remote_host
 from ood.model.data.engines import (
@@ -34,23 +34,23 @@ from ood.model.data.engines import (
     POSTGRES,
     SQL,
     SQLITE,
-    usual_variable,
+    default_url_variable,
 )
-from ood.model.deployment.build_variables import is_built_in
+from ood.model.deployment.build_variables import is_build_time_variable
 from ood.model.plan import DECLARED
 
 _PARTS = ("user", "password", "host", "port", "database")
 Variables = dict[str, LoginVariable]
 
 
-class Logins:
+class LoginVariableFinder:
     """:param main: the engine of the app's main database; may be empty."""
 
     def __init__(
-        self, index: Index, connections: Sequence[Connection], orms: Sequence[Orm], main: str
+        self, index: SourceIndex, connections: Sequence[Connection], orms: Sequence[Orm], main: str
     ) -> None:
         self._index, self._connections, self._orms, self._main = index, connections, orms, main
-        self._mentions = mentions(index)
+        self._mentions = find_mentions(index)
         self._file_env = file_variables(index.project)
 
     def variables(self, engine: str) -> tuple[tuple[LoginVariable, ...], tuple[LoginVariable, ...]]:
@@ -70,7 +70,7 @@ class Logins:
         chosen |= _plausible(named, chosen)
         spare = self._spare_form(chosen, main) - declared.keys()
         chosen = {name: one for name, one in chosen.items() if name not in spare}
-        usual = usual_variable(engine)
+        usual = default_url_variable(engine)
         if not _locates(chosen) and usual not in taken:
             chosen.setdefault(usual, self._variable(engine, usual, "url", ""))
         if engine == POSTGRES:
@@ -133,7 +133,7 @@ class Logins:
         """Whether a connection is optional or has its own server, under names of its own."""
         variables = self._traced(engine, [connection]).values()
         address = [variable for variable in variables if variable.part in LOCATING]
-        if any(is_plain(variable.name) for variable in address):
+        if any(is_conventional(variable.name) for variable in address):
             return False
         return connection.is_optional or any(variable.remote_host for variable in address)
 
@@ -148,7 +148,7 @@ class Logins:
     def _named(self, engine: str) -> Iterator[tuple[str, LoginVariable]]:
         for name, mention in self._mentions.items():
             value = self._file_env.get(name) or mention.value
-            if part := part_for(engine, name, value, is_main=engine in (*SQL, self._main)):
+            if part := url_part_for(engine, name, value, is_main=engine in (*SQL, self._main)):
                 yield name, self._variable(engine, name, part, mention.evidence)
             elif dialect := dialect_for(engine, name):
                 yield name, LoginVariable(name, "", dialect, mention.evidence)
@@ -164,7 +164,7 @@ class Logins:
             return set()
         listed = {name for name, mention in self._mentions.items() if mention.in_example}
         uses = (use for read in env_reads(self._index, *urls) for use in read.uses)
-        if listed.isdisjoint(parts) and (urls & listed or any(map(is_test, uses))):
+        if listed.isdisjoint(parts) and (urls & listed or any(map(is_only_tested, uses))):
             spare, kept = parts, urls
         elif listed.isdisjoint(urls) and {chosen[name].part for name in parts & listed} == {
             *_PARTS
@@ -195,9 +195,11 @@ def _plausible(named: Variables, traced: Variables) -> Variables:
     """
     prefixes = {name.partition("_")[0] for name in traced}
     plain = {
-        key: one for key, one in named.items() if is_plain(key) or key.partition("_")[0] in prefixes
+        key: one
+        for key, one in named.items()
+        if is_conventional(key) or key.partition("_")[0] in prefixes
     }
-    private = {name: one for name, one in named.items() if not is_built_in(name)}
+    private = {name: one for name, one in named.items() if not is_build_time_variable(name)}
     parts = {variable.part for variable in (traced | plain).values()}
     if parts & {"url", SERVER}:
         return plain

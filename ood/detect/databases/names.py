@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 from ood.detect.core.project import PACKAGE
 from ood.detect.source.environment import reads_in
-from ood.detect.source.index import Index
-from ood.detect.source.roles import Role
+from ood.detect.source.index import SourceIndex
+from ood.detect.source.roles import FileRole
 from ood.detect.variables.envfiles import example_files
-from ood.model.data.engines import DIALECTS, MARIADB, MONGODB, POSTGRES, REDIS, usual_variable
+from ood.model.data.engines import DIALECTS, MARIADB, MONGODB, POSTGRES, REDIS, default_url_variable
 from ood.text.dotenv import assignments
 
 NAMES_MAX = 300
@@ -61,7 +61,7 @@ _RESERVED = re.compile(
 _VALID = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,99}")
 
 
-class Mention(NamedTuple):
+class VariableMention(NamedTuple):
     """:ivar value: its example or default."""
 
     evidence: str
@@ -73,42 +73,42 @@ def is_settable(name: str) -> bool:
     return bool(_VALID.fullmatch(name)) and not _RESERVED.fullmatch(name)
 
 
-def is_plain(name: str) -> bool:
+def is_conventional(name: str) -> bool:
     """Whether a name is a conventional one without a prefix, such as ``DB_HOST``."""
     return _PLAIN.fullmatch(name) is not None
 
 
-def mentions(index: Index) -> dict[str, Mention]:
+def find_mentions(index: SourceIndex) -> dict[str, VariableMention]:
     """Return the variables in an app's examples, and those elsewhere that name a database."""
-    project, found = index.project, dict[str, Mention]()
+    project, found = index.project, dict[str, VariableMention]()
     for name, mention in islice(_in_sources(index), NAMES_MAX):
         found.setdefault(name, mention)
     if project.uses(*_READ_DATABASE_URL):
-        found.setdefault(usual_variable(POSTGRES), Mention(project.path(PACKAGE)))
+        found.setdefault(default_url_variable(POSTGRES), VariableMention(project.path(PACKAGE)))
     for file in example_files(project) if index.reads_code else ():
         for name, value, line, _ in assignments(project.text(file)):
-            known = found.get(name, Mention(f"{project.path(file)}:{line}"))
-            found[name] = Mention(known.evidence, value or known.value, in_example=True)
+            known = found.get(name, VariableMention(f"{project.path(file)}:{line}"))
+            found[name] = VariableMention(known.evidence, value or known.value, in_example=True)
     return {name: mention for name, mention in found.items() if is_settable(name)}
 
 
-def _in_sources(index: Index) -> Iterator[tuple[str, Mention]]:
+def _in_sources(index: SourceIndex) -> Iterator[tuple[str, VariableMention]]:
     """Any use of a name counts, because apps also read variables through schemas and helpers."""
-    for file in index.files(roles=Role.OWN):
+    for file in index.files(roles=FileRole.OWN):
         for name in _candidates(file.text):
             reads = (read for read in reads_in(file) if read.name == name)
             fallback = next((read.fallback.string for read in reads if read.fallback), "")
             for node in islice(chain(file.words(name), file.strings(name)), 1):
-                yield name, Mention(node.place, fallback or "")
+                yield name, VariableMention(node.place, fallback or "")
     for file in map(index.file, index.named(_SETTINGS)):
-        yield from ((name, Mention(file.place)) for name in _candidates(file.text))
+        yield from ((name, VariableMention(file.place)) for name in _candidates(file.text))
 
 
 def _candidates(text: str) -> Iterator[str]:
     return filter(_CANDIDATE.fullmatch, dict.fromkeys(_NAME.findall(text)))
 
 
-def part_for(engine: str, name: str, value: str, *, is_main: bool) -> str:
+def url_part_for(engine: str, name: str, value: str, *, is_main: bool) -> str:
     """Return the part of a login that a variable seems to hold; empty if none.
 
     :param is_main: whether a word such as ``DB`` means this engine.

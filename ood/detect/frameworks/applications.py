@@ -18,19 +18,19 @@ json_server = Application(
     "json-server",
     "JSON Server",
     args=("db.json",),
-    shared=("db.json",),
+    persistent=("db.json",),
     files={"db.json": '{\n  "posts": [{ "id": "1", "title": "Hello" }]\n}\n'},
 )
 uptime_kuma = Application("uptime-kuma", "Uptime Kuma", args=("--run",))
 http_server = Application(
-    "http-server", "http-server", args=("public", "--no-dotfiles"), shared=("public/",)
+    "http-server", "http-server", args=("public", "--no-dotfiles"), persistent=("public/",)
 )
-serve = Application("serve", "serve", args=("public",), shared=("public/",))
+serve = Application("serve", "serve", args=("public",), persistent=("public/",))
 tiddlywiki = Application(
     "tiddlywiki",
     "TiddlyWiki",
     args=("wiki", "--listen"),
-    shared=("wiki",),
+    persistent=("wiki",),
     files={
         "wiki/tiddlywiki.info": """{
   "plugins": ["tiddlywiki/tiddlyweb", "tiddlywiki/filesystem"],
@@ -44,7 +44,7 @@ cloudcmd = Application(
     "Cloud Commander",
     # It shows files to every visitor, but only those of its own directory, and without a shell.
     args=("--root", "files", "--no-console", "--no-terminal", "--no-config-dialog"),
-    shared=("files/",),
+    persistent=("files/",),
 )
 ghost = Application(
     "ghost",
@@ -60,7 +60,9 @@ ghost = Application(
     makes_database=True,
     health="/",
     # Themes aren't shared: each release brings its own up-to-date copies.
-    shared=tuple(f"content/{name}/" for name in ("data", "files", "images", "media", "settings")),
+    persistent=tuple(
+        f"content/{name}/" for name in ("data", "files", "images", "media", "settings")
+    ),
 )
 directus = Application(
     "directus",
@@ -68,7 +70,7 @@ directus = Application(
     script="start.mjs",
     env={"PUBLIC_URL": URL},
     makes_database=True,
-    shared=("uploads/", "extensions/"),
+    persistent=("uploads/", "extensions/"),
     files={
         "start.mjs": """// Starts Directus once its data base is ready, with a secret that stays.
 import { spawn } from 'node:child_process';

@@ -10,22 +10,19 @@ from functools import lru_cache
 from msgspec.structs import replace
 
 from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.scripts import own_files
+from ood.detect.core.scripts import files_named_by
 from ood.detect.orms import drizzle, knex, kysely, lucid, mikroorm, prisma, sequelize, typeorm
 from ood.detect.orms.facts import Orm
-from ood.detect.orms.provider import (
-    Package,
-    Provider,
-)
+from ood.detect.orms.provider import OrmProvider, PackageIndex
 from ood.detect.orms.versions import version_of
-from ood.detect.source.index import INDEXES_MAX, Index, index_of
-from ood.detect.source.roles import Role, file_role
+from ood.detect.source.index import INDEXES_MAX, SourceIndex, index_of
+from ood.detect.source.roles import FileRole, file_role
 from ood.model.plan import DECLARED
 
 MIGRATIONS_MAX = 2_000
 """Migration files to report; projects that are ten years old have a few hundred."""
 
-PROVIDERS: dict[str, Provider] = {
+PROVIDERS: dict[str, OrmProvider] = {
     module.PROVIDER.name: module.PROVIDER
     for module in (prisma, lucid, knex, drizzle, sequelize, typeorm, mikroorm, kysely)
 }
@@ -38,7 +35,7 @@ def find_orms(project: Project) -> tuple[Orm, ...]:
 
 
 @lru_cache(INDEXES_MAX)
-def _find(index: Index) -> tuple[Orm, ...]:
+def _find(index: SourceIndex) -> tuple[Orm, ...]:
     project = index.project
     found = [*_of_package(project)]
     for directory in index.resolver.workspace.values():
@@ -49,7 +46,7 @@ def _find(index: Index) -> tuple[Orm, ...]:
 
 def _of_package(project: Project) -> Iterator[Orm]:
     for provider in PROVIDERS.values():
-        if project.uses(*provider.packages) and (orm := provider.detect(Package(project))):
+        if project.uses(*provider.packages) and (orm := provider.detect(PackageIndex(project))):
             orm = replace(
                 orm,
                 directory=project.directory,
@@ -65,11 +62,11 @@ def _of_package(project: Project) -> Iterator[Orm]:
 def _is_configured(orm: Orm, evidence: str, project: Project) -> bool:
     """Whether migrations follow from the tool's own file, and the project has no other way."""
     provider, index = PROVIDERS[orm.name], index_of(project)
-    if not orm.migrations or file_role(evidence, is_top=False) is not Role.CONFIG:
+    if not orm.migrations or file_role(evidence, is_top=False) is not FileRole.CONFIG:
         return False
     scripts = ";".join(project.scripts.values())
     has_own = orm.syncs_at or re.search(provider.migrate_command, scripts)
-    files = index.files("migrat", "Migrat", "umzug", roles=Role.OWN)
+    files = index.files("migrat", "Migrat", "umzug", roles=FileRole.OWN)
     return not index.reads_code or not (has_own or any(map(provider.is_migrator, files)))
 
 
@@ -80,7 +77,7 @@ def _without_commands(orm: Orm) -> Orm:
     )
 
 
-def _unknown_version(project: Project, provider: Provider) -> str:
+def _unknown_version(project: Project, provider: OrmProvider) -> str:
     for name, newest in provider.packages.items():
         if (version := version_of(project, name)) and version[0] > newest:
             return f"{name} {version[0]}"
@@ -90,7 +87,7 @@ def _unknown_version(project: Project, provider: Provider) -> str:
 def applies_migrations(orm: Orm, package: Project, command: str) -> bool:
     """Whether an expanded command, or a file that it runs, applies an ORM's migrations."""
     provider = PROVIDERS[orm.name]
-    files = map(index_of(package).file, own_files(package, command))
+    files = map(index_of(package).file, files_named_by(package, command))
     return re.search(provider.migrate_command, command) is not None or any(
         provider.is_migrator(file) or any(file.strings(provider.migrate_command)) for file in files
     )

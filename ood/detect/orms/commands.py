@@ -5,18 +5,18 @@ from __future__ import annotations
 import posixpath
 from shlex import join
 
-from ood.detect.core.project import Project, texts
-from ood.detect.orms.facts import Command
+from ood.detect.core.project import Project, string_entries
+from ood.detect.orms.facts import OrmCommand
 from ood.detect.source.resolution import compiler_options
 
 _OUTPUTS = ("dist", "build", "lib")
 
 
-def compiled(project: Project, file: str) -> str:
+def compiled_path(project: Project, file: str) -> str:
     """Return the JavaScript for a file: as built, or else as expected. Empty if there is none."""
     if not file.endswith("ts"):
         return file
-    script, options = f"{file[:-2]}js", texts(compiler_options(project))
+    script, options = f"{file[:-2]}js", string_entries(compiler_options(project))
     declared = [posixpath.normpath(options["outDir"])] if "outDir" in options else []
     tails = (script, script.partition("/")[2])
     built = (f"{output}/{tail}" for output in (*declared, *_OUTPUTS) for tail in tails)
@@ -29,13 +29,13 @@ def compiled(project: Project, file: str) -> str:
     return f"{output}/{script.removeprefix(f'{root}/')}"
 
 
-def run_file(project: Project, file: str, *arguments: str) -> Command:
+def command_for_file(project: Project, file: str, *arguments: str) -> OrmCommand:
     runners = ("tsx", "ts-node") if file.endswith("ts") else ()
     runner = next(filter(project.uses, runners), "")
-    path = file if runner else compiled(project, file) or file
+    path = file if runner else compiled_path(project, file) or file
     line = join((runner or "node", path, *arguments))
-    return Command(line, project.path(file), pending=not project.has(path))
+    return OrmCommand(line, project.path(file), pending=not project.has(path))
 
 
-def running(project: Project, file: str) -> str:
-    return run_file(project, file).line
+def command_line_for(project: Project, file: str) -> str:
+    return command_for_file(project, file).line

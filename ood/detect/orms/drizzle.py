@@ -9,14 +9,9 @@ from shlex import join, quote
 
 from msgspec.structs import replace
 
-from ood.detect.orms.commands import run_file
-from ood.detect.orms.facts import Command, Orm, Prompt
-from ood.detect.orms.provider import (
-    Package,
-    Provider,
-    engine_of,
-    url_variables,
-)
+from ood.detect.orms.commands import command_for_file
+from ood.detect.orms.facts import ConfirmationPrompt, Orm, OrmCommand
+from ood.detect.orms.provider import OrmProvider, PackageIndex, engine_of, url_variables
 from ood.detect.orms.versions import version_of
 from ood.detect.source.file import SourceFile
 from ood.model.plan import DECLARED, INFERRED
@@ -40,17 +35,17 @@ _MIGRATOR = (
 )
 
 
-def _detect(package: Package) -> Orm:
+def _detect(package: PackageIndex) -> Orm:
     project = package.project
     file = package.configuration(r"drizzle\.config\.(?:[cm]?[jt]s|json)")
     out = next((node.string for node in file.properties("out")), None) if file else None
     configured = [*project.matching(posixpath.normpath(f"{out}/{_JOURNAL}"))] if out else []
     journals = configured or [*package.named(rf"/{_JOURNAL}\Z")]
     folder = journals[0].removesuffix(f"/{_JOURNAL}") if journals else ""
-    snapshots = package.named(r"/snapshot\.json\Z")  # version 1 has these in place of a journal
+    schema_files = package.named(r"/snapshot\.json\Z")  # version 1 has these in place of a journal
     orm = Orm(
         name="drizzle",
-        migrations=tuple(project.matching(f"{folder}/*.sql") if folder else snapshots),
+        migrations=tuple(project.matching(f"{folder}/*.sql") if folder else schema_files),
         has_migrations=bool(folder),
         schema_digest=_schema_digest(package),
     )
@@ -75,22 +70,24 @@ def _with_kit(orm: Orm, file: SourceFile, *, is_old: bool, can_migrate: bool) ->
     dialect = {"pg": ":pg", "mysql2": ":mysql"}.get(driver, ":sqlite") if is_old else ""
     return replace(
         orm,
-        migrate=Command(f"drizzle-kit migrate{option}", file.place, basis) if can_migrate else None,
-        push=Command(f"drizzle-kit push{dialect}{option}", file.place, basis),
+        migrate=OrmCommand(f"drizzle-kit migrate{option}", file.place, basis)
+        if can_migrate
+        else None,
+        push=OrmCommand(f"drizzle-kit push{dialect}{option}", file.place, basis),
     )
 
 
-def _with_own_migrator(orm: Orm, package: Package, folder: str) -> Orm:
+def _with_own_migrator(orm: Orm, package: PackageIndex, folder: str) -> Orm:
     migrators = [file for file in package.files("/migrator") if _migrator_driver(file)]
     if not migrators:  # nothing applies them, but they lead to the schema that is pushed
         return replace(orm, migrations=(), has_migrations=False)
     if script := next((file for file in migrators if package.is_standalone(file.path)), None):
-        return replace(orm, migrate=run_file(package.project, script.path))
+        return replace(orm, migrate=command_for_file(package.project, script.path))
     driver, place = _migrator_driver(migrators[0]), migrators[0].place
     if folder and driver in _CLIENTS:
         code = _MIGRATOR.format(driver=driver, client=_CLIENTS[driver])
         line = join(("node", "-e", code, f"./{folder}"))
-        orm = replace(orm, migrate=Command(line, place, title="the migrations of drizzle"))
+        orm = replace(orm, migrate=OrmCommand(line, place, title="the migrations of drizzle"))
     return replace(orm, syncs_at=place)
 
 
@@ -99,7 +96,7 @@ def _migrator_driver(file: SourceFile) -> str:
     return next((module[1] for module in modules if module), "")
 
 
-def _schema_digest(package: Package) -> str:
+def _schema_digest(package: PackageIndex) -> str:
     texts = [
         file.text
         for file in package.files("drizzle-orm/")
@@ -108,7 +105,7 @@ def _schema_digest(package: Package) -> str:
     return sha256("".join(texts).encode(errors="replace")).hexdigest() if texts else ""
 
 
-def _prompt(file: SourceFile) -> Prompt | None:
+def _prompt(file: SourceFile) -> ConfirmationPrompt | None:
     """With ``strict``, every push asks for confirmation, and no option overrides that."""
     strict = next((node for node in file.properties("strict") if node.type == "true"), None)
     if strict is None:
@@ -116,10 +113,10 @@ def _prompt(file: SourceFile) -> Prompt | None:
     code = file.text.encode(errors="replace")
     start = strict.raw.start_byte - (file.root.raw.end_byte - len(code))  # JSON gets a prefix
     text = code[:start] + b"false" + code[start + len("true") :]
-    return Prompt(file.place, strict.place, text.decode(errors="replace"))
+    return ConfirmationPrompt(file.place, strict.place, text.decode(errors="replace"))
 
 
-PROVIDER = Provider(
+PROVIDER = OrmProvider(
     name="drizzle",
     packages={"drizzle-kit": 1, "drizzle-orm": 1},
     detect=_detect,

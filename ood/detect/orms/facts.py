@@ -7,7 +7,7 @@ import msgspec
 from ood.model.plan import INFERRED
 
 
-class Found(msgspec.Struct, frozen=True):
+class DetectedValue(msgspec.Struct, frozen=True):
     """:ivar evidence: ``file:line``, relative to the root of the sources."""
 
     value: str
@@ -15,7 +15,7 @@ class Found(msgspec.Struct, frozen=True):
     basis: str = INFERRED
 
 
-class Command(msgspec.Struct, frozen=True):
+class OrmCommand(msgspec.Struct, frozen=True):
     """A shell command for the ORM's directory, with ``node_modules/.bin`` in ``PATH``.
 
     :ivar evidence: relative to the root of the sources.
@@ -31,7 +31,7 @@ class Command(msgspec.Struct, frozen=True):
     pending: bool = False
 
 
-class Prompt(msgspec.Struct, frozen=True):
+class ConfirmationPrompt(msgspec.Struct, frozen=True):
     """An option that makes a command wait for a confirmation.
 
     :ivar path: its file, relative to the root of the sources.
@@ -72,23 +72,23 @@ class Orm(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     directory: str = ""
     unknown_version: str = ""
-    former: Command | None = None
-    engine: Found | None = None
-    url_variables: tuple[Found, ...] = ()
-    required_variables: tuple[Found, ...] = ()
+    former: OrmCommand | None = None
+    engine: DetectedValue | None = None
+    url_variables: tuple[DetectedValue, ...] = ()
+    required_variables: tuple[DetectedValue, ...] = ()
     postgres_variables: tuple[tuple[str, str], ...] = ()
     configuration: tuple[str, ...] = ()
     is_for_development: bool = False
     schema_digest: str = ""
     migrations: tuple[str, ...] = ()
     has_migrations: bool = False
-    migrate: Command | None = None
+    migrate: OrmCommand | None = None
     prefers_migrate: bool = False
     refuses_newer_journal: bool = False
-    push: Command | None = None
-    push_prompt: Prompt | None = None
+    push: OrmCommand | None = None
+    push_prompt: ConfirmationPrompt | None = None
     push_keeps_data: bool = True
-    generate: Command | None = None
-    seed: Command | None = None
+    generate: OrmCommand | None = None
+    seed: OrmCommand | None = None
     resolve: str = ""
     syncs_at: str = ""

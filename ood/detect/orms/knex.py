@@ -9,21 +9,16 @@ from shlex import quote
 from msgspec.structs import replace
 
 from ood.detect.core.project import Project
-from ood.detect.orms.facts import Command, Orm
+from ood.detect.orms.facts import Orm, OrmCommand
 from ood.detect.orms.migrationfiles import orm_migrations
-from ood.detect.orms.provider import (
-    Package,
-    Provider,
-    engine_of,
-    is_for_development,
-)
+from ood.detect.orms.provider import OrmProvider, PackageIndex, engine_of, is_for_development
 from ood.detect.source.file import SourceFile
 from ood.model.plan import DECLARED, INFERRED
 
 _OWN_CLI = re.compile(r"\bknex(?:/bin/cli(?:\.js)?)?\s*\Z")
 
 
-def _detect(package: Package) -> Orm:
+def _detect(package: PackageIndex) -> Orm:
     orm = Orm(name="knex", migrations=orm_migrations(package), refuses_newer_journal=True)
     knexfile = package.configuration(r"knexfile\.[cm]?[jt]s")
     if knexfile is None:
@@ -37,7 +32,7 @@ def _detect(package: Package) -> Orm:
         configuration=(path,),
         is_for_development=is_for_development(knexfile),
         has_migrations=not option and _may_have_directory(project, knexfile),
-        migrate=Command(f"{_cli(project, path)} migrate:latest{option}", knexfile.place, basis),
+        migrate=OrmCommand(f"{_cli(project, path)} migrate:latest{option}", knexfile.place, basis),
     )
 
 
@@ -59,7 +54,7 @@ def _may_have_directory(project: Project, knexfile: SourceFile) -> bool:
     )
 
 
-PROVIDER = Provider(
+PROVIDER = OrmProvider(
     name="knex",
     packages={"knex": 3},
     detect=_detect,

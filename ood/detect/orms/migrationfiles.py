@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 
 from ood.detect.core.project import Project
-from ood.detect.orms.provider import Package
+from ood.detect.orms.provider import PackageIndex
 from ood.detect.source.file import SourceFile
 
 _IN_DIRECTORY = re.compile(r"(?i)(?:^|/)[^/]*migrations?/.*\.(?:[cm]?[jt]s|sql)\Z")
@@ -21,7 +21,7 @@ _METHODS = tuple(verb + noun for verb in _VERBS for noun in ("Table", "Column", 
 _STATEMENT = re.compile(rf"(?i)\b(?:{'|'.join(_VERBS)}) (?:table|column|index)")
 
 
-def orm_migrations(package: Package) -> tuple[str, ...]:
+def orm_migrations(package: PackageIndex) -> tuple[str, ...]:
     """Return the files that are migrations by their directory, or else by their content."""
     placed = dict.fromkeys(package.named(_IN_DIRECTORY))
     others = (path for path in package.named(_NUMBERED) if path not in placed)
@@ -34,7 +34,7 @@ def _changes_schema(file: SourceFile) -> bool:
 
 def migration_files(project: Project) -> list[str]:
     """Return the migrations of any tool, and numbered SQL files."""
-    package = Package(project)
+    package = PackageIndex(project)
     return sorted({*orm_migrations(package), *package.named(_NUMBERED_SQL)})
 
 

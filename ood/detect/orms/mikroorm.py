@@ -7,14 +7,10 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from ood.detect.core.project import PACKAGE, Project
-from ood.detect.orms.commands import compiled
-from ood.detect.orms.facts import Command, Found, Orm
+from ood.detect.orms.commands import compiled_path
+from ood.detect.orms.facts import DetectedValue, Orm, OrmCommand
 from ood.detect.orms.migrationfiles import orm_migrations
-from ood.detect.orms.provider import (
-    ENGINES,
-    Package,
-    Provider,
-)
+from ood.detect.orms.provider import ENGINES, OrmProvider, PackageIndex
 from ood.model.data.engines import SQLITE
 
 _USE_BUILD = "env MIKRO_ORM_CLI_USE_TS_NODE=false MIKRO_ORM_CLI_PREFER_TS=false"
@@ -27,14 +23,14 @@ _KEEP_FOREIGN_KEYS = (
 _MIGRATES = ("migrator.up", "getMigrator.up")
 
 
-def _detect(package: Package) -> Orm:
+def _detect(package: PackageIndex) -> Orm:
     project, files = package.project, tuple(package.named(r"mikro-orm\.config\."))
     cli = _cli(project, files) if project.uses("@mikro-orm/cli") else None
     engines = {engine for name, engine in ENGINES.items() if project.uses(f"@mikro-orm/{name}")}
     syncs = package.calls("updateSchema", "schema.update", *_MIGRATES)
     return Orm(
         name="mikro-orm",
-        engine=Found(min(engines), project.path(PACKAGE)) if len(engines) == 1 else None,
+        engine=DetectedValue(min(engines), project.path(PACKAGE)) if len(engines) == 1 else None,
         postgres_variables=_KEEP_FOREIGN_KEYS,
         configuration=files,
         migrations=orm_migrations(package),
@@ -46,15 +42,15 @@ def _detect(package: Package) -> Orm:
     )
 
 
-def _cli(project: Project, files: Sequence[str]) -> Command:
+def _cli(project: Project, files: Sequence[str]) -> OrmCommand:
     evidence = project.path(next(iter(files), PACKAGE))
-    built = next((compiled(project, file) for file in files if file.endswith("ts")), "")
+    built = next((compiled_path(project, file) for file in files if file.endswith("ts")), "")
     if built and project.package.get("type") == "module":
-        return Command(f"{_USE_BUILD} mikro-orm", evidence, pending=not project.has(built))
-    return Command("mikro-orm", evidence)
+        return OrmCommand(f"{_USE_BUILD} mikro-orm", evidence, pending=not project.has(built))
+    return OrmCommand("mikro-orm", evidence)
 
 
-PROVIDER = Provider(
+PROVIDER = OrmProvider(
     name="mikro-orm",
     packages={"@mikro-orm/core": 7, "@mikro-orm/cli": 7},
     detect=_detect,

@@ -10,14 +10,9 @@ from shlex import quote
 from msgspec.structs import replace
 
 from ood.detect.core.project import PACKAGE, Project
-from ood.detect.orms.facts import Command, Found, Orm
-from ood.detect.orms.prismaschema import SCHEMAS, Schema, find_schema, read_datasource
-from ood.detect.orms.provider import (
-    ENGINES,
-    Package,
-    Provider,
-    url_variables,
-)
+from ood.detect.orms.facts import DetectedValue, Orm, OrmCommand
+from ood.detect.orms.prismaschema import SCHEMAS, SchemaLocation, find_schema, read_datasource
+from ood.detect.orms.provider import ENGINES, OrmProvider, PackageIndex, url_variables
 from ood.detect.orms.versions import range_of, version_of
 from ood.detect.source.file import SourceFile
 from ood.model.plan import DECLARED
@@ -38,7 +33,7 @@ _PREVIOUS_CLI = "@prisma/prisma7"
 """Keeps applying the migrations of a project that is moving to version 8."""
 
 
-def _detect(package: Package) -> Orm | None:
+def _detect(package: PackageIndex) -> Orm | None:
     project = package.project
     stems = ("prisma7.config",) if project.uses(_PREVIOUS_CLI) else ()
     configuration = package.index.configuration(*stems, "prisma.config", ".config/prisma")
@@ -56,19 +51,21 @@ def _detect(package: Package) -> Orm | None:
     return _with_schema(orm, package, configuration, schema)
 
 
-def _required_variables(configuration: SourceFile) -> Iterator[Found]:
+def _required_variables(configuration: SourceFile) -> Iterator[DetectedValue]:
     """Prisma's ``env()`` throws for a variable that isn't set, whatever the command."""
     for call in configuration.calls("env"):
         name = call.argument(0)
         if name and name.string and not call.function and not any(call.conditions()):
-            yield Found(name.string, call.place, DECLARED)
+            yield DetectedValue(name.string, call.place, DECLARED)
 
 
 def _with_schema(
-    orm: Orm, package: Package, configuration: SourceFile, found: Schema | None
+    orm: Orm, package: PackageIndex, configuration: SourceFile, found: SchemaLocation | None
 ) -> Orm:
     project = package.project
-    schema = found or Schema("prisma/schema.prisma", is_implicit=True)  # a build may write it
+    schema = found or SchemaLocation(
+        "prisma/schema.prisma", is_implicit=True
+    )  # a build may write it
     engine, urls = read_datasource(package, schema)
     urls += url_variables(*configuration.properties("url", "directUrl"))
     beside = project.matching(posixpath.join(posixpath.dirname(schema.path), "*/*/migration.sql"))
@@ -79,9 +76,9 @@ def _with_schema(
         return orm
     option = "" if schema.is_implicit else f" --schema {quote(schema.path)}"
 
-    def command(name: str, evidence: str = schema.path) -> Command:
+    def command(name: str, evidence: str = schema.path) -> OrmCommand:
         line = f"{program} {name}{option}"
-        return Command(
+        return OrmCommand(
             line, project.path(evidence), schema.basis, pending=not (found or migrations)
         )
 
@@ -92,7 +89,7 @@ def _with_schema(
         migrate=command("migrate deploy", *(path.rsplit("/", 2)[0] for path in migrations[:1])),
         push=command("db push"),
         generate=command("generate") if found and range_of(project, "@prisma/client") else None,
-        seed=Command(f"npx {program} db seed", seeds[0], DECLARED) if seeds else None,
+        seed=OrmCommand(f"npx {program} db seed", seeds[0], DECLARED) if seeds else None,
         resolve=f"npx {fetched} migrate resolve{option}",
     )
 
@@ -106,22 +103,24 @@ def _cli(project: Project) -> tuple[str, str]:
     return program, f"prisma@{version[0]}" if version else program
 
 
-def _with_contract(orm: Orm, package: Package, configuration: SourceFile) -> Orm:
+def _with_contract(orm: Orm, package: PackageIndex, configuration: SourceFile) -> Orm:
     targets = (found for found in configuration.imports if found.package in _TARGETS)
-    engines = (Found(_TARGETS[found.package], found.node.place, DECLARED) for found in targets)
+    engines = (
+        DetectedValue(_TARGETS[found.package], found.node.place, DECLARED) for found in targets
+    )
     return replace(
         orm,
         engine=next(engines, None),
         url_variables=url_variables(*configuration.properties("connection")),
         migrations=tuple(package.named(r"/app/[^/]+/migration\.json\Z")),
-        migrate=Command("prisma db migrate", configuration.place, DECLARED),
+        migrate=OrmCommand("prisma db migrate", configuration.place, DECLARED),
         refuses_newer_journal=True,
-        push=Command("prisma db update", configuration.place, DECLARED),
-        generate=Command("prisma contract emit", configuration.place, DECLARED),
+        push=OrmCommand("prisma db update", configuration.place, DECLARED),
+        generate=OrmCommand("prisma contract emit", configuration.place, DECLARED),
     )
 
 
-PROVIDER = Provider(
+PROVIDER = OrmProvider(
     name="prisma",
     packages=dict.fromkeys(("prisma", "@prisma/client", _PREVIOUS_CLI, *_TARGETS), 8),
     detect=_detect,

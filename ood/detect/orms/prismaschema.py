@@ -10,11 +10,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ood.detect.core.project import Project
-from ood.detect.orms.facts import Found
-from ood.detect.orms.provider import (
-    ENGINES,
-    Package,
-)
+from ood.detect.orms.facts import DetectedValue
+from ood.detect.orms.provider import ENGINES, PackageIndex
 from ood.detect.source.file import SourceFile
 from ood.detect.source.scopes import definition_of
 from ood.detect.source.syntax import Node
@@ -31,7 +28,7 @@ _PROVIDER = re.compile(r'\bprovider\s*=\s*"(\w+)"')
 _URL = re.compile(r'\b(?:url|directUrl)\s*=\s*env\(\s*"(\w+)"')
 
 
-class Schema(NamedTuple):
+class SchemaLocation(NamedTuple):
     """:ivar path: a file, or a folder of them.
     :ivar is_implicit: whether the CLI finds it without ``--schema``.
     """
@@ -41,20 +38,20 @@ class Schema(NamedTuple):
     basis: str = DECLARED
 
 
-def find_schema(package: Package, configuration: SourceFile) -> Schema | None:
+def find_schema(package: PackageIndex, configuration: SourceFile) -> SchemaLocation | None:
     project = package.project
     if configured := next(configuration.properties("schema"), None):
         path = _configured_path(configured)
         if path != "." and (project.has(path) or project.has_directory(path)):
-            return Schema(path, is_implicit=True)
+            return SchemaLocation(path, is_implicit=True)
         found = _search(package)
-        return found and Schema(found.path, is_implicit=True)
+        return found and SchemaLocation(found.path, is_implicit=True)
     if path := project.table("prisma").get("schema", ""):
-        return Schema(posixpath.normpath(path), is_implicit=True)
+        return SchemaLocation(posixpath.normpath(path), is_implicit=True)
     named = [*map(posixpath.normpath, _OPTION.findall(";".join(project.scripts.values())))]
     folders = filter(project.has_directory, named)
     if path := next(folders, "") or next(filter(project.has, (*_DEFAULTS, *named)), ""):
-        return Schema(path, is_implicit=path in _DEFAULTS)
+        return SchemaLocation(path, is_implicit=path in _DEFAULTS)
     return _search(package)
 
 
@@ -65,7 +62,7 @@ def _configured_path(value: Node) -> str:
     return posixpath.normpath(posixpath.join(posixpath.dirname(node.path), *parts))
 
 
-def _search(package: Package) -> Schema | None:
+def _search(package: PackageIndex) -> SchemaLocation | None:
     project = package.project
     files = [path for path in package.named(SCHEMAS) if _datasource(project, path)]
     if not files:
@@ -73,10 +70,10 @@ def _search(package: Package) -> Schema | None:
     folder = posixpath.dirname(files[0])
     others = {*_files(package, folder)} - {files[0]}
     path = folder if folder and others and others.isdisjoint(files) else files[0]
-    return Schema(path, is_implicit=False, basis=DECLARED if len(files) == 1 else INFERRED)
+    return SchemaLocation(path, is_implicit=False, basis=DECLARED if len(files) == 1 else INFERRED)
 
 
-def _files(package: Package, path: str) -> list[str]:
+def _files(package: PackageIndex, path: str) -> list[str]:
     if package.project.has(path):
         return [path]
     levels = (f"{path}/*.prisma", f"{path}/*/*.prisma")
@@ -87,7 +84,9 @@ def _datasource(project: Project, path: str) -> re.Match[str] | None:
     return _DATASOURCE.search(_COMMENT.sub(r"\1", project.text(path)))
 
 
-def read_datasource(package: Package, schema: Schema) -> tuple[Found | None, list[Found]]:
+def read_datasource(
+    package: PackageIndex, schema: SchemaLocation
+) -> tuple[DetectedValue | None, list[DetectedValue]]:
     """Return the engine, and the variables for its URL."""
     for path in _files(package, schema.path):
         if block := _datasource(package.project, path):
@@ -98,7 +97,7 @@ def read_datasource(package: Package, schema: Schema) -> tuple[Found | None, lis
     return None, []
 
 
-def _values(pattern: re.Pattern[str], block: re.Match[str], place: str) -> Iterator[Found]:
+def _values(pattern: re.Pattern[str], block: re.Match[str], place: str) -> Iterator[DetectedValue]:
     for found in pattern.finditer(block.string, *block.span()):
         line = block.string.count("\n", 0, found.start()) + 1
-        yield Found(found[1], f"{place}:{line}", DECLARED)
+        yield DetectedValue(found[1], f"{place}:{line}", DECLARED)

@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from ood.detect.core.project import Project
-from ood.detect.orms.facts import Found, Orm
+from ood.detect.orms.facts import DetectedValue, Orm
 from ood.detect.source.environment import reads_in
 from ood.detect.source.file import SourceFile
 from ood.detect.source.index import index_of
-from ood.detect.source.roles import Role
+from ood.detect.source.roles import FileRole
 from ood.detect.source.scopes import definition_of, file_of
 from ood.detect.source.syntax import Node
 from ood.model.data.engines import MARIADB, MONGODB, POSTGRES, SQLITE
@@ -28,7 +28,7 @@ ENGINES = {
 _NAMED_LIKE_SCRIPT = re.compile(r"(?i)seed|script|sync|migrat|setup|init|reset")
 
 
-class Package:
+class PackageIndex:
     """A package's part of the index, without the workspace's other packages."""
 
     def __init__(self, project: Project) -> None:
@@ -39,7 +39,7 @@ class Package:
         return (path for path in self.index.named(pattern) if not path.startswith(self._others))
 
     def files(self, *words: str) -> Iterator[SourceFile]:
-        files = self.index.files(*words, roles=Role.OWN)
+        files = self.index.files(*words, roles=FileRole.OWN)
         return (file for file in files if not file.path.startswith(self._others))
 
     def calls(self, *names: str) -> Iterator[Node]:
@@ -58,11 +58,11 @@ class Package:
     def is_in_server(self, path: str) -> bool:
         if _NAMED_LIKE_SCRIPT.search(path) and self.is_standalone(path):
             return False
-        return self.index.role(path) in Role.RUNNING
+        return self.index.role(path) in FileRole.RUNNING
 
 
 @dataclass(frozen=True, kw_only=True)
-class Provider:
+class OrmProvider:
     """:ivar packages: any of these shows that a package uses the tool. Each has the newest major
         version whose commands ood knows.
     :ivar migrate_command: matches a shell command that applies the tool's migrations.
@@ -71,31 +71,31 @@ class Provider:
 
     name: str
     packages: Mapping[str, int]
-    detect: Callable[[Package], Orm | None]
+    detect: Callable[[PackageIndex], Orm | None]
     migrate_command: str
     is_migrator: Callable[[SourceFile], bool] = lambda _: False
 
 
-def engine_of(values: Iterable[Node | None], basis: str = DECLARED) -> Found | None:
+def engine_of(values: Iterable[Node | None], basis: str = DECLARED) -> DetectedValue | None:
     """Return the engine that all values name; None if they differ, or one is computed."""
     found = {ENGINES.get(definition_of(node).string or ""): node for node in values if node}
     engine = next(iter(found)) if len(found) == 1 else None
-    return Found(engine, found[engine].place, basis) if engine else None
+    return DetectedValue(engine, found[engine].place, basis) if engine else None
 
 
-def url_variables(*values: Node | None) -> tuple[Found, ...]:
+def url_variables(*values: Node | None) -> tuple[DetectedValue, ...]:
     """Return the variables that are, or are alternatives for, whole values of a configuration."""
-    found: dict[str, Found] = {}
+    found: dict[str, DetectedValue] = {}
     waiting = [value for value in values if value]
     for value in waiting:
         node = definition_of(value)
         if node.operator in {"||", "??"}:
             waiting += [child for child in node.children if child not in waiting]
         if node.name == "env" and node.arguments and (name := node.arguments[0].string):
-            found.setdefault(name, Found(name, node.place, DECLARED))
+            found.setdefault(name, DetectedValue(name, node.place, DECLARED))
         for read in reads_in(file_of(node)):
             if node == read.node or value in read.uses:
-                found.setdefault(read.name, Found(read.name, read.place, DECLARED))
+                found.setdefault(read.name, DetectedValue(read.name, read.place, DECLARED))
     return tuple(found.values())
 
 

@@ -8,15 +8,10 @@ from collections.abc import Sequence
 from shlex import join
 
 from ood.detect.core.project import Project
-from ood.detect.orms.commands import compiled
-from ood.detect.orms.facts import Command, Orm
+from ood.detect.orms.commands import compiled_path
+from ood.detect.orms.facts import Orm, OrmCommand
 from ood.detect.orms.migrationfiles import orm_migrations
-from ood.detect.orms.provider import (
-    Package,
-    Provider,
-    engine_of,
-    is_for_development,
-)
+from ood.detect.orms.provider import OrmProvider, PackageIndex, engine_of, is_for_development
 from ood.detect.source.file import SourceFile
 from ood.detect.source.scopes import file_of
 from ood.detect.source.syntax import Node
@@ -41,7 +36,7 @@ _SWITCH = re.compile(r"(?i)env\Z|dev|prod|sync")
 """Names in a condition that depends on the environment."""
 
 
-def _detect(package: Package) -> Orm:
+def _detect(package: PackageIndex) -> Orm:
     migrations, file = orm_migrations(package), _configuration(package)
     syncs = [call for call in package.calls("sync") if _is_sync(call)]
     in_server = [call for call in syncs if package.is_in_server(call.path)]
@@ -60,7 +55,7 @@ def _detect(package: Package) -> Orm:
     )
 
 
-def _configuration(package: Package) -> SourceFile | None:
+def _configuration(package: PackageIndex) -> SourceFile | None:
     for path in package.named(r"(?:^|/)config/(?:config|database)\.(?:json|c?js)\Z"):
         file = package.index.file(path, declared=True)
         if "/config." in path or any(file.objects("development", "production")):
@@ -70,14 +65,14 @@ def _configuration(package: Package) -> SourceFile | None:
 
 def _migrate(
     project: Project, file: SourceFile | None, migrations: Sequence[str]
-) -> Command | None:
+) -> OrmCommand | None:
     line = f"{'sequelize-cli' if project.uses('sequelize-cli') else _FETCHED_CLI} db:migrate"
     if project.has(".sequelizerc"):
-        return Command(line, project.path(".sequelizerc"))
+        return OrmCommand(line, project.path(".sequelizerc"))
     if file is None or not migrations:
         return None
     options = ("--config", file.path, "--migrations-path", posixpath.dirname(migrations[0]))
-    return Command(f"{line} {join(options)}", file.place)
+    return OrmCommand(f"{line} {join(options)}", file.place)
 
 
 def _is_sync(call: Node) -> bool:
@@ -91,35 +86,37 @@ def _is_switched(call: Node) -> bool:
     return any(_SWITCH.search(name.text) for name in names)
 
 
-def _has_sql(package: Package) -> bool:
+def _has_sql(package: PackageIndex) -> bool:
     if any(package.named(r"\.sql\Z")) or any(any(f.strings(_CREATES)) for f in package.files()):
         return True
     return package.index.reads_code and _CREATES.search(package.project.readme) is not None
 
 
-def _sync_index(package: Package) -> Command | None:
+def _sync_index(package: PackageIndex) -> OrmCommand | None:
     for file in map(package.index.file, package.named(r"(?:^|/)models/index\.[cm]?js\Z")):
         if any(file.words("sequelize")):
-            return Command(join(("node", "-e", _SYNC_INDEX, file.path)), file.place, title=_TITLE)
+            return OrmCommand(
+                join(("node", "-e", _SYNC_INDEX, file.path)), file.place, title=_TITLE
+            )
     return None
 
 
-def _sync_files(package: Package) -> Command | None:
+def _sync_files(package: PackageIndex) -> OrmCommand | None:
     """Sync the models, if loading their files defines them all and starts no server."""
     project, files = package.project, package.files("sequelize", "Sequelize", *_ASSOCIATIONS)
     calls = (call for file in files for call in file.calls("define", "init", *_ASSOCIATIONS))
     definitions = [call for call in calls if call.receiver]
     models = dict.fromkeys(map(file_of, definitions))
-    paths = [compiled(project, file.path) for file in models]
+    paths = [compiled_path(project, file.path) for file in models]
     if not paths or not all(paths) or any(call.function for call in definitions):
         return None
     if any(any(file.calls("listen")) or package.is_standalone(file.path) for file in models):
         return None
     line = join(("node", "-e", _SYNC_FILES, *(f"./{path}" for path in paths)))
-    return Command(line, definitions[0].place, title=_TITLE, pending=not project.has(paths[0]))
+    return OrmCommand(line, definitions[0].place, title=_TITLE, pending=not project.has(paths[0]))
 
 
-PROVIDER = Provider(
+PROVIDER = OrmProvider(
     name="sequelize",
     packages={"sequelize": 6, "sequelize-typescript": 2, "sequelize-cli": 6, "@sequelize/core": 6},
     detect=_detect,

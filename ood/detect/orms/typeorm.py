@@ -8,20 +8,15 @@ from shlex import join, quote
 from msgspec.structs import replace
 
 from ood.detect.core.project import PACKAGE, Project
-from ood.detect.orms.commands import compiled
-from ood.detect.orms.facts import Command, Found, Orm
+from ood.detect.orms.commands import compiled_path
+from ood.detect.orms.facts import DetectedValue, Orm, OrmCommand
 from ood.detect.orms.migrationfiles import orm_migrations
-from ood.detect.orms.provider import (
-    ENGINES,
-    Package,
-    Provider,
-    engine_of,
-)
+from ood.detect.orms.provider import ENGINES, OrmProvider, PackageIndex, engine_of
 from ood.detect.source.scopes import file_of
 from ood.detect.source.syntax import Node
 from ood.model.data.engines import SQLITE
 from ood.model.plan import DECLARED, INFERRED
-from ood.text.yamltext import scalars
+from ood.text.yamltext import yaml_scalars
 
 _SYNC_ENTITIES = (
     "const { DataSource } = require('typeorm'), url = process.env.OOD_DATABASE_URL;"
@@ -33,12 +28,12 @@ _SYNC_ENTITIES = (
 _NOT_FOR_PRODUCTION = re.compile(r"(?i)(?<![a-z])(?:tests?|seed\w*|dev(?:elopment)?)(?![a-z])")
 
 
-def _detect(package: Package) -> Orm:
+def _detect(package: PackageIndex) -> Orm:
     ormconfig, source = package.index.configuration("ormconfig"), _data_source(package)
     if source is not None:
         cli = _cli(package.project, source)
     else:
-        cli = Command("typeorm", ormconfig.place) if ormconfig.text else None
+        cli = OrmCommand("typeorm", ormconfig.place) if ormconfig.text else None
     typed = package.files("MigrationInterface")
     return Orm(
         name="typeorm",
@@ -52,7 +47,7 @@ def _detect(package: Package) -> Orm:
     )
 
 
-def _data_source(package: Package) -> Node | None:
+def _data_source(package: PackageIndex) -> Node | None:
     for call in package.calls("DataSource"):
         file = file_of(call)
         is_module = any(node.type == "export_statement" for node in file.root.children)
@@ -61,47 +56,47 @@ def _data_source(package: Package) -> Node | None:
     return None
 
 
-def _cli(project: Project, source: Node) -> Command | None:
+def _cli(project: Project, source: Node) -> OrmCommand | None:
     """Return TypeORM's program with a data source; None if it can't load that."""
     options = f"node_modules/typeorm/cli.js -d {quote(source.path)}"
     has_ts_node = project.uses("ts-node", "ts-node-dev") and project.package.get("type") != "module"
     if source.path.endswith("ts") and has_ts_node:
         aliases = " -r tsconfig-paths/register" if project.uses("tsconfig-paths") else ""
-        return Command(f"ts-node{aliases} {options}", source.place)
-    if path := compiled(project, source.path):
-        return Command(f"typeorm -d {quote(path)}", source.place, pending=not project.has(path))
-    return Command(f"tsx {options}", source.place) if project.uses("tsx") else None
+        return OrmCommand(f"ts-node{aliases} {options}", source.place)
+    if path := compiled_path(project, source.path):
+        return OrmCommand(f"typeorm -d {quote(path)}", source.place, pending=not project.has(path))
+    return OrmCommand(f"tsx {options}", source.place) if project.uses("tsx") else None
 
 
-def _sync_entities(package: Package) -> Command | None:
+def _sync_entities(package: PackageIndex) -> OrmCommand | None:
     project = package.project
     renames = any(package.index.properties("namingStrategy"))
     if renames or "build" not in project.scripts or not package.index.reads_code:
         return None
     line = join(("node", "-e", _SYNC_ENTITIES))
-    return Command(line, project.path(PACKAGE), title="the models of typeorm")
+    return OrmCommand(line, project.path(PACKAGE), title="the models of typeorm")
 
 
-def _other_engine(package: Package) -> Found | None:
+def _other_engine(package: PackageIndex) -> DetectedValue | None:
     """Return the engine in ormconfig.yml or in the code; of several, SQLite needs no server."""
     for path in package.named(r"\Aormconfig\.ya?ml\Z"):
-        for scalar in scalars(package.project.text(path)):
+        for scalar in yaml_scalars(package.project.text(path)):
             if scalar.path[-1] == "type" and scalar.value in ENGINES:
-                return Found(ENGINES[scalar.value], package.project.path(path), DECLARED)
+                return DetectedValue(ENGINES[scalar.value], package.project.path(path), DECLARED)
     files = (package.index.configuration("ormconfig"), *package.files("typeorm"))
     types = (node for file in files for node in file.properties("type"))
     named = filter(None, (engine_of([node], INFERRED) for node in types))
     return min(named, key=lambda engine: engine.value != SQLITE, default=None)
 
 
-def _always_on(package: Package, option: str) -> str:
+def _always_on(package: PackageIndex, option: str) -> str:
     """Return where the server turns an option on, unless other settings turn it off."""
     files = (file for file in package.files(option) if not _NOT_FOR_PRODUCTION.search(file.path))
     places = {node.type: node.place for file in files for node in file.properties(option)}
     return "" if "false" in places else places.get("true", "")
 
 
-PROVIDER = Provider(
+PROVIDER = OrmProvider(
     name="typeorm",
     packages={"typeorm": 1},
     detect=_detect,

@@ -6,9 +6,9 @@ import posixpath
 import re
 from collections.abc import Iterator
 
-from ood.detect.core.project import Project, texts
+from ood.detect.core.project import Project, string_entries
 from ood.detect.source.resolution import manifest
-from ood.text.yamltext import scalars
+from ood.text.yamltext import yaml_scalars
 
 _ONE_MAJOR = re.compile(r"[~^=v ]*(\d{1,9})(?:\.(\d{1,9}))?[^| ]*")
 
@@ -16,7 +16,7 @@ _ONE_MAJOR = re.compile(r"[~^=v ]*(\d{1,9})(?:\.(\d{1,9}))?[^| ]*")
 def range_of(project: Project, name: str) -> str:
     """Return the range that a package, or else one above it, requires; empty if none does."""
     tables = (
-        texts(manifest(package).get(key))
+        string_entries(manifest(package).get(key))
         for package in _upwards(project)
         for key in ("dependencies", "devDependencies", "optionalDependencies")
     )
@@ -34,11 +34,11 @@ def version_of(project: Project, name: str) -> tuple[int, int] | None:
 def _locked(project: Project, name: str) -> Iterator[str]:
     for root in _upwards(project):
         importer = posixpath.relpath(f"/{project.directory}", f"/{root.directory}")
-        for scalar in scalars(root.text("pnpm-lock.yaml")):
+        for scalar in yaml_scalars(root.text("pnpm-lock.yaml")):
             if scalar.path[:2] + scalar.path[3:] == ("importers", importer, name, "version"):
                 yield scalar.value
         # The text may be cut off, which a JSON parser would refuse.
-        for scalar in scalars(root.text("package-lock.json")):
+        for scalar in yaml_scalars(root.text("package-lock.json")):
             if scalar.path == ("packages", f"node_modules/{name}", "version"):
                 yield scalar.value
         entry = rf'(?m)^"?{re.escape(name)}@.*\n +version:? "?([\d.]+)'

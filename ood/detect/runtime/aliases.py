@@ -17,7 +17,7 @@ from ood.detect.source.resolution import compiler_options
 _RESOLVES = re.compile(r"\btsx\b|tsconfig-paths/register")
 
 
-def aliases(project: Project) -> tuple[str, ...]:
+def alias_prefixes(project: Project) -> tuple[str, ...]:
     """Return the beginnings of such names."""
     options = compiler_options(project)
     paths, base = options.get("paths"), options.get("baseUrl")
@@ -31,7 +31,7 @@ def aliases(project: Project) -> tuple[str, ...]:
     return tuple(filter(None, found))
 
 
-def resolving_script(scripts: Mapping[str, object]) -> str:
+def alias_aware_script(scripts: Mapping[str, object]) -> str:
     """Return a script that starts the sources with a program that knows them; may be empty."""
     names = (*STARTS, *DEVELOPMENT)
     return next((name for name in names if _RESOLVES.search(str(scripts.get(name, "")))), "")

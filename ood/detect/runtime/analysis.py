@@ -8,12 +8,12 @@ from pathlib import PurePosixPath
 from ood.detect.building.serving import detector_of, server_framework
 from ood.detect.core.framework import Framework
 from ood.detect.core.project import PACKAGE, Project
-from ood.detect.core.scripts import expanded, start_command
+from ood.detect.core.scripts import expand_command, start_command
 from ood.detect.detection import detectors
-from ood.detect.request import Request, Start
-from ood.detect.runtime.aliases import aliases, resolving_script
+from ood.detect.request import AnalysisRequest, StartScript
+from ood.detect.runtime.aliases import alias_aware_script, alias_prefixes
 from ood.detect.runtime.facts import RuntimeFacts
-from ood.detect.runtime.listening import background_work
+from ood.detect.runtime.listening import find_background_work
 from ood.detect.runtime.paths import sqlite_directories
 from ood.detect.source.imports import imported_packages
 from ood.detect.source.index import index_of
@@ -24,8 +24,8 @@ NAMES_MAX = 1_000
 _WORD = re.compile(r"[\w@./-]+")
 
 
-def analyse_runtime(project: Project, request: Request) -> RuntimeFacts:
-    index, start = index_of(project), request.start or Start()
+def analyse_runtime(project: Project, request: AnalysisRequest) -> RuntimeFacts:
+    index, start = index_of(project), request.start or StartScript()
     detector: object = detector_of(project, detectors())
     # A framework's own command says nothing about the app, and has hundreds of files.
     is_framework = isinstance(detector, Framework) and "node_modules/" in start.script
@@ -37,22 +37,22 @@ def analyse_runtime(project: Project, request: Request) -> RuntimeFacts:
     nested = sorted(path for path in above - {"."} if project.has(f"{path}/{PACKAGE}"))
     packages = {*project.table("dependencies"), *imported_packages(project, *starts)}
     return RuntimeFacts(
-        worker=background_work(project, script) if is_node else "",
+        worker=find_background_work(project, script) if is_node else "",
         is_server=bool(server_framework(project) or detector),
         packages=tuple(sorted(packages)[:NAMES_MAX]),
         package_directories=tuple(nested[:NAMES_MAX]),
         sqlite_directories=sqlite_directories(index)[:NAMES_MAX],
-        aliases=aliases(project)[:NAMES_MAX],
-        alias_script=resolving_script(project.scripts),
+        aliases=alias_prefixes(project)[:NAMES_MAX],
+        alias_script=alias_aware_script(project.scripts),
         nextjs=_nextjs(project),
     )
 
 
-def _start_files(project: Project, start: Start) -> list[str]:
+def _start_files(project: Project, start: StartScript) -> list[str]:
     """Return the words of the start command, of which some are the app's files."""
     command = start_command(project, start.interpreter, start.script)
     if "node_modules/" in start.script:  # a runner such as tsx
-        return _WORD.findall(expanded(project, "npm start"))
+        return _WORD.findall(expand_command(project, "npm start"))
     return [start.script, *(word for word in _WORD.findall(command) if "node_modules/" not in word)]
 
 

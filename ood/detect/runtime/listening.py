@@ -19,7 +19,7 @@ _BUILTIN_MODULES = frozenset(
 """Node modules that workers use; any other package may open a port."""
 
 
-def background_work(project: Project, script: str) -> str:
+def find_background_work(project: Project, script: str) -> str:
     """Return ``file:line`` of a queue, bot or timer, if no port is opened; empty if in doubt."""
     files = list(index_of(project).loaded(script))
     if any(map(_may_serve, files)):

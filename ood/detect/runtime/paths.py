@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 
-from ood.detect.source.index import Index
+from ood.detect.source.index import SourceIndex
 from ood.detect.source.scopes import definition_of
 from ood.detect.source.syntax import CALLS, Node
 
@@ -35,7 +35,7 @@ def _joins(node: Node) -> bool:
     return node.type in CALLS and node.name in {"join", "resolve"}
 
 
-def sqlite_directories(index: Index) -> tuple[str, ...]:
+def sqlite_directories(index: SourceIndex) -> tuple[str, ...]:
     """Return the directories in which the code wants a SQLite file."""
     found = []
     for string in index.strings(_SQLITE_FILE):

@@ -67,7 +67,7 @@ _KEEPS_SESSIONS = re.compile(
 
 
 @dataclass(frozen=True)
-class Sharing:
+class ScalingLimits:
     """:ivar single_worker: why it can only have one worker; empty if it can have more.
     :ivar sticky: why it needs sticky sessions; empty if it doesn't.
     :ivar remark: any other note; usually empty.
@@ -82,7 +82,7 @@ class Sharing:
     faults: tuple[str, ...] = ()
 
 
-def sharing(packages: Collection[str]) -> Sharing:
+def scaling_limits(packages: Collection[str]) -> ScalingLimits:
     """Return known restrictions of an app that uses ``packages``."""
     sticky = _first(packages, NEEDS_STICKY)
     session = next((name for name in SESSIONS if name in packages), "")
@@ -92,7 +92,7 @@ def sharing(packages: Collection[str]) -> Sharing:
     remark = f"{sqlite}: workers that write at the same time wait for each other" if sqlite else ""
     single_worker = _first(packages, SINGLE_WORKER)
     local = single_worker or (f"{sqlite} keeps its data in a file" if sqlite else "")
-    return Sharing(single_worker, sticky, remark, local, tuple(_faults(packages)))
+    return ScalingLimits(single_worker, sticky, remark, local, tuple(_faults(packages)))
 
 
 def _faults(packages: Collection[str]) -> Iterator[str]:

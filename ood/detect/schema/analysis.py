@@ -12,30 +12,30 @@ from msgspec.structs import replace
 
 from ood.detect.building import appjson
 from ood.detect.building.facts import COMMAND_FILE, BuildFacts
-from ood.detect.building.serving import RELEASE, processes
-from ood.detect.core.project import BrokenPackageError, Project, texts
-from ood.detect.core.scripts import COMMAND, expanded, sequence, start_command
+from ood.detect.building.serving import RELEASE, procfile_commands
+from ood.detect.core.project import BrokenPackageError, Project, string_entries
+from ood.detect.core.scripts import COMMAND, expand_command, expand_sequence, start_command
 from ood.detect.databases.facts import DatabaseFacts
 from ood.detect.orms.analysis import applies_migrations, find_orms
-from ood.detect.orms.commands import running
+from ood.detect.orms.commands import command_line_for
 from ood.detect.orms.migrationfiles import count_migrations, migration_files
-from ood.detect.request import Request, Start
+from ood.detect.request import AnalysisRequest, StartScript
 from ood.detect.schema import server, sqlschema
 from ood.detect.schema.buildmigrations import migrating_builds, migrator_checksum
-from ood.detect.schema.erasing import erases, erasures
+from ood.detect.schema.erasing import erases_tables, find_erasures
 from ood.detect.schema.facts import (
     APPLIED,
     MIGRATES,
     RELEASE_COMMAND,
     SETS_UP,
     SchemaFacts,
+    SchemaStep,
     StartupFacts,
-    Step,
 )
-from ood.detect.schema.program import INSERTS, Program
-from ood.detect.schema.steps import PackageSteps, describe, for_sqlite
-from ood.detect.source.index import Index, index_of
-from ood.detect.source.roles import CODE, Role
+from ood.detect.schema.program import INSERTS, CommandSources
+from ood.detect.schema.steps import PackageSteps, demote_unknown_scripts, describe_step
+from ood.detect.source.index import SourceIndex, index_of
+from ood.detect.source.roles import CODE, FileRole
 from ood.detect.source.syntax import Node
 from ood.model.data.engines import SQL, SQLITE
 from ood.model.plan import DECLARED, NONE
@@ -56,15 +56,18 @@ _PUSHES = re.compile(r"push|schema:|sync")
 
 
 def analyse_schema(
-    project: Project, request: Request, databases: DatabaseFacts, build: BuildFacts
+    project: Project, request: AnalysisRequest, databases: DatabaseFacts, build: BuildFacts
 ) -> SchemaFacts:
     index, orms, packages = index_of(project), find_orms(project), _packages(project)
     syncs = next((orm.syncs_at for orm in orms if orm.syncs_at), "")
-    creates, auth_tables = syncs or _first(server.creating(index)), _first(_auth_tables(index))
+    creates, auth_tables = (
+        syncs or _first(server.find_table_creation(index)),
+        _first(_auth_tables(index)),
+    )
     needs_tables = not creates and bool(orms or auth_tables or any(index.strings(INSERTS)))
     steps = _commands(project)
     if databases.uses_sqlite and not databases.file:
-        steps = for_sqlite(steps)
+        steps = demote_unknown_scripts(steps)
     if all(step.client_user for step in steps) and not any(orm.has_migrations for orm in orms):
         steps = [*_sql(project, databases, needs_tables=needs_tables), *steps]
     migrations = [package.path(path) for package in packages for path in migration_files(package)]
@@ -82,7 +85,7 @@ def analyse_schema(
         models_digest="".join(orm.schema_digest for orm in orms),
         needs_tables=needs_tables and request.reads_code,
         server_creates=creates,
-        server_migrates=_first(server.migrating(index)),
+        server_migrates=_first(server.find_migration_calls(index)),
         server_syncs=syncs,
         start_migrates=_migrates(project, _expected_start(project, build), steps),
         auth_tables=auth_tables,
@@ -90,11 +93,11 @@ def analyse_schema(
         former=next(former, None),
         build_migrates=bool(builds),
         build_migrator=migrator_checksum([program for _, program in builds]),
-        build_erases=next((evidence for evidence, program in builds if erases(program)), ""),
+        build_erases=next((evidence for evidence, program in builds if erases_tables(program)), ""),
     )
 
 
-def _with_runner(steps: Sequence[Step], runner: Step | None) -> tuple[Step, ...]:
+def _with_runner(steps: Sequence[SchemaStep], runner: SchemaStep | None) -> tuple[SchemaStep, ...]:
     """Add a file that is run by hand, in place of the SQL in the modules that it loads."""
     if runner is None:
         return tuple(steps)
@@ -105,7 +108,7 @@ def _with_runner(steps: Sequence[Step], runner: Step | None) -> tuple[Step, ...]
 def _expected_start(project: Project, build: BuildFacts) -> str:
     if (start := build.expected.server) is None:
         return ""
-    line = expanded(project, start.command_line)
+    line = expand_command(project, start.command_line)
     return line or start_command(project, start.interpreter, start.script)
 
 
@@ -119,17 +122,17 @@ def _packages(project: Project) -> list[Project]:
     return [project, *(Project(project.files, project.path(directory)) for directory in others)]
 
 
-def _release_commands(project: Project, request: Request) -> Iterator[Step]:
+def _release_commands(project: Project, request: AnalysisRequest) -> Iterator[SchemaStep]:
     """Yield the declared commands, in Dokku's order."""
     declared = {
-        appjson.before_release(project): f'{project.path(appjson.FILE)}, "predeploy"',
-        processes(project).get(RELEASE, ""): f'{project.path("Procfile")}, "{RELEASE}"',
+        appjson.predeploy_command(project): f'{project.path(appjson.FILE)}, "predeploy"',
+        procfile_commands(project).get(RELEASE, ""): f'{project.path("Procfile")}, "{RELEASE}"',
     }
     if RELEASE_COMMAND in request.commands:
         declared = {request.commands[RELEASE_COMMAND]: RELEASE_COMMAND}
     for command, evidence in declared.items():
         if command not in {"", NONE}:
-            step = describe(project, command, evidence)
+            step = describe_step(project, command, evidence)
             is_setting = evidence == RELEASE_COMMAND
             yield replace(
                 step,
@@ -139,7 +142,7 @@ def _release_commands(project: Project, request: Request) -> Iterator[Step]:
             )
 
 
-def _commands(project: Project) -> list[Step]:
+def _commands(project: Project) -> list[SchemaStep]:
     """Return the steps of the first package that has any."""
     for package in _packages(project):
         with suppress(BrokenPackageError):
@@ -149,7 +152,7 @@ def _commands(project: Project) -> list[Step]:
     return []
 
 
-def _sql(project: Project, databases: DatabaseFacts, *, needs_tables: bool) -> Iterator[Step]:
+def _sql(project: Project, databases: DatabaseFacts, *, needs_tables: bool) -> Iterator[SchemaStep]:
     """Yield the project's SQL for each engine, because the administrator may choose any."""
     indexes, left = [index_of(project)], sqlschema.CHARACTERS_MAX
     if project.directory and needs_tables:  # a server in a subdirectory may have it beside it
@@ -161,24 +164,26 @@ def _sql(project: Project, databases: DatabaseFacts, *, needs_tables: bool) -> I
             yield step
     if databases.uses_sqlite and needs_tables:
         for paths in islice(sqlschema.setup_scripts(indexes[0]), 1):
-            line = " && ".join(running(project, path) for path in paths)
+            line = " && ".join(command_line_for(project, path) for path in paths)
             command = join(("sh", "-c", line)) if paths[1:] else line
-            yield replace(describe(project, command, project.path(paths[0])), engine=SQLITE)
+            yield replace(describe_step(project, command, project.path(paths[0])), engine=SQLITE)
 
 
-def _auth_tables(index: Index) -> Iterator[Node]:
+def _auth_tables(index: SourceIndex) -> Iterator[Node]:
     for call in index.calls("betterAuth"):
         database = call.arguments[0].get("database") if call.arguments else None
         if database and not index.file(call.path).mentions("Adapter"):
             yield call
 
 
-def analyse_startup(project: Project, request: Request) -> StartupFacts:
-    index, start = index_of(project), request.start or Start()
+def analyse_startup(project: Project, request: AnalysisRequest) -> StartupFacts:
+    index, start = index_of(project), request.start or StartScript()
     line = start_command(project, start.interpreter, start.script)
     steps = _commands(project)
-    parts = COMMAND.findall(sequence(project, line))[:-1][:STEPS_MAX]
-    before = Program(project, " && ".join(part for part in parts if not _serves(project, part)))
+    parts = COMMAND.findall(expand_sequence(project, line))[:-1][:STEPS_MAX]
+    before = CommandSources(
+        project, " && ".join(part for part in parts if not _serves(project, part))
+    )
     found = [*_erasures(index)]
     certain = islice((node for node, is_certain in found if is_certain), ERASURES_MAX)
     place = _first(node for node in certain if server.runs_at_start(index, node))
@@ -187,12 +192,15 @@ def analyse_startup(project: Project, request: Request) -> StartupFacts:
         migrates=_migrates(project, line, steps),
         is_wrapped=f"flock {COMMAND_FILE} " in line,
         built_commands={step.origin: step.command for step in reversed(steps)},
-        may_erase=not is_read or bool(found) or "seed" in line or erases(Program(project, line)),
+        may_erase=not is_read
+        or bool(found)
+        or "seed" in line
+        or erases_tables(CommandSources(project, line)),
         may_reshape=not is_read or bool(_PUSHES.search(line)) or _has_reshaping_orm(index),
-        erases=place or ("its start command" if erases(before) else ""),
+        erases=place or ("its start command" if erases_tables(before) else ""),
         refuses_newer_journal=APPLIED not in line
         and any(
-            applies_migrations(orm, project, line) or any(server.migrating(index))
+            applies_migrations(orm, project, line) or any(server.find_migration_calls(index))
             for orm in find_orms(project)
             if orm.refuses_newer_journal
         ),
@@ -200,17 +208,19 @@ def analyse_startup(project: Project, request: Request) -> StartupFacts:
 
 
 def _serves(project: Project, command: str) -> bool:
-    return any(any(file.calls("listen")) for file in Program(project, command).code)
+    return any(any(file.calls("listen")) for file in CommandSources(project, command).code)
 
 
-def _erasures(index: Index) -> Iterator[tuple[Node, bool]]:
-    for file in index.files(roles=Role.OWN):
-        found = [] if count_migrations([file.path]) else [*erasures(index, file)]
-        if found and (index.role(file.path) in Role.RUNNING or server.is_served(index, file.path)):
+def _erasures(index: SourceIndex) -> Iterator[tuple[Node, bool]]:
+    for file in index.files(roles=FileRole.OWN):
+        found = [] if count_migrations([file.path]) else [*find_erasures(index, file)]
+        if found and (
+            index.role(file.path) in FileRole.RUNNING or server.is_server_code(index, file.path)
+        ):
             yield from found
 
 
-def _migrates(project: Project, line: str, steps: Sequence[Step]) -> bool:
+def _migrates(project: Project, line: str, steps: Sequence[SchemaStep]) -> bool:
     """Whether a start command does the job of a step; that of a declared one needs proof."""
     migrations = [step for step in steps if step.kind == MIGRATES]
     if any(step.expanded in line for step in migrations):
@@ -220,10 +230,12 @@ def _migrates(project: Project, line: str, steps: Sequence[Step]) -> bool:
     return "migrat" in line
 
 
-def _has_reshaping_orm(index: Index) -> bool:
+def _has_reshaping_orm(index: SourceIndex) -> bool:
     """Its options aren't examined, because variables may change them."""
     manifests = map(index.project.settings, index.named(r"(?:^|/)package\.json\Z"))
     tables = (
-        texts(one.get(key)) for one in manifests for key in ("dependencies", "devDependencies")
+        string_entries(one.get(key))
+        for one in manifests
+        for key in ("dependencies", "devDependencies")
     )
     return any(table.keys() & _RESHAPING for table in tables)

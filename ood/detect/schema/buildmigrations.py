@@ -12,9 +12,9 @@ from ood.detect.building.facts import BUILD_COMMAND, INSTALL_COMMAND, BuildFacts
 from ood.detect.building.managers import LIFECYCLE
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
 from ood.detect.databases.drivers import DRIVERS
-from ood.detect.request import Request
-from ood.detect.schema.erasing import erases
-from ood.detect.schema.program import Program, checksum
+from ood.detect.request import AnalysisRequest
+from ood.detect.schema.erasing import erases_tables
+from ood.detect.schema.program import CommandSources, checksum
 from ood.model.plan import NONE
 
 _CHANGES = re.compile(
@@ -45,8 +45,8 @@ _HARMLESS = re.compile(
 
 
 def migrating_builds(
-    app: Project, request: Request, build: BuildFacts
-) -> Iterator[tuple[str, Program]]:
+    app: Project, request: AnalysisRequest, build: BuildFacts
+) -> Iterator[tuple[str, CommandSources]]:
     """Yield the commands of a build that may do so, each after its evidence."""
     recipe = build.recipe
     scripts = [*LIFECYCLE, *(word for one in recipe.builds for word in one.arguments)]
@@ -66,17 +66,19 @@ def migrating_builds(
                 if name in scripts
             )
     for package, evidence, command in commands:
-        if _may_migrate(program := Program(package, command), has_database=has_database):
+        if _may_migrate(program := CommandSources(package, command), has_database=has_database):
             yield evidence, program
 
 
-def migrator_checksum(programs: Sequence[Program]) -> str:
+def migrator_checksum(programs: Sequence[CommandSources]) -> str:
     """Identify commands that only apply migrations and make files; empty for any others."""
     texts = []
     for program in programs:
         commands = map(str.strip, _SEPARATOR.split(program.line))
         others = (command for command in commands if "migrat" not in command)
-        if erases(program) or any(_RUNS.search(c) or not _HARMLESS.fullmatch(c) for c in others):
+        if erases_tables(program) or any(
+            _RUNS.search(c) or not _HARMLESS.fullmatch(c) for c in others
+        ):
             return ""
         texts += [program.line, *(program.project.text(file.path) for file in program.code)]
     return checksum("\n".join(texts)) if texts else ""
@@ -88,7 +90,7 @@ def _uses_database(project: Project) -> bool:
     return False
 
 
-def _may_migrate(program: Program, *, has_database: bool) -> bool:
+def _may_migrate(program: CommandSources, *, has_database: bool) -> bool:
     line = program.line
     if _CHANGES.search(line):
         return True

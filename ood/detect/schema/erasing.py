@@ -8,11 +8,11 @@ import re
 from collections.abc import Iterator
 from itertools import chain
 
-from ood.detect.schema.program import SQL_FILE, Program, named_sql
+from ood.detect.schema.program import SQL_FILE, CommandSources, sql_files_named_in
 from ood.detect.schema.server import is_conditional
 from ood.detect.source.file import SourceFile
-from ood.detect.source.index import Index
-from ood.detect.source.roles import Role
+from ood.detect.source.index import SourceIndex
+from ood.detect.source.roles import FileRole
 from ood.detect.source.scopes import definition_of
 from ood.detect.source.syntax import MEMBERS, Node
 
@@ -44,7 +44,7 @@ _DELETES = ("deleteMany", "truncate", "drop", "del", "delete", "deleteFrom", "re
 _REMOVES = ("unlink", "unlinkSync", "rm", "rmSync", "rimraf", "removeSync")
 
 
-def erasures(index: Index, file: SourceFile) -> Iterator[tuple[Node, bool]]:
+def find_erasures(index: SourceIndex, file: SourceFile) -> Iterator[tuple[Node, bool]]:
     """Yield the code that may drop or empty a table, and whether it does whenever it runs."""
     yield from ((call, True) for call in _wiping_calls(file))
     yield from ((call, False) for call in file.calls(*_DROPS, *_UNDOES))
@@ -56,7 +56,7 @@ def erasures(index: Index, file: SourceFile) -> Iterator[tuple[Node, bool]]:
             yield node, is_run and bool(_EMPTIES.search(sql) or _recreates(_script(index, file)))
 
 
-def erases(program: Program) -> bool:
+def erases_tables(program: CommandSources) -> bool:
     """Whether a command seems to drop or empty tables each time that it runs."""
     index, line = program.index, program.line
     if _WIPING_COMMAND.search(line) or (_RUNS_SEEDS.search(line) and _has_emptying_seeds(index)):
@@ -90,8 +90,8 @@ def _starts_over(file: SourceFile) -> bool:
     return not all(map(is_conditional, undoing)) or any(map(_is_on, _switches(file)))
 
 
-def _has_emptying_seeds(index: Index) -> bool:
-    seeds = (file for file in index.files(roles=Role.OWN) if "seed" in file.path.lower())
+def _has_emptying_seeds(index: SourceIndex) -> bool:
+    seeds = (file for file in index.files(roles=FileRole.OWN) if "seed" in file.path.lower())
     return any(_wipes(file) or _EMPTIES.search(_script(index, file)) for file in seeds)
 
 
@@ -132,21 +132,23 @@ def _is_on(value: Node) -> bool:
     return definition_of(value).type == "true"
 
 
-def _sql_file(index: Index, path: str) -> str:
+def _sql_file(index: SourceIndex, path: str) -> str:
     return _COMMENT.sub("", index.project.text(path)) if index.reads_code else ""
 
 
-def _sql_in(index: Index, file: SourceFile) -> Iterator[tuple[Node, str]]:
+def _sql_in(index: SourceIndex, file: SourceFile) -> Iterator[tuple[Node, str]]:
     for node in file.strings(_STATEMENT):
         while node.parent and node.parent.operator == "+":
             node = node.parent  # noqa: PLW2901 - the whole concatenation
         if not (node.parent and node.parent.type == "jsx_attribute"):
             yield node, _COMMENT.sub("", node.template())
     for node in file.strings(SQL_FILE):
-        yield from ((node, _sql_file(index, path)) for path in named_sql(index, node.template()))
+        yield from (
+            (node, _sql_file(index, path)) for path in sql_files_named_in(index, node.template())
+        )
 
 
-def _script(index: Index, file: SourceFile) -> str:
+def _script(index: SourceIndex, file: SourceFile) -> str:
     """Return the statements of a file that create, drop or empty tables, in their order."""
     found = [*_sql_in(index, file)]
     known = {node for node, _ in found}

@@ -20,7 +20,7 @@ APPLIED = ".ood-applied-"
 """Prefix of the files by which a start command knows that it has migrated."""
 
 
-class Step(msgspec.Struct, frozen=True, kw_only=True):
+class SchemaStep(msgspec.Struct, frozen=True, kw_only=True):
     """A way to create or change tables.
 
     :ivar command: for a shell in ``directory``; empty if the step is ``sql``.
@@ -102,11 +102,11 @@ class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar build_erases: such a script that seems to drop or empty tables.
     """
 
-    release: tuple[Step, ...] = ()
-    steps: tuple[Step, ...] = ()
-    namespaces: Step | None = None
-    sessions: Step | None = None
-    seed: Step | None = None
+    release: tuple[SchemaStep, ...] = ()
+    steps: tuple[SchemaStep, ...] = ()
+    namespaces: SchemaStep | None = None
+    sessions: SchemaStep | None = None
+    seed: SchemaStep | None = None
     migrations: tuple[str, ...] = ()
     numbered_migrations: int = 0
     models_digest: str = ""
@@ -117,12 +117,12 @@ class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
     start_migrates: bool = False
     auth_tables: str = ""
     unknown_version: str = ""
-    former: Step | None = None
+    former: SchemaStep | None = None
     build_migrates: bool = True
     build_migrator: str = ""
     build_erases: str = ""
 
-    def step_for(self, engine: str) -> Step | None:
+    def step_for(self, engine: str) -> SchemaStep | None:
         return next((step for step in self.steps if step.engine in {"", engine}), None)
 
 

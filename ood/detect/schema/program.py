@@ -10,9 +10,9 @@ from itertools import islice
 from zlib import crc32
 
 from ood.detect.core.project import Project
-from ood.detect.core.scripts import expanded, own_files
+from ood.detect.core.scripts import expand_command, files_named_by
 from ood.detect.source.file import SourceFile
-from ood.detect.source.index import Index, index_of
+from ood.detect.source.index import SourceIndex, index_of
 from ood.detect.source.roles import CODE
 
 FILES_MAX = 500
@@ -38,14 +38,14 @@ _TOOLS = (
 _LISTS = ("readdir", "readdirSync", "glob", "globSync")
 
 
-class Program:
+class CommandSources:
     """:ivar line: the command with the package scripts and shell scripts that it calls."""
 
     def __init__(self, project: Project, command: str) -> None:
         self.project, self.index = project, index_of(project)
-        line = expanded(project, command)
+        line = expand_command(project, command)
         scripts = filter(None, map(project.text, _SHELL_FILE.findall(line)))
-        self.line = expanded(project, "\n".join((line, *scripts)))
+        self.line = expand_command(project, "\n".join((line, *scripts)))
 
     @cached_property
     def entries(self) -> list[str]:
@@ -57,7 +57,7 @@ class Program:
 
         line = _COMPILED.sub(source, self.line)
         bare = map(self.project.script_file, re.findall(r"\bnode ([\w-]+)(?!\S)", line))
-        paths = (*own_files(self.project, line), *filter(None, bare))
+        paths = (*files_named_by(self.project, line), *filter(None, bare))
         return [posixpath.normpath(path) for path in paths if CODE.search(path)]
 
     @cached_property
@@ -76,7 +76,9 @@ class Program:
             for path in sorted(self.index.named(_APPLIED))
             if posixpath.basename(posixpath.dirname(path)) in words and not _WAY_BACK.search(path)
         )
-        return [*named_sql(self.index, " ".join((self.line, *texts))), *listed][-FILES_MAX:]
+        return [*sql_files_named_in(self.index, " ".join((self.line, *texts))), *listed][
+            -FILES_MAX:
+        ]
 
     @cached_property
     def keeps_journal(self) -> bool:
@@ -88,7 +90,7 @@ class Program:
         )
 
 
-def named_sql(index: Index, text: str) -> Iterator[str]:
+def sql_files_named_in(index: SourceIndex, text: str) -> Iterator[str]:
     """Yield the SQL files whose names a text has."""
     names = {*_WORD.findall(text)}
     return (path for path in index.named(r"\.sql\Z") if posixpath.basename(path) in names)

@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterator
 from itertools import chain
 
-from ood.detect.core.scripts import expanded, own_files
+from ood.detect.core.scripts import expand_command, files_named_by
 from ood.detect.schema.sqltext import CREATES_TABLE
-from ood.detect.source.index import Index
-from ood.detect.source.roles import Role
+from ood.detect.source.index import SourceIndex
+from ood.detect.source.roles import FileRole
 from ood.detect.source.scopes import definition_of
 from ood.detect.source.syntax import Node
 
@@ -30,17 +30,18 @@ _AMBIGUOUS = frozenset({"", "get", "post", "put", "patch", "delete", "all", "use
 """Names that packages' methods share with the app's own."""
 
 
-def is_served(index: Index, path: str) -> bool:
+def is_server_code(index: SourceIndex, path: str) -> bool:
     """Whether a file is a server, or is imported by the app's code."""
     if path.endswith("bin/www") or any(index.file(path).calls("listen", "serve")):
         return True
-    started = {*own_files(index.project, expanded(index.project, "npm start"))}
+    started = {*files_named_by(index.project, expand_command(index.project, "npm start"))}
     return path in started or any(
-        file.path in started or index.role(file.path) is Role.APP for file in index.importers(path)
+        file.path in started or index.role(file.path) is FileRole.APP
+        for file in index.importers(path)
     )
 
 
-def migrating(index: Index) -> Iterator[Node]:
+def find_migration_calls(index: SourceIndex) -> Iterator[Node]:
     """Yield the places where a server may apply migrations, in production."""
     nodes = chain(
         index.calls(*_MIGRATORS),
@@ -51,23 +52,25 @@ def migrating(index: Index) -> Iterator[Node]:
     return (node for node in nodes if _runs_in_production(index, node))
 
 
-def creating(index: Index) -> Iterator[Node]:
-    """Like :func:`migrating`, with all other ways to create tables."""
+def find_table_creation(index: SourceIndex) -> Iterator[Node]:
+    """Like :func:`find_migration_calls`, with all other ways to create tables."""
     nodes = chain(
         index.strings(CREATES_TABLE),
         index.strings(r"\.sql\b"),
         index.calls("createTable", "createTableIfNotExists", *_SYNCS),
         filter(_takes_only_options, index.calls("sync")),
     )
-    return chain(migrating(index), (node for node in nodes if _runs_in_production(index, node)))
+    return chain(
+        find_migration_calls(index), (node for node in nodes if _runs_in_production(index, node))
+    )
 
 
 def _takes_only_options(call: Node) -> bool:
     return all(argument.type == "object" for argument in call.arguments)
 
 
-def _runs_in_production(index: Index, node: Node) -> bool:
-    if index.role(node.path) is Role.CONFIG or not is_served(index, node.path):
+def _runs_in_production(index: SourceIndex, node: Node) -> bool:
+    if index.role(node.path) is FileRole.CONFIG or not is_server_code(index, node.path):
         return False
     return all(_in_production(test) in {holds, None} for test, holds in node.conditions())
 
@@ -83,11 +86,11 @@ def _in_production(test: Node) -> bool | None:
     return any("prod" in name.lower() for name in names) != test.operator.startswith("!=")
 
 
-def runs_at_start(index: Index, statement: Node) -> bool:
+def runs_at_start(index: SourceIndex, statement: Node) -> bool:
     """Whether a server reaches code at each start. Functions are matched by their names."""
     waiting = [statement]
     for node, _ in zip(waiting, range(CALLERS_MAX), strict=False):  # it grows meanwhile
-        if is_conditional(node) or not is_served(index, node.path):
+        if is_conditional(node) or not is_server_code(index, node.path):
             continue
         function = node.function
         if function is None or function.name in _HOOKS:

@@ -9,12 +9,12 @@ from collections.abc import Iterator, Sequence
 from graphlib import CycleError, TopologicalSorter
 
 from ood.detect.schema import sqltext
-from ood.detect.schema.facts import Step
+from ood.detect.schema.facts import SchemaStep
 from ood.detect.schema.program import SQL_FILE, checksum
-from ood.detect.schema.server import is_served, migrating
+from ood.detect.schema.server import find_migration_calls, is_server_code
 from ood.detect.schema.sqltext import CREATES_TABLE
-from ood.detect.source.index import Index
-from ood.detect.source.roles import Role
+from ood.detect.source.index import SourceIndex
+from ood.detect.source.roles import FileRole
 from ood.detect.source.syntax import STRINGS
 from ood.model.data.engines import POSTGRES, SQLITE
 
@@ -44,7 +44,7 @@ _IDENTIFIER = re.compile(r"\w{1,50}")
 _CREATES_NAMESPACE = re.compile(r"(?i)\bCREATE\s+SCHEMA\b")
 
 
-def sql_step(index: Index, engine: str, app: Index) -> Step | None:
+def sql_step(index: SourceIndex, engine: str, app: SourceIndex) -> SchemaStep | None:
     """Return the SQL of a project's files, else of its set-up scripts, else of its README.
 
     :param app: the code that would use the tables.
@@ -53,14 +53,16 @@ def sql_step(index: Index, engine: str, app: Index) -> Step | None:
         if sum(map(len, texts)) > CHARACTERS_MAX:
             continue
         dialect = POSTGRES if engine == SQLITE else engine
-        written = [statement for text in texts for statement in sqltext.statements(text, dialect)]
-        kept = sqltext.suitable(written, dialect, with_rows=with_rows)
+        written = [
+            statement for text in texts for statement in sqltext.split_statements(text, dialect)
+        ]
+        kept = sqltext.portable_statements(written, dialect, with_rows=with_rows)
         if any(map(CREATES_TABLE.match, kept)):
             sql = sqltext.client_script(kept, dialect)
             if engine == SQLITE and with_rows:  # it has no users or databases to leave out
                 sql = "\n;\n".join(text.removeprefix("\ufeff") for text in texts)
             title = f"{paths[0]} and {len(paths) - 1} more" if paths[1:] else paths[0]
-            return Step(
+            return SchemaStep(
                 sql=sql,
                 engine=engine,
                 title=title,
@@ -71,13 +73,15 @@ def sql_step(index: Index, engine: str, app: Index) -> Step | None:
     return None
 
 
-def _candidates(index: Index, app: Index) -> Iterator[tuple[Sequence[str], Sequence[str], bool]]:
+def _candidates(
+    index: SourceIndex, app: SourceIndex
+) -> Iterator[tuple[Sequence[str], Sequence[str], bool]]:
     """Yield paths with their SQL, and whether the app needs its rows; the best first."""
     project = index.project
     if files := _sql_files(index):
         texts = [_UNDOING.split(project.text(path))[0] for path in files]
         yield files, texts, not any(map(_EXAMPLE_DATA.search, files))
-    if any(is_served(index, text.path) for text in index.strings(CREATES_TABLE, Role.OWN)):
+    if any(is_server_code(index, text.path) for text in index.strings(CREATES_TABLE, FileRole.OWN)):
         return
     for paths in setup_scripts(index):
         found = (node.template() for path in paths for node in index.file(path).root.find(*STRINGS))
@@ -92,18 +96,18 @@ def _candidates(index: Index, app: Index) -> Iterator[tuple[Sequence[str], Seque
         yield [README], texts, False
 
 
-def setup_scripts(index: Index) -> Iterator[list[str]]:
+def setup_scripts(index: SourceIndex) -> Iterator[list[str]]:
     """Yield the sets of files that developers may run by hand to create tables, the best first."""
     tables = Counter[str]()
-    for text in index.strings(CREATES_TABLE, Role.OWN):
+    for text in index.strings(CREATES_TABLE, FileRole.OWN):
         tables[text.path] += len(CREATES_TABLE.findall(text.template()))
-    paths = [path for path, _ in tables.most_common(SCRIPTS_MAX) if not is_served(index, path)]
+    paths = [path for path, _ in tables.most_common(SCRIPTS_MAX) if not is_server_code(index, path)]
     paths = [path for path in paths if not _OTHER_PURPOSE.search(path)]
     for path in paths:
         yield _in_order(index, _with_siblings(index, path, paths))
 
 
-def _in_order(index: Index, paths: Sequence[str]) -> list[str]:
+def _in_order(index: SourceIndex, paths: Sequence[str]) -> list[str]:
     """Put each file after those that create the tables to which it refers."""
     texts = {path: index.project.text(path).lower() for path in paths}
     makers = {table: path for path in paths for table in _TABLE_NAME.findall(texts[path])}
@@ -117,7 +121,7 @@ def _in_order(index: Index, paths: Sequence[str]) -> list[str]:
         return [*paths]
 
 
-def _sql_files(index: Index) -> list[str]:
+def _sql_files(index: SourceIndex) -> list[str]:
     """Return the file with the schema, or the numbered files that make it up."""
     usable = [path for path in index.named(r"\.sql\Z") if not _has_other_purpose(index, path)]
     creating = [path for path in usable if CREATES_TABLE.search(index.project.text(path))]
@@ -128,7 +132,9 @@ def _sql_files(index: Index) -> list[str]:
     first = next(filter(_NUMBERED.search, creating), "")
     if not first:
         return single if len(single) == 1 else []
-    if any(migrating(index)) or any(is_served(index, one.path) for one in index.strings(SQL_FILE)):
+    if any(find_migration_calls(index)) or any(
+        is_server_code(index, one.path) for one in index.strings(SQL_FILE)
+    ):
         return []  # the server applies them, and keeps a journal
     numbers = {
         path: int(number[1])
@@ -139,7 +145,7 @@ def _sql_files(index: Index) -> list[str]:
     return sorted(numbers, key=numbers.__getitem__)
 
 
-def _with_siblings(index: Index, first: str, others: Sequence[str]) -> list[str]:
+def _with_siblings(index: SourceIndex, first: str, others: Sequence[str]) -> list[str]:
     """Add the files beside a schema that create only further tables, unlike another dialect's."""
     found: list[str] = []
     created: set[str] = set()
@@ -152,13 +158,13 @@ def _with_siblings(index: Index, first: str, others: Sequence[str]) -> list[str]
     return found
 
 
-def _has_other_purpose(index: Index, path: str) -> bool:
+def _has_other_purpose(index: SourceIndex, path: str) -> bool:
     """A numbered file that drops a column is one of the steps forward."""
     is_step = _NUMBERED.search(path) and re.search(r"(?i)ALTER\s+TABLE", index.project.text(path))
     return _OTHER_PURPOSE.search(re.sub("(?i)drop", "", path) if is_step else path) is not None
 
 
-def sessions_step(index: Index) -> Step | None:
+def sessions_step(index: SourceIndex) -> SchemaStep | None:
     """Return the step that creates the table of connect-pg-simple, if nothing else does."""
     store = next(index.imports("connect-pg-simple"), None)
     if store is None:
@@ -168,33 +174,33 @@ def sessions_step(index: Index) -> Step | None:
     names = (value.string or "" for value in file.properties("tableName"))
     table = next(filter(_IDENTIFIER.fullmatch, names), "session")
     defined = re.compile(rf"""(?i)(?:table|model)\b[^;:\n]{{0,40}}\b{table}\b["'`]?\s*[({{,]""")
-    built = index.calls("createTable", "pgTable", roles=Role.OWN)
+    built = index.calls("createTable", "pgTable", roles=FileRole.OWN)
     if creates or any(file.properties("schemaName")) or _has_sql(index, defined):
         return None
     if any(argument.string == table for call in built for argument in call.arguments):
         return None
     sql, title = _SESSIONS.format(table), "the table of connect-pg-simple"
-    return Step(sql=sql, engine=POSTGRES, title=title, evidence=store.node.place)
+    return SchemaStep(sql=sql, engine=POSTGRES, title=title, evidence=store.node.place)
 
 
-def namespaces_step(index: Index) -> Step | None:
+def namespaces_step(index: SourceIndex) -> SchemaStep | None:
     """Return the step that creates the schemas in PostgreSQL which an ORM's options expect."""
     if not (index.reads_code and index.project.uses("typeorm", "sequelize", "knex")):
         return None
     places = {}
-    for value in index.properties("schema", "searchPath", roles=Role.OWN):
+    for value in index.properties("schema", "searchPath", roles=FileRole.OWN):
         first = value.children[0] if value.type == "array" and value.children else value
         name = (first.field("right") or first).string or ""
         if _IDENTIFIER.fullmatch(name) and name != "public":
             places[name] = value.place
-    creating = index.calls("createSchema", roles=Role.OWN)
+    creating = index.calls("createSchema", roles=FileRole.OWN)
     if not places or any(creating) or _has_sql(index, _CREATES_NAMESPACE):
         return None
     sql = "".join(f'CREATE SCHEMA IF NOT EXISTS "{name}";\n' for name in sorted(places))
     title = "the schema that its settings name"
-    return Step(sql=sql, engine=POSTGRES, title=title, evidence=min(places.values()))
+    return SchemaStep(sql=sql, engine=POSTGRES, title=title, evidence=min(places.values()))
 
 
-def _has_sql(index: Index, pattern: re.Pattern[str]) -> bool:
+def _has_sql(index: SourceIndex, pattern: re.Pattern[str]) -> bool:
     texts = map(index.project.text, index.named(r"\.(?:sql|prisma)\Z"))
-    return any(map(pattern.search, texts)) or any(index.strings(pattern, Role.OWN))
+    return any(map(pattern.search, texts)) or any(index.strings(pattern, FileRole.OWN))

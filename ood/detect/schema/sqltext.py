@@ -47,7 +47,7 @@ _MYSQL_INDEX = re.compile(r"(?<=\))\s+VISIBLE\b")
 _HAS_ACCOUNTS = re.compile(r"(?i)CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?([^\s(]+)(?s:.*)passw")
 
 
-def statements(text: str, engine: str) -> Iterator[str]:
+def split_statements(text: str, engine: str) -> Iterator[str]:
     """Yield the statements of a script without comments; a ``COPY`` includes its rows."""
     text, position, delimiter = text.removeprefix("\ufeff").replace("\r\n", "\n"), 0, ";"
     while position < len(text):
@@ -76,7 +76,7 @@ def statements(text: str, engine: str) -> Iterator[str]:
             yield statement
 
 
-def suitable(written: Sequence[str], engine: str, *, with_rows: bool) -> list[str]:
+def portable_statements(written: Sequence[str], engine: str, *, with_rows: bool) -> list[str]:
     """Return the statements that define tables or fill them, adapted to the app's database."""
     kept: list[str] = []
     for statement in written:

@@ -10,18 +10,18 @@ from shlex import join, quote
 from msgspec.structs import replace
 
 from ood.detect.core.project import PACKAGE, Project
-from ood.detect.core.scripts import COMMAND, expanded, sequence
+from ood.detect.core.scripts import COMMAND, expand_command, expand_sequence
 from ood.detect.databases.analysis import LOADS_ENV_FILE
 from ood.detect.orms.analysis import applies_migrations
-from ood.detect.orms.commands import running
-from ood.detect.orms.facts import Command, Orm
+from ood.detect.orms.commands import command_line_for
+from ood.detect.orms.facts import Orm, OrmCommand
 from ood.detect.orms.migrationfiles import migration_files
-from ood.detect.schema.erasing import erases
-from ood.detect.schema.facts import ADAPTS, MIGRATES, SETS_UP, Step
-from ood.detect.schema.program import FILES_MAX, SQL_FILE, Program, checksum
-from ood.detect.schema.server import is_served
+from ood.detect.schema.erasing import erases_tables
+from ood.detect.schema.facts import ADAPTS, MIGRATES, SETS_UP, SchemaStep
+from ood.detect.schema.program import FILES_MAX, SQL_FILE, CommandSources, checksum
+from ood.detect.schema.server import is_server_code
 from ood.detect.schema.sqltext import CREATES_TABLE
-from ood.detect.schema.tooling import needs_tools
+from ood.detect.schema.tooling import needs_dev_dependencies
 from ood.detect.source.file import SourceFile
 from ood.detect.source.index import index_of
 from ood.detect.source.roles import CODE
@@ -94,21 +94,21 @@ _DEFINING = (
 _CHANGES_TABLE = re.compile(r"(?i)\b(?:CREATE|ALTER)\s+(?:TABLE|INDEX)")
 
 
-def describe(project: Project, command: str, evidence: str) -> Step:
+def describe_step(project: Project, command: str, evidence: str) -> SchemaStep:
     """Return a command as a step, with what is known of its effects."""
-    program, line = Program(project, command), expanded(project, command)
+    program, line = CommandSources(project, command), expand_command(project, command)
     unseeded = _without_seeds(project, command)
-    repeated = Program(project, unseeded) if unseeded else program
+    repeated = CommandSources(project, unseeded) if unseeded else program
     user = _CLIENT_USER.search(line)
-    return Step(
+    return SchemaStep(
         command=command,
         directory=project.directory,
         evidence=evidence,
         expanded=line,
         unseeded=unseeded and join(("sh", "-c", unseeded)),
         inputs={"its command": checksum(program.line), **_inputs(repeated)},
-        needs_tools=needs_tools(project, command),
-        erases=erases(program),
+        needs_tools=needs_dev_dependencies(project, command),
+        erases=erases_tables(program),
         seeds=_seeds(repeated),
         has_own_login=bool(
             _URL.search(line) or (LOADS_ENV_FILE.search(line) and file_variables(project))
@@ -117,10 +117,10 @@ def describe(project: Project, command: str, evidence: str) -> Step:
     )
 
 
-def for_sqlite(steps: Sequence[Step]) -> list[Step]:
+def demote_unknown_scripts(steps: Sequence[SchemaStep]) -> list[SchemaStep]:
     """Demote the scripts that run unknown programs: any of those could replace the file."""
 
-    def is_known(step: Step) -> bool:
+    def is_known(step: SchemaStep) -> bool:
         parts = COMMAND.findall(step.expanded) if step.script else ()
         return all(_FORWARD.match(part) and ">" not in part for part in parts)
 
@@ -128,7 +128,7 @@ def for_sqlite(steps: Sequence[Step]) -> list[Step]:
     return [*filter(is_known, steps), *others]
 
 
-def _inputs(program: Program) -> dict[str, str]:
+def _inputs(program: CommandSources) -> dict[str, str]:
     """Leave out modules that only connect or log: a change to those needs no migration."""
     project = program.project
     defining = (file.path for file in program.code if _defines_tables(file))
@@ -140,7 +140,7 @@ def _defines_tables(file: SourceFile) -> bool:
     return any(file.strings(_CHANGES_TABLE)) or any(file.words(*_DEFINING))
 
 
-def _seeds(program: Program) -> bool:
+def _seeds(program: CommandSources) -> bool:
     names = (program.line, *program.applied, *(file.path for file in program.code))
     return any("seed" in name.lower() for name in names) or any(
         any(file.calls("seed.run", "runSeeders")) for file in program.code
@@ -152,9 +152,11 @@ def _without_seeds(project: Project, command: str) -> str:
 
     def only_seeds(text: str) -> bool:
         is_seed = "seed" in _SEED_OPTION.sub("", text).lower()
-        return is_seed and "migrat" not in f"{text} {expanded(project, text)}".lower()
+        return is_seed and "migrat" not in f"{text} {expand_command(project, text)}".lower()
 
-    line = sequence(project, command, [name for name in project.scripts if only_seeds(_call(name))])
+    line = expand_sequence(
+        project, command, [name for name in project.scripts if only_seeds(_call(name))]
+    )
     rest = COMMAND.sub(lambda part: "true" if only_seeds(part[0]) else part[0], line)
     rest = _SEED_OPTION.sub("", rest)
     return rest if rest != line and {*COMMAND.findall(rest)} != {"true"} else ""
@@ -171,7 +173,7 @@ class PackageSteps:
         self._project = project
         self._orms = [orm for orm in orms if orm.directory == project.directory]
 
-    def migrations(self) -> Iterator[Step]:
+    def migrations(self) -> Iterator[SchemaStep]:
         orms = [orm for orm in self._orms if orm.has_migrations]
         own = {orm.name: self._of_orm(orm, orm.migrate, MIGRATES) for orm in orms if orm.migrate}
         yield from (own[orm.name] for orm in orms if orm.prefers_migrate and orm.migrate)
@@ -183,7 +185,7 @@ class PackageSteps:
         others = filter(_OTHER_SCRIPTS.fullmatch, self._plain_scripts())
         yield from self._migrating(others, has_alternative=bool(own))
 
-    def setups(self) -> Iterator[Step]:
+    def setups(self) -> Iterator[SchemaStep]:
         for orm in self._orms:
             if orm.push:
                 step = self._of_orm(orm, orm.push, ADAPTS if orm.push_keeps_data else SETS_UP)
@@ -191,32 +193,32 @@ class PackageSteps:
                 yield replace(step, basis=INFERRED) if is_guess else step
         yield from map(self._of_script, filter(_SETUP_SCRIPTS.fullmatch, self._plain_scripts()))
 
-    def former(self) -> Iterator[Step]:
+    def former(self) -> Iterator[SchemaStep]:
         for orm in self._orms:
             if orm.former:
                 yield self._of_orm(orm, orm.former, MIGRATES if orm.has_migrations else ADAPTS)
 
-    def runners(self) -> Iterator[Step]:
+    def runners(self) -> Iterator[SchemaStep]:
         """Yield the files that developers run by hand to create tables, without a script."""
         project, index = self._project, index_of(self._project)
         for path in () if self._orms else index.named(CODE):
             name = PurePosixPath(path).stem
             if (_RUNNER.fullmatch(name) or _SETUP_SCRIPTS.fullmatch(name)) and any(
                 any(file.strings(CREATES_TABLE)) or any(file.strings(SQL_FILE))
-                for file in (() if is_served(index, path) else index.loaded(path))
+                for file in (() if is_server_code(index, path) else index.loaded(path))
             ):
-                yield describe(project, running(project, path), project.path(path))
+                yield describe_step(project, command_line_for(project, path), project.path(path))
 
-    def seeds(self) -> Iterator[Step]:
+    def seeds(self) -> Iterator[SchemaStep]:
         yield from map(self._of_script, filter(_SEED_SCRIPTS.fullmatch, self._project.scripts))
         for orm in self._orms:
             if orm.seed:
                 yield replace(self._of_orm(orm, orm.seed, SETS_UP), needs_tools=True)
 
-    def _of_orm(self, orm: Orm, command: Command, kind: str) -> Step:
+    def _of_orm(self, orm: Orm, command: OrmCommand, kind: str) -> SchemaStep:
         project = self._project
         files = {project.path(path): "new" for path in orm.migrations[-FILES_MAX:]}
-        return Step(
+        return SchemaStep(
             command=command.line if command.title else self._in_mode(command.line),
             directory=project.directory,
             title=command.title,
@@ -226,8 +228,8 @@ class PackageSteps:
             orm=orm.name,
             inputs=files if kind == MIGRATES else self._models(orm),
             pending=command.pending,
-            needs_tools=needs_tools(project, command.line, *orm.configuration),
-            expanded=expanded(project, command.line),
+            needs_tools=needs_dev_dependencies(project, command.line, *orm.configuration),
+            expanded=expand_command(project, command.line),
         )
 
     def _models(self, orm: Orm) -> dict[str, str]:
@@ -238,10 +240,10 @@ class PackageSteps:
         paths = [*index.named(r"\.prisma\Z"), *code][:FILES_MAX]
         return {project.path(path): checksum(project.text(path)) for path in paths}
 
-    def _of_script(self, name: str) -> Step:
+    def _of_script(self, name: str) -> SchemaStep:
         project = self._project
         command = _call(name) + " up" * bool(_NEEDS_DIRECTION.fullmatch(project.scripts[name]))
-        step = describe(project, command, f'{project.path(PACKAGE)}, "{name}"')
+        step = describe_step(project, command, f'{project.path(PACKAGE)}, "{name}"')
         files = [file for orm in self._orms for file in orm.configuration]
         models = "".join(orm.schema_digest for orm in self._orms if not orm.has_migrations)
         return replace(
@@ -250,14 +252,14 @@ class PackageSteps:
             command=self._in_mode(command),
             unseeded=step.unseeded and self._in_mode(step.unseeded),
             inputs={**step.inputs, **({"its models": models} if models else {})},
-            needs_tools=needs_tools(project, command, *files),
+            needs_tools=needs_dev_dependencies(project, command, *files),
         )
 
     def _in_mode(self, command: str) -> str:
         is_for_development = any(orm.is_for_development for orm in self._orms)
         return f"env NODE_ENV=development {command}" if is_for_development else command
 
-    def _migrating(self, scripts: Iterator[str], *, has_alternative: bool) -> Iterator[Step]:
+    def _migrating(self, scripts: Iterator[str], *, has_alternative: bool) -> Iterator[SchemaStep]:
         """A script that only calls an ORM's declared command is as declared as that."""
         project = self._project
         for name in scripts:
@@ -276,7 +278,7 @@ class PackageSteps:
                 is_declared = orm.migrate is not None and orm.migrate.basis == DECLARED
                 yield replace(step, orm=orm.name, basis=DECLARED if is_declared else INFERRED)
 
-    def _as_push(self, step: Step) -> Step:
+    def _as_push(self, step: SchemaStep) -> SchemaStep:
         for orm in self._orms:
             if orm.push and orm.push_keeps_data and orm.push.line in step.expanded:
                 return replace(step, orm=orm.name, basis=orm.push.basis)
@@ -287,7 +289,7 @@ class PackageSteps:
             command = self._project.scripts.get(name, "")
             is_unsuitable = _FOR_DEVELOPERS.search(command) or _ONE_STEP.search(command)
             if command and not (
-                is_unsuitable or _FORCED.search(expanded(self._project, _call(name)))
+                is_unsuitable or _FORCED.search(expand_command(self._project, _call(name)))
             ):
                 yield name
 
@@ -297,6 +299,6 @@ class PackageSteps:
         for name in sorted(
             project.scripts, key=lambda one: ("prod" not in one, "latest" not in one)
         ):
-            text = f"{name} {expanded(project, _call(name))}".replace("create-tables", "")
+            text = f"{name} {expand_command(project, _call(name))}".replace("create-tables", "")
             if not any(one.search(text) for one in (_UNSUITABLE, _FOR_DEVELOPERS, _ONE_STEP)):
                 yield name

@@ -8,9 +8,15 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from ood.detect.source.file import TREES_MAX, SourceFile, specifier_of
-from ood.detect.source.index import Index
-from ood.detect.source.roles import Role
-from ood.detect.source.scopes import binding_of, declared_by, definition_of, unpack, uses_of
+from ood.detect.source.index import SourceIndex
+from ood.detect.source.roles import FileRole
+from ood.detect.source.scopes import (
+    binding_of,
+    declared_by,
+    definition_of,
+    pattern_bindings,
+    uses_of,
+)
 from ood.detect.source.syntax import MEMBERS, REFERENCES, Node
 
 ENVIRONMENTS = ("process.env", "import.meta.env", "Bun.env", "Deno.env")
@@ -28,7 +34,7 @@ _TESTS = frozenset({"!", "typeof", "==", "===", "!=", "!==", "<", ">", "<=", ">=
 
 
 @dataclass(frozen=True)
-class Read:
+class EnvRead:
     """One read of an environment variable.
 
     :ivar node: the expression, or the name that a destructuring or an import binds.
@@ -56,19 +62,21 @@ class Read:
         return (uses_of(name) if name and name.type == "identifier" else []) or [self.node]
 
 
-def env_reads(index: Index, *names: str, roles: Role = Role.RUNNING) -> Iterator[Read]:
+def env_reads(
+    index: SourceIndex, *names: str, roles: FileRole = FileRole.RUNNING
+) -> Iterator[EnvRead]:
     """Yield the reads of some variables; without names, of all."""
     for file in index.files(*(names or ("env", "Env", "ENV", ".get")), roles=roles):
         yield from (read for read in reads_in(file) if not names or read.name in names)
 
 
 @lru_cache(TREES_MAX)
-def reads_in(file: SourceFile) -> tuple[Read, ...]:
+def reads_in(file: SourceFile) -> tuple[EnvRead, ...]:
     found = {read.node: read for read in (*_of_getters(file), *_of_objects(file), *_imported(file))}
     return tuple(sorted(found.values(), key=lambda read: read.node.raw.start_byte))
 
 
-def is_test(node: Node) -> bool:
+def is_only_tested(node: Node) -> bool:
     """Whether an expression's value only decides a condition or a comparison."""
     node = _converted(node)
     for parent in node.ancestors():
@@ -83,7 +91,7 @@ def is_test(node: Node) -> bool:
     return False
 
 
-def _of_objects(file: SourceFile) -> Iterator[Read]:
+def _of_objects(file: SourceFile) -> Iterator[EnvRead]:
     for owner in file.references("env", "Env", "ENV"):
         is_direct = _is_environment(owner)
         parent = owner.parent
@@ -92,7 +100,7 @@ def _of_objects(file: SourceFile) -> Iterator[Read]:
         for use in uses_of(alias) if alias and is_renamed else [owner]:
             for name, node, default in _members(use):
                 if name and (is_direct or UPPER_CASE.fullmatch(name)):
-                    yield Read(name, node, default, is_direct)
+                    yield EnvRead(name, node, default, is_direct)
 
 
 def _is_environment(node: Node) -> bool:
@@ -118,13 +126,15 @@ def _members(owner: Node) -> Iterator[tuple[str, Node, Node | None]]:
     elif owner in {parent.field("value"), parent.field("right")}:
         pattern = parent.field("name") or parent.field("left") or parent.field("pattern")
         for binding in (
-            unpack(pattern, parent) if pattern and pattern.type == "object_pattern" else ()
+            pattern_bindings(pattern, parent)
+            if pattern and pattern.type == "object_pattern"
+            else ()
         ):
             if len(binding.keys) == 1:
                 yield binding.keys[0], binding.name, binding.default or _later(binding.name)
 
 
-def _of_getters(file: SourceFile) -> Iterator[Read]:
+def _of_getters(file: SourceFile) -> Iterator[EnvRead]:
     for string in file.strings(_QUOTED_ARGUMENT):
         call = string.passed_to
         if call is None or call.argument(0) != string or not UPPER_CASE.fullmatch(string.name):
@@ -132,13 +142,13 @@ def _of_getters(file: SourceFile) -> Iterator[Read]:
         if _GETTER.search(call.dotted):
             second = call.argument(1)
             default = second.get("default") if second and second.type == "object" else second
-            yield Read(string.name, call, default or _fallback(call), is_direct=False)
+            yield EnvRead(string.name, call, default or _fallback(call), is_direct=False)
 
 
-def _imported(file: SourceFile) -> Iterator[Read]:
+def _imported(file: SourceFile) -> Iterator[EnvRead]:
     for specifier, statement in file.imports if file.mentions("$env/", "astro:env") else ():
         for binding in declared_by(statement) if ENVIRONMENT_MODULES.fullmatch(specifier) else ():
-            yield from (Read(name, binding.name, _later(binding.name)) for name in binding.keys)
+            yield from (EnvRead(name, binding.name, _later(binding.name)) for name in binding.keys)
 
 
 def _converted(node: Node) -> Node:
@@ -164,7 +174,7 @@ def _fallback(read: Node) -> Node | None:
 
 def _later(name: Node) -> Node | None:
     """Return the fallback of a constant, if each of its uses has one."""
-    found = [_alternative(use) for use in uses_of(name) if not is_test(use)]
+    found = [_alternative(use) for use in uses_of(name) if not is_only_tested(use)]
     return found[0] if found and all(found) else None
 
 

@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from ood.detect.source.file import TREES_MAX, SourceFile
-from ood.detect.source.scopes import assigned, declared_by
+from ood.detect.source.scopes import assigned_value, declared_by
 from ood.detect.source.syntax import MEMBERS, Node
 
 DEFAULT, EVERYTHING = "default", "*"
@@ -52,7 +52,7 @@ def _of_statement(statement: Node) -> Iterator[Export]:
 def _commonjs(file: SourceFile) -> Iterator[Export]:
     for exports in file.references("exports"):
         member = exports.parent
-        if value := assigned(exports):
+        if value := assigned_value(exports):
             yield Export(DEFAULT, value)
-        elif member and member.type in MEMBERS and (value := assigned(member)):
+        elif member and member.type in MEMBERS and (value := assigned_value(member)):
             yield Export(member.name, value)

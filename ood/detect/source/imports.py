@@ -9,7 +9,7 @@ from ood.detect.source.file import package_of
 from ood.detect.source.index import index_of
 
 
-def needs_development(project: Project, starts: Iterable[str]) -> bool:
+def imports_dev_dependency(project: Project, starts: Iterable[str]) -> bool:
     """Whether the files transitively import a package that only ``devDependencies`` provide."""
     only = project.development.keys() - project.dependencies.keys()
     if not only:

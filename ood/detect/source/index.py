@@ -11,10 +11,10 @@ from functools import cached_property, lru_cache
 from itertools import chain
 from typing import cast
 
-from ood.detect.core.project import PACKAGE, Files, Project, texts
+from ood.detect.core.project import PACKAGE, Files, Project, string_entries
 from ood.detect.source.file import Import, SourceFile
-from ood.detect.source.resolution import Resolver, manifest
-from ood.detect.source.roles import CODE, Role, directory_role, file_role, is_minified
+from ood.detect.source.resolution import ImportResolver, manifest
+from ood.detect.source.roles import CODE, FileRole, directory_role, file_role, is_minified
 from ood.detect.source.syntax import Node
 
 DEPTH_MAX = 10
@@ -32,7 +32,7 @@ _reads_code = ContextVar("reads_code", default=True)
 
 
 @contextmanager
-def reading(*, code: bool) -> Iterator[None]:
+def index_mode(*, code: bool) -> Iterator[None]:
     """Set whether :func:`index_of` reads all code, or only tools' configuration."""
     token = _reads_code.set(code)
     try:
@@ -41,7 +41,7 @@ def reading(*, code: bool) -> Iterator[None]:
         _reads_code.reset(token)
 
 
-def index_of(project: Project, *, nested: bool = True) -> Index:
+def index_of(project: Project, *, nested: bool = True) -> SourceIndex:
     """Return the shared index of a project.
 
     :param nested: whether to include all directories that have their own package.json. The
@@ -51,11 +51,11 @@ def index_of(project: Project, *, nested: bool = True) -> Index:
 
 
 @lru_cache(INDEXES_MAX)
-def _index(files: Files, directory: str, nested: bool, reads_code: bool) -> Index:
-    return Index(Project(files, directory), nested=nested, reads_code=reads_code)
+def _index(files: Files, directory: str, nested: bool, reads_code: bool) -> SourceIndex:
+    return SourceIndex(Project(files, directory), nested=nested, reads_code=reads_code)
 
 
-class Index:
+class SourceIndex:
     """Paths are relative to the project, so those in other packages may begin with ``../``.
 
     Queries are those of :class:`SourceFile`, over the files that have one of ``roles``.
@@ -63,9 +63,9 @@ class Index:
 
     def __init__(self, project: Project, *, nested: bool, reads_code: bool) -> None:
         self.project, self.reads_code, self._nested = project, reads_code, nested
-        self.resolver = Resolver(project)
+        self.resolver = ImportResolver(project)
         self._files: dict[str, SourceFile] = {}
-        self._roles: dict[str, Role] = {}
+        self._roles: dict[str, FileRole] = {}
         self._importers: dict[str, list[SourceFile]] = {}
         self._mentions: dict[str | re.Pattern[str], list[SourceFile]] = {}
         self._characters = CHARACTERS_MAX
@@ -73,9 +73,9 @@ class Index:
     # -- files
 
     @cached_property
-    def _listed(self) -> Mapping[str, Role]:
+    def _listed(self) -> Mapping[str, FileRole]:
         """The role that each file has by its name."""
-        found: dict[str, Role] = {}
+        found: dict[str, FileRole] = {}
         left, project = ENTRIES_MAX, self.project
         for top in ("", *self.resolver.workspace.values()):
             directories = [top]
@@ -90,14 +90,14 @@ class Index:
                     if CODE.search(path) or not project.has_directory(path):
                         found[path] = file_role(path, is_top=is_top)
                     elif path.count("/") < DEPTH_MAX:
-                        is_own = directory_role(name, is_top=is_top) is Role.APP
+                        is_own = directory_role(name, is_top=is_top) is FileRole.APP
                         directories += [path] if is_own else []
         return found
 
     @cached_property
     def paths(self) -> tuple[str, ...]:
         """Files of all types, without tests and vendored ones; those nearest to the top first."""
-        return tuple(path for path, role in self._listed.items() if role in Role.OWN)
+        return tuple(path for path, role in self._listed.items() if role in FileRole.OWN)
 
     def named(self, pattern: str | re.Pattern[str]) -> Iterator[str]:
         return filter(re.compile(pattern).search, self.paths)
@@ -109,7 +109,9 @@ class Index:
         """
         path = posixpath.normpath(path)
         if not (
-            self.reads_code or declared or file_role(path, is_top="/" not in path) is Role.CONFIG
+            self.reads_code
+            or declared
+            or file_role(path, is_top="/" not in path) is FileRole.CONFIG
         ):
             return self._left_out(path)
         if path not in self._files:
@@ -139,7 +141,7 @@ class Index:
         has_source = file.path.endswith("js") and f"{file.path[:-2]}ts" in self._listed
         return (has_source and file.text.startswith('"use strict"')) or is_minified(file.text)
 
-    def files(self, *words: str, roles: Role = Role.RUNNING) -> Iterator[SourceFile]:
+    def files(self, *words: str, roles: FileRole = FileRole.RUNNING) -> Iterator[SourceFile]:
         """Yield the code files that mention one of the words; without words, all of them."""
         found = {file for word in words for file in self._mentioning(word)}
         files = filter(found.__contains__, self._code) if words else self._code
@@ -159,45 +161,51 @@ class Index:
 
     # -- roles
 
-    def _has_role(self, file: SourceFile, roles: Role) -> bool:
-        return roles is Role.OWN or bool(self.role(file.path) & roles)
+    def _has_role(self, file: SourceFile, roles: FileRole) -> bool:
+        return roles is FileRole.OWN or bool(self.role(file.path) & roles)
 
-    def role(self, path: str) -> Role:
+    def role(self, path: str) -> FileRole:
         """Return a file's role; files in directories that aren't listed count as vendored."""
         if path not in self._roles:
             role = self._apparent_role(path)
-            self._roles[path] = Role.APP if role is Role.SCRIPT and self._is_loaded(path) else role
+            self._roles[path] = (
+                FileRole.APP if role is FileRole.SCRIPT and self._is_loaded(path) else role
+            )
         return self._roles[path]
 
-    def _apparent_role(self, path: str) -> Role:
-        role = self._listed.get(path, Role.VENDORED)
-        return Role.SCRIPT if role is Role.APP and path in self._run_by_scripts else role
+    def _apparent_role(self, path: str) -> FileRole:
+        role = self._listed.get(path, FileRole.VENDORED)
+        return FileRole.SCRIPT if role is FileRole.APP and path in self._run_by_scripts else role
 
     def _is_loaded(self, script: str) -> bool:
         """Whether the app starts or imports a script, directly or through other scripts."""
         waiting = [script]
         for path in waiting:
             role = self._roles.get(path) or self._apparent_role(path)
-            if role is Role.APP or path in self._started or any(self.file(path).calls("listen")):
+            if (
+                role is FileRole.APP
+                or path in self._started
+                or any(self.file(path).calls("listen"))
+            ):
                 return True
-            if role is Role.SCRIPT and path not in self._roles:
+            if role is FileRole.SCRIPT and path not in self._roles:
                 waiting += [file.path for file in self.importers(path) if file.path not in waiting]
         return False
 
     @cached_property
     def _run_by_scripts(self) -> set[str]:
-        scripts = texts(manifest(self.project).get("scripts"))
+        scripts = string_entries(manifest(self.project).get("scripts"))
         run = re.compile(r"\b(?:node|tsx|bun|esno|jiti)\s[^&;|]*")
         return self._named_by(line for script in scripts.values() for line in run.findall(script))
 
     @cached_property
     def _started(self) -> set[str]:
         package = manifest(self.project)
-        scripts = texts(package.get("scripts"))
+        scripts = string_entries(package.get("scripts"))
         starts = (command for name, command in scripts.items() if _STARTS.fullmatch(name))
         lines = self.project.text("Procfile").splitlines()
         processes = (line.partition(":")[2] for line in lines if not line.startswith("release"))
-        return self._named_by((*starts, *processes, texts(package).get("main", "")))
+        return self._named_by((*starts, *processes, string_entries(package).get("main", "")))
 
     def _named_by(self, commands: Iterable[str]) -> set[str]:
         words = {word for command in commands for word in _WORD.findall(command)}
@@ -205,27 +213,29 @@ class Index:
 
     # -- queries
 
-    def words(self, *words: str, roles: Role = Role.RUNNING) -> Iterator[Node]:
+    def words(self, *words: str, roles: FileRole = FileRole.RUNNING) -> Iterator[Node]:
         return (node for file in self.files(*words, roles=roles) for node in file.words(*words))
 
-    def calls(self, *names: str, roles: Role = Role.RUNNING) -> Iterator[Node]:
+    def calls(self, *names: str, roles: FileRole = FileRole.RUNNING) -> Iterator[Node]:
         files = self.files(*(name.rpartition(".")[2] for name in names), roles=roles)
         return (node for file in files for node in file.calls(*names))
 
-    def properties(self, *keys: str, roles: Role = Role.RUNNING) -> Iterator[Node]:
+    def properties(self, *keys: str, roles: FileRole = FileRole.RUNNING) -> Iterator[Node]:
         return (node for file in self.files(*keys, roles=roles) for node in file.properties(*keys))
 
-    def objects(self, *keys: str, roles: Role = Role.RUNNING) -> Iterator[Node]:
+    def objects(self, *keys: str, roles: FileRole = FileRole.RUNNING) -> Iterator[Node]:
         return (node for file in self.files(*keys, roles=roles) for node in file.objects(*keys))
 
-    def strings(self, pattern: str | re.Pattern[str], roles: Role = Role.RUNNING) -> Iterator[Node]:
+    def strings(
+        self, pattern: str | re.Pattern[str], roles: FileRole = FileRole.RUNNING
+    ) -> Iterator[Node]:
         compiled = re.compile(pattern)
         if compiled not in self._mentions:
             self._mentions[compiled] = [file for file in self._code if compiled.search(file.text)]
         files = (file for file in self._mentions[compiled] if self._has_role(file, roles))
         yield from (node for file in files for node in file.strings(compiled))
 
-    def imports(self, *modules: str, roles: Role = Role.RUNNING) -> Iterator[Import]:
+    def imports(self, *modules: str, roles: FileRole = FileRole.RUNNING) -> Iterator[Import]:
         """Yield the imports of these packages or specifiers."""
         quoted = (quote + module for module in modules for quote in "'\"`")
         for file in self.files(*quoted, roles=roles):
@@ -240,7 +250,7 @@ class Index:
         if path not in self._importers:
             self._importers[path] = [
                 file
-                for file in self.files(*self._spellings(path), roles=Role.OWN)
+                for file in self.files(*self._spellings(path), roles=FileRole.OWN)
                 if path in self._imported_by(file)
             ]
         return self._importers[path]
@@ -263,7 +273,7 @@ class Index:
 
     def loaded(self, *starts: str) -> Iterator[SourceFile]:
         """Yield the start files and all that they import, whatever their roles; no packages."""
-        main = texts(manifest(self.project)).get("main") or "."
+        main = string_entries(manifest(self.project)).get("main") or "."
         names = (main if posixpath.normpath(name) == "." else name for name in starts if name)
         waiting = list(dict.fromkeys(filter(None, map(self.resolver.file, names))))
         seen = set(waiting)

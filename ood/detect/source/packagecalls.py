@@ -6,20 +6,20 @@ from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
 from ood.detect.source.file import SourceFile
-from ood.detect.source.scopes import Binding, declared_by, file_of, unpack, uses_of
+from ood.detect.source.scopes import Binding, declared_by, file_of, pattern_bindings, uses_of
 from ood.detect.source.syntax import CALLS, MEMBERS, Node
-from ood.detect.source.values import Imported
+from ood.detect.source.values import PackageValue
 
 PASSING_ON = frozenset(
     {"promisify", "__importDefault", "__importStar", "__toESM", "_interopRequireDefault"}
 )
 """Functions whose result does what their argument does."""
 
-_Use = tuple[Node, Imported]
+_Use = tuple[Node, PackageValue]
 
 
 class PackageCall(NamedTuple):
-    callee: Imported
+    callee: PackageValue
     node: Node
     arguments: list[Node]
 
@@ -45,14 +45,19 @@ def _origins(file: SourceFile, specifiers: Collection[str]) -> Iterator[_Use]:
         if (name := specifier.removeprefix("node:")) in specifiers:
             is_call = node.type in CALLS
             yield from (
-                [(node, Imported(name))] if is_call else _bound(declared_by(node), Imported(name))
+                [(node, PackageValue(name))]
+                if is_call
+                else _bound(declared_by(node), PackageValue(name))
             )
     for node in file.references(*filter(str.isidentifier, specifiers)):
         if node.type in MEMBERS and node.parent and node.parent.type in MEMBERS:
-            yield node, Imported(node.name)  # passed on under its name, as in db.mongoose.connect
+            yield (
+                node,
+                PackageValue(node.name),
+            )  # passed on under its name, as in db.mongoose.connect
 
 
-def _derived(node: Node, parent: Node, value: Imported) -> Iterator[_Use]:
+def _derived(node: Node, parent: Node, value: PackageValue) -> Iterator[_Use]:
     target = parent.field("name") or parent.field("left")
     if parent.type in MEMBERS and parent.receiver == node:
         yield parent, _member(value, parent.name)
@@ -61,16 +66,16 @@ def _derived(node: Node, parent: Node, value: Imported) -> Iterator[_Use]:
     elif (call := node.passed_to) and call.name in PASSING_ON:
         yield call, value
     elif target and target != node and parent.type != "binary_expression":
-        yield from _bound(unpack(target, parent), value)
+        yield from _bound(pattern_bindings(target, parent), value)
         if target.type in MEMBERS or target.type == "property_identifier":
             yield from ((use, value) for use in file_of(node).references(target.dotted))
 
 
-def _bound(bindings: Iterator[Binding], value: Imported) -> Iterator[_Use]:
+def _bound(bindings: Iterator[Binding], value: PackageValue) -> Iterator[_Use]:
     for binding in bindings:
         member = _member(value, binding.keys[-1]) if binding.keys else value
         yield from ((use, member) for use in uses_of(binding.name))
 
 
-def _member(value: Imported, key: str) -> Imported:
-    return value if key == "default" else Imported(value.package, key)
+def _member(value: PackageValue, key: str) -> PackageValue:
+    return value if key == "default" else PackageValue(value.package, key)

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import Any
 
-from ood.detect.core.project import PACKAGE, BrokenPackageError, Project, texts
+from ood.detect.core.project import PACKAGE, BrokenPackageError, Project, string_entries
 from ood.detect.source.file import package_of
-from ood.detect.source.roles import Role, directory_role
+from ood.detect.source.roles import FileRole, directory_role
 
 PACKAGE_DEPTH_MAX = 3
 """Depth of a workspace's packages, as in ``packages/server/database``."""
@@ -19,7 +19,7 @@ _EXTENSIONS = (".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", ".tsx", ".jsx", ".j
 _EXTENSION = re.compile(r"\.[cm]?jsx?\Z")
 _OUTPUT = re.compile(r"^(?:\./)?(?:dist|build|lib|out)/(?:src/)?")
 _FRAMEWORK_ALIASES = {
-    **{f"{sign}/*": ["src/*", "*", "app/*"] for sign in ("@", "~", "~~")},
+    **{f"{prefix}/*": ["src/*", "*", "app/*"] for prefix in ("@", "~", "~~")},
     "$lib/*": ["src/lib/*"],
     "#*": ["*", "src/*", "app/*"],
 }
@@ -34,7 +34,7 @@ def manifest(project: Project) -> Mapping[str, Any]:
         return {}
 
 
-class Resolver:
+class ImportResolver:
     """All paths are relative to the project."""
 
     def __init__(self, project: Project) -> None:
@@ -94,8 +94,8 @@ class Resolver:
         if owner not in self._aliases:
             package = self._at(owner)
             options = compiler_options(package)
-            base = texts(options).get("baseUrl", "")
-            installed = dict.fromkeys(texts(manifest(package).get("dependencies")))
+            base = string_entries(options).get("baseUrl", "")
+            installed = dict.fromkeys(string_entries(manifest(package).get("dependencies")))
             self._aliases[owner] = [
                 ("", manifest(package).get("imports")),
                 (base, options.get("paths")),
@@ -112,7 +112,7 @@ class Resolver:
         waiting = [self._project]
         for package in waiting:
             for key in ("dependencies", "devDependencies"):
-                for name in texts(manifest(package).get(key)):
+                for name in string_entries(manifest(package).get(key)):
                     if name in members and name not in found:
                         found[name] = self._relative(members[name].directory)
                         waiting.append(members[name])
@@ -130,7 +130,7 @@ class Resolver:
                 Project(root.files, parent.path(name))
                 for parent in level
                 for name in parent.names()
-                if directory_role(name, is_top=parent is root) is Role.APP
+                if directory_role(name, is_top=parent is root) is FileRole.APP
             ]
             yield from (package for package in below if package.has(PACKAGE))
             level = [directory for directory in below if not directory.has(PACKAGE)]

@@ -12,7 +12,7 @@ MINIFIED_CHARACTERS_MIN = 10_000
 """Shorter files may be written by hand on one line."""
 
 
-class Role(Flag):
+class FileRole(Flag):
     APP = auto()
     CONFIG = auto()
     """A tool's own configuration, such as ``knexfile.js``."""
@@ -50,25 +50,25 @@ _SCRIPT = re.compile(
 )
 
 
-def directory_role(name: str, *, is_top: bool) -> Role:
+def directory_role(name: str, *, is_top: bool) -> FileRole:
     """:param is_top: whether it is beside a package.json; deeper, ``docs`` may be a route."""
     if _VENDORED_DIRECTORY.fullmatch(name) or (is_top and _TOP_VENDORED_DIRECTORY.fullmatch(name)):
-        return Role.VENDORED
+        return FileRole.VENDORED
     if _TEST_DIRECTORY.fullmatch(name) or (is_top and _TOP_TEST_DIRECTORY.fullmatch(name)):
-        return Role.TEST
-    return Role.APP
+        return FileRole.TEST
+    return FileRole.APP
 
 
-def file_role(path: str, *, is_top: bool) -> Role:
+def file_role(path: str, *, is_top: bool) -> FileRole:
     directory, name = posixpath.split(path)
     if _TEST_FILE.fullmatch(name):
-        return Role.TEST
+        return FileRole.TEST
     if _VENDORED_FILE.fullmatch(name):
-        return Role.VENDORED
+        return FileRole.VENDORED
     is_config = _CONFIG_FILE.fullmatch(name) or (is_top and _TOP_CONFIG_FILE.fullmatch(name))
     if is_config or posixpath.basename(directory) == ".config":
-        return Role.CONFIG
-    return Role.SCRIPT if _SCRIPT.search(path) else Role.APP
+        return FileRole.CONFIG
+    return FileRole.SCRIPT if _SCRIPT.search(path) else FileRole.APP
 
 
 def is_minified(text: str) -> bool:

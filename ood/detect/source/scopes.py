@@ -61,7 +61,7 @@ def uses_of(name: Node) -> list[Node]:
     return [use for use in uses if binding is None or use != binding.name]
 
 
-def assigned(target: Node) -> Node | None:
+def assigned_value(target: Node) -> Node | None:
     """Return the value that is assigned to an expression; None if it isn't the target of one."""
     parent = target.parent
     if parent is None or parent.field("left") != target:
@@ -79,7 +79,7 @@ def assignments(owner: Node, key: str) -> Iterator[Node]:
 
 @lru_cache(SCOPES_MAX)
 def _assignments(file: SourceFile, key: str) -> list[tuple[Node, Node]]:
-    pairs = ((member.receiver, assigned(member)) for member in file.references(key))
+    pairs = ((member.receiver, assigned_value(member)) for member in file.references(key))
     return [(owner, value) for owner, value in pairs if owner and value]
 
 
@@ -108,9 +108,11 @@ def _bindings(scope: Node) -> Iterator[Binding]:
         for position, pattern in enumerate(
             listed.children if listed else [scope.field("parameter")]
         ):
-            yield from (found._replace(position=position) for found in unpack(pattern, scope))
+            yield from (
+                found._replace(position=position) for found in pattern_bindings(pattern, scope)
+            )
     elif scope.type not in _BLOCKS:
-        yield from unpack(scope.field("parameter") or scope.field("left"), scope)
+        yield from pattern_bindings(scope.field("parameter") or scope.field("left"), scope)
     else:
         for statement in scope.children:
             yield from declared_by(statement.field("declaration") or statement, hoisted=False)
@@ -123,7 +125,7 @@ def declared_by(statement: Node, *, hoisted: bool = True) -> Iterator[Binding]:
     """:param hoisted: whether to include ``var``, which belongs to the enclosing function."""
     if statement.type in _VARIABLES and (hoisted or statement.type == "lexical_declaration"):
         for declarator in statement.children:
-            yield from unpack(declarator.field("name"), declarator)
+            yield from pattern_bindings(declarator.field("name"), declarator)
     elif statement.type in _NAMED and (name := statement.field("name")):
         yield Binding(name, statement)
     elif statement.type == "import_statement":
@@ -135,7 +137,7 @@ def declared_by(statement: Node, *, hoisted: bool = True) -> Iterator[Binding]:
                 yield Binding(name, statement, (parent.name,))
 
 
-def unpack(pattern: Node | None, declaration: Node) -> Iterator[Binding]:
+def pattern_bindings(pattern: Node | None, declaration: Node) -> Iterator[Binding]:
     """Yield the names that a pattern, such as ``{a, b: c = 1}``, binds."""
     waiting = [Binding(pattern, declaration)] if pattern else []
     while waiting:

@@ -32,7 +32,7 @@ _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "b": "\b", "f": "\f", "v": "\v", "\
 _JUMPS = frozenset({"return_statement", "throw_statement", "continue_statement"})
 
 
-class Origin(Protocol):
+class FileLocation(Protocol):
     """The file that a node is in."""
 
     path: str
@@ -49,7 +49,9 @@ class Condition(NamedTuple):
 class Node:
     __slots__ = ("_parent", "file", "raw", "type")
 
-    def __init__(self, raw: tree_sitter.Node, file: Origin, parent: Node | None = None) -> None:
+    def __init__(
+        self, raw: tree_sitter.Node, file: FileLocation, parent: Node | None = None
+    ) -> None:
         while raw.type in _WRAPPERS and (inner := _children(raw)):
             raw = inner[_WRAPPERS[raw.type]]
         self.raw, self.file, self.type, self._parent = raw, file, raw.type, parent
@@ -224,9 +226,9 @@ class Node:
                 found.append(node)
         return found
 
-    def template(self, hole: str = "${}") -> str:
-        """Return :attr:`parts` as one text, with ``hole`` for each expression."""
-        return "".join(part if isinstance(part, str) else hole for part in self.parts)
+    def template(self, placeholder: str = "${}") -> str:
+        """Return :attr:`parts` as one text, with ``placeholder`` for each expression."""
+        return "".join(part if isinstance(part, str) else placeholder for part in self.parts)
 
     @property
     def entries(self) -> dict[str, Node]:

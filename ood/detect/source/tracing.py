@@ -12,12 +12,12 @@ from itertools import islice
 from ood.detect.source.environment import ENVIRONMENT_MODULES, ENVIRONMENTS, UPPER_CASE
 from ood.detect.source.exports import DEFAULT, EVERYTHING, exports_of
 from ood.detect.source.file import SourceFile, specifier_of
-from ood.detect.source.index import Index
+from ood.detect.source.index import SourceIndex
 from ood.detect.source.packagecalls import PASSING_ON, PackageCall, package_calls
-from ood.detect.source.roles import Role
+from ood.detect.source.roles import FileRole
 from ood.detect.source.scopes import (
     Binding,
-    assigned,
+    assigned_value,
     assignments,
     binding_of,
     declared_in,
@@ -28,19 +28,19 @@ from ood.detect.source.scopes import (
 from ood.detect.source.syntax import CALLS, FUNCTIONS, MEMBERS, STRINGS, Node
 from ood.detect.source.values import (
     UNKNOWN,
-    Imported,
-    Other,
-    Record,
-    Text,
+    EnvValue,
+    ObjectValue,
+    PackageValue,
+    SpecialValue,
+    TextValue,
     Value,
     Values,
-    Variable,
-    converted,
-    joined,
-    merged,
-    records,
-    texts,
-    variables,
+    concatenate,
+    env_values,
+    mark_converted,
+    merge_values,
+    object_values,
+    text_values,
 )
 
 STEPS_MAX = 50_000
@@ -66,15 +66,17 @@ _WRAPPERS = frozenset({"registerAs", "defineConfig"})
 """Functions of packages that return the settings that they get."""
 
 
-class Flow:
+class DataFlow:
     """Once it has used up its steps, all further values are unknown."""
 
-    def __init__(self, index: Index) -> None:
+    def __init__(self, index: SourceIndex) -> None:
         self.index = index
         self._values: dict[Node, Values] = {}
         self._steps, self._depth = STEPS_MAX, 0
 
-    def package_calls(self, *specifiers: str, roles: Role = Role.RUNNING) -> Iterator[PackageCall]:
+    def package_calls(
+        self, *specifiers: str, roles: FileRole = FileRole.RUNNING
+    ) -> Iterator[PackageCall]:
         words = (word for name in specifiers for word in (f"{name}'", f'{name}"', f".{name}"))
         for file in self.index.files(*words, roles=roles):
             yield from package_calls(file, specifiers)
@@ -95,19 +97,19 @@ class Flow:
     def member(self, owners: Values, *keys: str, at: Node | None = None) -> Values:
         """Return the values at a path of keys; empty if no object has it."""
         for key in keys:
-            owners = merged(self._member(owner, key, at, set()) for owner in owners)
+            owners = merge_values(self._member(owner, key, at, set()) for owner in owners)
         return owners
 
     def exported(self, file: SourceFile) -> Values:
         """Return the default export of a file, followed by the record of its other exports."""
-        return (*self._export(file, DEFAULT), Record(file.root))
+        return (*self._export(file, DEFAULT), ObjectValue(file.root))
 
     def _spend(self, steps: int) -> bool:
         self._steps -= steps
         return self._steps > 0
 
     def _any(self, nodes: Iterable[Node | None]) -> Values:
-        return merged(map(self.values, nodes))
+        return merge_values(map(self.values, nodes))
 
     def _evaluate(self, node: Node) -> Values:
         if "identifier" in node.type:
@@ -123,28 +125,29 @@ class Flow:
     def _constructed(self, node: Node) -> Values:
         match node.type:
             case "number":
-                return (Text(node.text, node),)
+                return (TextValue(node.text, node),)
             case "object":
-                return self._declared(node) or (Record(node),)
+                return self._declared(node) or (ObjectValue(node),)
             case "class" | "class_declaration" | "enum_declaration":
-                return (Record(node.field("body") or node),)
+                return (ObjectValue(node.field("body") or node),)
             case "this":
                 owners = (each for each in node.ancestors() if each.type == "method_definition")
                 bodies = (each for each in node.ancestors() if each.type == "class_body")
                 owner = next(bodies, None) or next(owners, node).parent
-                return (Record(owner),) if owner else ()
+                return (ObjectValue(owner),) if owner else ()
             case "import_statement" | "export_statement":
                 return self._imported(node, specifier_of(node))
             case "unary_expression" if node.operator == "+":
-                return converted(self._any(node.children))
+                return mark_converted(self._any(node.children))
         return self._any(_alternatives(node))
 
     def _string(self, node: Node) -> Values:
         if _NODE_CONFIG[0] in node.path:
-            return (Variable(node.name, node=node),)
+            return (EnvValue(node.name, node=node),)
         parts = node.parts or [""]
-        return joined(
-            (Text(part, node),) if isinstance(part, str) else self.values(part) for part in parts
+        return concatenate(
+            (TextValue(part, node),) if isinstance(part, str) else self.values(part)
+            for part in parts
         )
 
     def _declared(self, literal: Node) -> Values:
@@ -153,7 +156,7 @@ class Flow:
         name = options.get("env" if "default" in options else "__name")
         if name is None or not name.string:
             return ()
-        return (Variable(name.string, node=name), *texts(self.values(options.get("default"))))
+        return (EnvValue(name.string, node=name), *text_values(self.values(options.get("default"))))
 
     # -- names
 
@@ -162,9 +165,9 @@ class Flow:
         if binding and binding.name != name:
             return self.values(binding.name)
         if binding is None and name.text == "process":
-            return (Imported("process"),)
+            return (PackageValue("process"),)
         initial = self._initial(binding) if binding else ()
-        return merged((initial, self._any(map(assigned, uses_of(name)))))
+        return merge_values((initial, self._any(map(assigned_value, uses_of(name)))))
 
     def _initial(self, binding: Binding) -> Values:
         source: Node | None = binding.declaration
@@ -178,7 +181,7 @@ class Flow:
         found = self.member(whole, *binding.keys, at=binding.name)
         if source and len(binding.keys) == 1:
             found = _or_variable(found, source, binding.keys[0], binding.name)
-        return merged((found, self.values(binding.default)))
+        return merge_values((found, self.values(binding.default)))
 
     def _callers(self, function: Node) -> Iterator[Node]:
         """Yield the calls of a function's name, without namesakes and unknown objects' methods."""
@@ -186,39 +189,41 @@ class Flow:
         if name == "constructor":
             name = next((each.name for each in function.ancestors() if each.field("body")), "")
         if name and self._spend(SEARCH_STEPS):
-            for call in islice(self.index.calls(name, roles=Role.OWN), CALLERS_MAX):
+            for call in islice(self.index.calls(name, roles=FileRole.OWN), CALLERS_MAX):
                 known = definition_of(call.callee or call)
                 if known.type in FUNCTIONS and known != function:
                     continue
-                if call.receiver is None or records(self.values(call.receiver)):
+                if call.receiver is None or object_values(self.values(call.receiver)):
                     yield call
 
     # -- members
 
     def _accessed(self, node: Node) -> Values:
         if node.dotted in ENVIRONMENTS:
-            return (Other.ENVIRONMENT,)
+            return (SpecialValue.ENVIRONMENT,)
         owner, key = node.receiver or node, node.name
         owners = self.values(owner)
         if not key:
             keys = self.values(node.field("index"))
-            if len(keys) != 1 or not isinstance(keys[0], Text):
-                return self.member(records(owners), "production")  # as in config[NODE_ENV]
+            if len(keys) != 1 or not isinstance(keys[0], TextValue):
+                return self.member(object_values(owners), "production")  # as in config[NODE_ENV]
             key = keys[0].text
-        own = () if Other.ENVIRONMENT in owners else self._any(assignments(owner, key))
-        return _or_variable(merged((own, self.member(owners, key, at=node))), owner, key, node)
+        own = () if SpecialValue.ENVIRONMENT in owners else self._any(assignments(owner, key))
+        return _or_variable(
+            merge_values((own, self.member(owners, key, at=node))), owner, key, node
+        )
 
-    def _member(self, owner: Value, key: str, at: Node | None, seen: set[Record]) -> Values:
+    def _member(self, owner: Value, key: str, at: Node | None, seen: set[ObjectValue]) -> Values:
         if key == DEFAULT:
             return (owner,)
-        if owner is Other.ENVIRONMENT:
-            return (Variable(key, node=at),)
-        if key == "env" and owner == Imported("process"):
-            return (Other.ENVIRONMENT,)
-        if isinstance(owner, Imported):
-            return (Imported(owner.package, key),)
-        if not isinstance(owner, Record):
-            return UNKNOWN if owner is Other.UNKNOWN else ()
+        if owner is SpecialValue.ENVIRONMENT:
+            return (EnvValue(key, node=at),)
+        if key == "env" and owner == PackageValue("process"):
+            return (SpecialValue.ENVIRONMENT,)
+        if isinstance(owner, PackageValue):
+            return (PackageValue(owner.package, key),)
+        if not isinstance(owner, ObjectValue):
+            return UNKNOWN if owner is SpecialValue.UNKNOWN else ()
         node = owner.node
         if (
             owner in seen
@@ -236,7 +241,9 @@ class Flow:
             others = (
                 () if own else self._any(each for each in entries if each.type == "spread_element")
             )
-        return own or merged(self._member(other, key, at, seen) for other in records(others))
+        return own or merge_values(
+            self._member(other, key, at, seen) for other in object_values(others)
+        )
 
     # -- calls
 
@@ -245,13 +252,13 @@ class Flow:
         if name in _SAME_TEXT:
             return self.values(call.receiver)
         first = self._any(arguments[:1])
-        key = first[0].text if len(first) == 1 and isinstance(first[0], Text) else ""
+        key = first[0].text if len(first) == 1 and isinstance(first[0], TextValue) else ""
         if function in {"require", "import"} and call.callee and call.callee.type not in CALLS:
             return self._imported(call, key or _beside(call))
         if known := _method(self, name, self.values(call.receiver), first):
             return known
         if key and (setting := self._setting(call, key)):
-            return (*setting, *texts(self._any(arguments[1:2])))
+            return (*setting, *text_values(self._any(arguments[1:2])))
         if function == "Object.assign":
             return self._any(reversed(arguments))
         return self._result(call, first)
@@ -259,16 +266,18 @@ class Flow:
     def _result(self, call: Node, first: Values) -> Values:
         """:param first: the values of the first argument."""
         name, arguments, callee = call.name, call.arguments, self.values(call.callee)
-        if name in PASSING_ON or Imported("convict") in callee:
+        if name in PASSING_ON or PackageValue("convict") in callee:
             return first
-        packages = tuple(value for value in callee if isinstance(value, Imported))
-        if Other.ENVIRONMENT in first:
-            return (Other.ENVIRONMENT, *packages)
+        packages = tuple(value for value in callee if isinstance(value, PackageValue))
+        if SpecialValue.ENVIRONMENT in first:
+            return (SpecialValue.ENVIRONMENT, *packages)
         if packages and name != "createSecretKey":
             return (self._any(arguments[-1:]) if name in _WRAPPERS else ()) or packages
         if callee == UNKNOWN and call.receiver and name not in _CONVERTS:  # such as slice(1)
-            first = tuple(Other.UNKNOWN if isinstance(value, Text) else value for value in first)
-        return converted(first) if callee == UNKNOWN or variables(first) else callee
+            first = tuple(
+                SpecialValue.UNKNOWN if isinstance(value, TextValue) else value for value in first
+            )
+        return mark_converted(first) if callee == UNKNOWN or env_values(first) else callee
 
     def _setting(self, call: Node, key: str) -> Values:
         """Evaluate a call such as ``env('KEY')`` or ``config.get('db.host')``; empty for others."""
@@ -278,10 +287,10 @@ class Flow:
             if found := self._any(pair[1] for pair in stored if pair[1:] and pair[0].string == key):
                 return found
         if UPPER_CASE.fullmatch(key) or "env" in function:
-            return (Variable(key, node=call),)
+            return (EnvValue(key, node=call),)
         if "config" not in function or call.name not in {"get", "getOrThrow"}:
             return ()
-        return variables(merged(self._configured(key.split(".")))) or UNKNOWN
+        return env_values(merge_values(self._configured(key.split(".")))) or UNKNOWN
 
     def _configured(self, keys: list[str]) -> Iterator[Values]:
         """Yield a setting from each file that NestJS's ConfigModule may load."""
@@ -289,26 +298,30 @@ class Flow:
             if "config" in file.path.lower() and file.mentions(keys[-1]):
                 yield self.member(self._export(file, DEFAULT), *keys)
                 for call in file.calls("registerAs"):
-                    if keys[0] in {text.text for text in texts(self.values(call.argument(0)))}:
+                    if keys[0] in {
+                        text.text for text in text_values(self.values(call.argument(0)))
+                    }:
                         yield self.member(self.values(call.argument(1)), *keys[1:])
 
     # -- modules
 
     def _imported(self, node: Node, specifier: str) -> Values:
         if ENVIRONMENT_MODULES.fullmatch(specifier):
-            return (Other.ENVIRONMENT,)
+            return (SpecialValue.ENVIRONMENT,)
         index = self.index
         paths = [index.resolver.imported(node.path, specifier)]
         if specifier == "config":
             patterns = (rf"(?:^|/)config/{name}\.(?:json|[cm]?[jt]s)\Z" for name in _NODE_CONFIG)
             paths += (next(index.named(pattern), None) for pattern in patterns)
-        found = merged(self.exported(index.file(path)) for path in paths if path)
+        found = merge_values(self.exported(index.file(path)) for path in paths if path)
         is_package = specifier and not specifier.startswith(".")
-        return found or ((Imported(specifier.removeprefix("node:")),) if is_package else ())
+        return found or ((PackageValue(specifier.removeprefix("node:")),) if is_package else ())
 
     def _export(self, file: SourceFile, name: str) -> Values:
         exports = (export for export in exports_of(file) if export.name == name)
-        return merged(self.member(self.values(export.value), *export.keys) for export in exports)
+        return merge_values(
+            self.member(self.values(export.value), *export.keys) for export in exports
+        )
 
 
 def _alternatives(node: Node) -> Iterable[Node | None]:
@@ -347,9 +360,11 @@ def _names_of(record: Node) -> Iterator[Node]:
 
 def _or_variable(found: Values, owner: Node, key: str, node: Node) -> Values:
     """Take an untraceable ``env.KEY`` for a variable that a library has validated."""
-    is_traced = not all(isinstance(value, Other | Imported | Record) for value in found)
+    is_traced = not all(
+        isinstance(value, SpecialValue | PackageValue | ObjectValue) for value in found
+    )
     if not is_traced and owner.name.lower().endswith("env") and UPPER_CASE.fullmatch(key):
-        return (Variable(key, node=node),)
+        return (EnvValue(key, node=node),)
     return found
 
 
@@ -361,16 +376,16 @@ def _beside(require: Node) -> str:
     return ""
 
 
-def _method(flow: Flow, method: str, receiver: Values, argument: Values) -> Values:
+def _method(flow: DataFlow, method: str, receiver: Values, argument: Values) -> Values:
     """Evaluate a method of env-var, convict or config; empty for others."""
-    if variables(receiver):
+    if env_values(receiver):
         if not (match := _OF_VARIABLES.fullmatch(method)):
             return ()
-        defaults = texts(argument) if method == "default" else ()
-        return converted(receiver) if match["number"] else (*receiver, *defaults)
+        defaults = text_values(argument) if method == "default" else ()
+        return mark_converted(receiver) if match["number"] else (*receiver, *defaults)
     match method, argument:
-        case "get", (Text(key),):
-            return flow.member(records(receiver), *key.split("."))
-        case ("getProperties", ()) | ("validate", () | (Record(),)):
-            return records(receiver)
+        case "get", (TextValue(key),):
+            return flow.member(object_values(receiver), *key.split("."))
+        case ("getProperties", ()) | ("validate", () | (ObjectValue(),)):
+            return object_values(receiver)
     return ()

@@ -15,7 +15,7 @@ VALUES_MAX = 12
 
 
 @dataclass(frozen=True)
-class Variable:
+class EnvValue:
     """An environment variable.
 
     :ivar is_converted: whether it has passed through a function, such as ``Number``.
@@ -28,7 +28,7 @@ class Variable:
 
 
 @dataclass(frozen=True)
-class Text:
+class TextValue:
     """A string or a number in the code."""
 
     text: str
@@ -48,65 +48,67 @@ class Text:
 
 
 @dataclass(frozen=True, eq=False)
-class Joined:
+class Concatenation:
     """A concatenation or a template, with the alternatives for each of its parts."""
 
     parts: tuple[Values, ...]
 
 
 @dataclass(frozen=True)
-class Record:
+class ObjectValue:
     """:ivar node: an object literal, the body of a class, or for its exports the root of a file."""
 
     node: Node
 
 
 @dataclass(frozen=True)
-class Imported:
+class PackageValue:
     """A package or something derived from it; ``member`` is the last name on the way."""
 
     package: str
     member: str = ""
 
 
-class Other(Enum):
+class SpecialValue(Enum):
     ENVIRONMENT = "process.env"
     UNKNOWN = "unknown"
 
 
-Value = Variable | Text | Joined | Record | Imported | Other
+Value = EnvValue | TextValue | Concatenation | ObjectValue | PackageValue | SpecialValue
 Values = tuple[Value, ...]
 """Alternatives, in the order in which the code tries them."""
-UNKNOWN: Values = (Other.UNKNOWN,)
+UNKNOWN: Values = (SpecialValue.UNKNOWN,)
 
 
-def merged(alternatives: Iterable[Values]) -> Values:
+def merge_values(alternatives: Iterable[Values]) -> Values:
     return tuple(dict.fromkeys(value for values in alternatives for value in values))[:VALUES_MAX]
 
 
-def joined(pieces: Iterable[Values]) -> Values:
+def concatenate(pieces: Iterable[Values]) -> Values:
     parts: list[Values] = []
     for piece in pieces:
-        parts += piece[0].parts if len(piece) == 1 and isinstance(piece[0], Joined) else [piece]
+        parts += (
+            piece[0].parts if len(piece) == 1 and isinstance(piece[0], Concatenation) else [piece]
+        )
         if len(parts) > PARTS_MAX:
             return UNKNOWN
-    return parts[0] if len(parts) == 1 else (Joined(tuple(parts)),)
+    return parts[0] if len(parts) == 1 else (Concatenation(tuple(parts)),)
 
 
-def converted(values: Values) -> Values:
+def mark_converted(values: Values) -> Values:
     return tuple(
-        replace(value, is_converted=True) if isinstance(value, Variable) else value
+        replace(value, is_converted=True) if isinstance(value, EnvValue) else value
         for value in values
     )
 
 
-def texts(values: Values) -> tuple[Text, ...]:
-    return tuple(value for value in values if isinstance(value, Text))
+def text_values(values: Values) -> tuple[TextValue, ...]:
+    return tuple(value for value in values if isinstance(value, TextValue))
 
 
-def records(values: Values) -> tuple[Record, ...]:
-    return tuple(value for value in values if isinstance(value, Record))
+def object_values(values: Values) -> tuple[ObjectValue, ...]:
+    return tuple(value for value in values if isinstance(value, ObjectValue))
 
 
-def variables(values: Values) -> tuple[Variable, ...]:
-    return tuple(value for value in values if isinstance(value, Variable))
+def env_values(values: Values) -> tuple[EnvValue, ...]:
+    return tuple(value for value in values if isinstance(value, EnvValue))

@@ -10,30 +10,30 @@ from msgspec.structs import replace
 
 from ood.detect.core.project import Project
 from ood.detect.databases.facts import DatabaseFacts
-from ood.detect.request import RUNNING, Request
-from ood.detect.source.environment import Read
-from ood.detect.source.index import Index, index_of
+from ood.detect.request import RUNNING, AnalysisRequest
+from ood.detect.source.environment import EnvRead
+from ood.detect.source.index import SourceIndex, index_of
 from ood.detect.variables.declared import (
     VOLUME,
-    built_actions_key,
     command_variables,
     declared_variables,
+    read_server_actions_key,
 )
-from ood.detect.variables.envfiles import files_override, written_values
+from ood.detect.variables.envfiles import dotenv_overrides, env_file_values
 from ood.detect.variables.examples import (
-    Example,
+    ExampleValue,
     find_examples,
     has_harmless_name,
     is_production,
     is_switch,
-    plain_data,
+    reusable_value,
     value_for_server,
 )
 from ood.detect.variables.exposed import exposed_passwords, exposed_text, exposed_variables
 from ood.detect.variables.facts import ExposedSecret, Variable, VariableFacts
 from ood.detect.variables.needs import fails_without
-from ood.detect.variables.sessions import find_signing, secure_cookie
-from ood.detect.variables.usage import Usage, find_usages
+from ood.detect.variables.sessions import find_secure_cookie, find_signing
+from ood.detect.variables.usage import VariableUsage, find_usages
 from ood.model.apps.variables import PLACEHOLDER, is_app_variable, is_plain_value
 from ood.model.values.placeholders import DATA, URL
 
@@ -57,7 +57,7 @@ _OF_TYPEORM = re.compile(r"TYPEORM_(?:CONNECTION|ENTITIES|MIGRATIONS(?:_TABLE_NA
 
 
 def analyse_variables(
-    project: Project, request: Request, databases: DatabaseFacts
+    project: Project, request: AnalysisRequest, databases: DatabaseFacts
 ) -> VariableFacts:
     index = index_of(project)
     survey = _Survey(index, databases.names)
@@ -65,20 +65,20 @@ def analyse_variables(
         variables=tuple(survey.variables()),
         exposed=tuple(islice(survey.exposed(), EXPOSED_MAX)),
         files={name: value for name, (value, _) in islice(survey.files.items(), VARIABLES_MAX)},
-        files_override=files_override(index),
+        files_override=dotenv_overrides(index),
         switches=tuple(survey.switches()),
         of_commands=tuple(islice(command_variables(project), VARIABLES_MAX)),
-        secure_cookie=secure_cookie(index),
-        actions_key=built_actions_key(project) if request.stage == RUNNING else "",
+        secure_cookie=find_secure_cookie(index),
+        actions_key=read_server_actions_key(project) if request.stage == RUNNING else "",
     )
 
 
 class _Survey:
     """Combines what code, env files, examples and manifests say of each variable."""
 
-    def __init__(self, index: Index, of_databases: Container[str]) -> None:
+    def __init__(self, index: SourceIndex, of_databases: Container[str]) -> None:
         self._index, project = index, index.project
-        self.files = written_values(index)
+        self.files = env_file_values(index)
         self._signing = find_signing(index)
         self._listed = [*islice(find_examples(project), VARIABLES_MAX)] if index.reads_code else []
         self._examples = {each.name: each for each in self._listed if not each.is_command}
@@ -113,7 +113,7 @@ class _Survey:
             if variable is not None and not variable.is_set(self.files):
                 yield variable
 
-    def _of_code(self, usage: Usage) -> Variable:
+    def _of_code(self, usage: VariableUsage) -> Variable:
         name, example, default = usage.name, self._examples.get(usage.name), usage.default
         if default and _FOR_DATA.search(name) and _IN_CONTAINER.fullmatch(default.text):
             return Variable(name=name, evidence=default.place, value=DATA + default.text)
@@ -123,7 +123,7 @@ class _Survey:
         if usage.has_empty_default and not is_secret:  # nothing can be signed with an empty secret
             required = usage.is_enforced
         required = required or bool(example and self._needs_all_examples)
-        data = plain_data(example, usage) if example and not (is_secret or value) else ""
+        data = reusable_value(example, usage) if example and not (is_secret or value) else ""
         if data and required and self._may_adopt(usage):
             value = data
         return Variable(
@@ -138,7 +138,7 @@ class _Survey:
             is_address=value == URL or bool(example and _is_own_host(example)),
         )
 
-    def _may_adopt(self, usage: Usage) -> bool:
+    def _may_adopt(self, usage: VariableUsage) -> bool:
         """An example's value needs evidence that the app fails without it."""
         if usage.is_transformed and not has_harmless_name(usage.name):
             return False
@@ -151,7 +151,7 @@ class _Survey:
         place = self._signing.secrets[name]
         return Variable(name=name, evidence=place, required=not has_fallback, secret=True)
 
-    def _of_example(self, example: Example, usage: Usage) -> Variable | None:
+    def _of_example(self, example: ExampleValue, usage: VariableUsage) -> Variable | None:
         """Describe a variable that only a dependency can be reading."""
         name, project = example.name, self._index.project
         variable = Variable(name=name, evidence=example.place, secret=name in self._secrets)
@@ -194,30 +194,32 @@ class _Survey:
             seen.update(keys)
 
 
-def _is_own_host(example: Example) -> bool:
+def _is_own_host(example: ExampleValue) -> bool:
     return _OWN_HOST.fullmatch(f"{example.name}={example.value}") is not None
 
 
-def _named_secrets(index: Index) -> Iterator[str]:
+def _named_secrets(index: SourceIndex) -> Iterator[str]:
     strings = (string.name for string in index.strings("SECRET|APP_KEY") if string.passed_to)
     return (name for name in strings if "_" in name and _SECRET.fullmatch(name))
 
 
-def _demanded_secrets(index: Index) -> Iterator[Usage]:
+def _demanded_secrets(index: SourceIndex) -> Iterator[VariableUsage]:
     """Yield the secrets that the app's own messages call required; it may compute their names."""
     for message in index.strings("_SECRET"):
         words = re.findall(r"\w+", message.text) if _DEMANDS.match(message.text) else ()
         for name in filter(_SECRET.fullmatch, words):
-            yield Usage(name, index, _by_name(index, name).reads or [Read(name, message)])
+            yield VariableUsage(
+                name, index, _by_name(index, name).reads or [EnvRead(name, message)]
+            )
 
 
-def _by_name(index: Index, name: str) -> Usage:
+def _by_name(index: SourceIndex, name: str) -> VariableUsage:
     """Take a name in quotes for a read, as in ``required('NAME')`` or a list of such names."""
     reads = []
     for string in (word for word in index.words(name) if word.string):
         call = string.passed_to
         is_getter = call is not None and call.argument(0) == string
         reads.append(
-            Read(name, call, call.argument(1)) if call and is_getter else Read(name, string)
+            EnvRead(name, call, call.argument(1)) if call and is_getter else EnvRead(name, string)
         )
-    return Usage(name, index, reads)
+    return VariableUsage(name, index, reads)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Container, Iterator
 
-from ood.detect.building.dockerfile import image
-from ood.detect.core.project import PACKAGE, Project, texts
+from ood.detect.building.dockerfile import parse_dockerfile
+from ood.detect.core.project import PACKAGE, Project, string_entries
 from ood.detect.frameworks.fullstack import nextjs
 from ood.detect.variables.facts import Variable
 from ood.model.apps.variables import GENERATED_BASE64
@@ -68,12 +68,12 @@ def _of_app_json(project: Project) -> Iterator[Variable]:
                 evidence=project.path("app.json"),
                 declared=True,
                 secret=is_secret,
-                description=texts(about).get("description", "")[:DESCRIPTION_LENGTH_MAX],
+                description=string_entries(about).get("description", "")[:DESCRIPTION_LENGTH_MAX],
             )
 
 
 def _of_volumes(project: Project) -> Iterator[Variable]:
-    container, evidence = image(project.text("Dockerfile")), project.path("Dockerfile")
+    container, evidence = parse_dockerfile(project.text("Dockerfile")), project.path("Dockerfile")
     volumes = [path for path in container.volumes if not _is_below(path, container.directory)]
     for name, path in container.paths.items():
         is_in_volume = VOLUME.fullmatch(path) or any(_is_below(path, top) for top in volumes)
@@ -93,13 +93,13 @@ def command_variables(project: Project) -> Iterator[tuple[str, str]]:
     starts = (line for name, line in project.scripts.items() if re.match("start|serve|prod", name))
     for line in (*starts, project.text("Procfile")):
         yield from ((name, "".join(value)) for name, *value in _ASSIGNMENT.findall(line))
-    yield from image(project.text("Dockerfile")).env.items()
+    yield from parse_dockerfile(project.text("Dockerfile")).env.items()
 
 
-def built_actions_key(project: Project) -> str:
+def read_server_actions_key(project: Project) -> str:
     """Return the key that Next.js has put into a project's build; empty if there is none."""
     if not project.uses("next") and not project.has_directory(".next"):
         return ""
-    manifest = texts(project.settings(f"{nextjs.out.of(project)}/{ACTIONS_MANIFEST}"))
+    manifest = string_entries(project.settings(f"{nextjs.out.of(project)}/{ACTIONS_MANIFEST}"))
     key = manifest.get("encryptionKey", "")
     return key if GENERATED_BASE64.fullmatch(key) else ""

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from ood.detect.core.project import Project
-from ood.detect.source.index import Index
+from ood.detect.source.index import SourceIndex
 from ood.detect.variables.facts import ENV_FILES
 from ood.text.dotenv import assignments, parse_dotenv
 
@@ -21,30 +21,30 @@ _NAMED = re.compile(r"(?:[\w-][\w./-]{0,100})?\.env(?:\.(?!dev|test|example|samp
 """The path of an env file for production, without what leads to the project."""
 
 
-class Written(NamedTuple):
+class EnvFileValue(NamedTuple):
     value: str
     place: str
 
 
-def written_values(index: Index) -> dict[str, Written]:
+def env_file_values(index: SourceIndex) -> dict[str, EnvFileValue]:
     """Return the values in the usual env files and those that the app loads; no empty ones."""
     project = index.project
     return {
-        found.name: Written(found.value, f"{project.path(file)}:{found.line}")
+        found.name: EnvFileValue(found.value, f"{project.path(file)}:{found.line}")
         for file in (*dict.fromkeys(_loaded_files(index)), *ENV_FILES)
         for found in assignments(project.text(file))
         if found.value
     }
 
 
-def _loaded_files(index: Index) -> Iterator[str]:
+def _loaded_files(index: SourceIndex) -> Iterator[str]:
     yield from _IN_SCRIPT.findall(index.project.scripts.get("start", ""))
     for string in index.strings(r"""\.env(?:\.[a-z.]+)?["'`]"""):
         if named := _NAMED.search(string.template()):
             yield from (directory + named[0] for directory in ("", "config/", "src/"))
 
 
-def files_override(index: Index) -> bool:
+def dotenv_overrides(index: SourceIndex) -> bool:
     """Whether the app lets its ``.env`` replace the variables that it is started with."""
     calls = (call for file in index.files("dotenv") for call in file.calls("config"))
     options = (argument.get("override") for call in calls for argument in call.arguments)
@@ -61,7 +61,7 @@ def example_files(project: Project) -> tuple[str, ...]:
     return tuple(filter(_EXAMPLE.fullmatch, project.names()))
 
 
-def absent_files(project: Project) -> tuple[str, ...]:
+def missing_env_files(project: Project) -> tuple[str, ...]:
     """Return the env files that scripts require but the sources lack, from the sources' root."""
     named = (name for line in project.scripts.values() for name in _IN_SCRIPT.findall(line))
     paths = dict.fromkeys(map(project.path, named))

@@ -11,9 +11,9 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from ood.detect.core.project import Project
-from ood.detect.source.index import Index
+from ood.detect.source.index import SourceIndex
 from ood.detect.variables.envfiles import example_files
-from ood.detect.variables.usage import Usage
+from ood.detect.variables.usage import VariableUsage
 from ood.model.apps.variables import QUANTITY, is_plain_value
 from ood.model.values.placeholders import URL
 from ood.text.dotenv import assignments
@@ -47,7 +47,7 @@ _LISTENING = re.compile(
 """Where a server listens; ood reaches it on any port."""
 
 
-class Example(NamedTuple):
+class ExampleValue(NamedTuple):
     name: str
     value: str
     place: str
@@ -55,7 +55,7 @@ class Example(NamedTuple):
     is_command: bool
 
 
-def find_examples(project: Project) -> Iterator[Example]:
+def find_examples(project: Project) -> Iterator[ExampleValue]:
     """Yield the assignments in the example files, or else in the README."""
     files = example_files(project)
     readmes = (name for name in project.names() if name.lower() in {"readme.md", "readme"})
@@ -66,7 +66,7 @@ def find_examples(project: Project) -> Iterator[Example]:
             line, place = lines[number - 1].strip(), f"{project.path(file)}:{number}"
             is_command = bool(_RUNS_PROGRAM.match(value)) or (not files and _is_shell(line, value))
             if files or line.partition("=")[0].rstrip().endswith(name):
-                yield Example(name, value, place, not files, is_command)
+                yield ExampleValue(name, value, place, not files, is_command)
 
 
 def _is_shell(line: str, value: str) -> bool:
@@ -75,7 +75,7 @@ def _is_shell(line: str, value: str) -> bool:
     return line.startswith("export ") or not is_text
 
 
-def value_for_server(example: Example, usage: Usage) -> str:
+def value_for_server(example: ExampleValue, usage: VariableUsage) -> str:
     """Return the address, log level or stage that an example stands for; otherwise empty."""
     name, value = example.name, example.value
     if _OWN_URL.fullmatch(f"{name}={value}"):
@@ -91,12 +91,12 @@ def value_for_server(example: Example, usage: Usage) -> str:
     return value if is_production(value) or (value in _PRODUCTION and _selects(usage)) else ""
 
 
-def _selects(usage: Usage) -> bool:
+def _selects(usage: VariableUsage) -> bool:
     """Whether a stage only picks a section of the configuration."""
     return usage.is_looked_up and not usage.may_decide
 
 
-def plain_data(example: Example, usage: Usage) -> str:
+def reusable_value(example: ExampleValue, usage: VariableUsage) -> str:
     """Return an example's value, unless it is a switch or belongs to one installation."""
     is_data = is_plain_value(example.name, example.value) and not is_switch(example, usage)
     return example.value if is_data else ""
@@ -111,7 +111,7 @@ def is_production(value: str) -> bool:
     return value in _PRODUCTION.values()
 
 
-def is_switch(example: Example, usage: Usage) -> bool:
+def is_switch(example: ExampleValue, usage: VariableUsage) -> bool:
     name, value = example.name, example.value
     is_quantity = QUANTITY.fullmatch(value)
     if _SWITCH_NAME.search(name) or (example.is_command and " " in value):
@@ -127,7 +127,7 @@ def is_switch(example: Example, usage: Usage) -> bool:
     return any(_spells_out(usage.index, word.strip()) for word in value.split(","))
 
 
-def _spells_out(index: Index, word: str) -> bool:
+def _spells_out(index: SourceIndex, word: str) -> bool:
     """Whether a word is a string in the code, or the name of a module."""
     is_written = any(node.string for node in index.words(word))
     return is_written or any(PurePosixPath(file.path).stem == word for file in index.files())

@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Container, Iterator, Mapping
 
-from ood.detect.source.index import Index
-from ood.detect.source.roles import Role
+from ood.detect.source.index import SourceIndex
+from ood.detect.source.roles import FileRole
 from ood.detect.source.syntax import Node
-from ood.detect.source.tracing import Flow
-from ood.detect.source.values import Text, texts, variables
-from ood.detect.variables.envfiles import Written
+from ood.detect.source.tracing import DataFlow
+from ood.detect.source.values import TextValue, env_values, text_values
+from ood.detect.variables.envfiles import EnvFileValue
 from ood.detect.variables.facts import ExposedSecret
-from ood.detect.variables.usage import Usage
+from ood.detect.variables.usage import VariableUsage
 from ood.model.apps.variables import is_credential
 
 RANDOM_LENGTH_MIN = 16
@@ -36,12 +36,12 @@ def is_guessable(value: str) -> bool:
     return len(value) < RANDOM_LENGTH_MIN or len(_TURN.findall(value)) * 4 < len(value)
 
 
-def exposed_text(text: Text, *names: str) -> ExposedSecret:
+def exposed_text(text: TextValue, *names: str) -> ExposedSecret:
     return ExposedSecret(evidence=text.place, variables=names, guessable=is_guessable(text.text))
 
 
 def exposed_variables(
-    usages: Mapping[str, Usage], files: Mapping[str, Written], secrets: Container[str]
+    usages: Mapping[str, VariableUsage], files: Mapping[str, EnvFileValue], secrets: Container[str]
 ) -> Iterator[ExposedSecret]:
     """Yield the secrets and passwords that have a value in an env file, or a fallback."""
     for name, usage in usages.items():
@@ -55,7 +55,7 @@ def exposed_variables(
             yield exposed_text(usage.default, name, *usage.alternatives)
 
 
-def _is_password(usage: Usage) -> bool:
+def _is_password(usage: VariableUsage) -> bool:
     if not (_LETS_IN.fullmatch(usage.name) or is_credential(usage.name)):
         return False
     is_for_mail = any(read.node.keys[-1:] == ("pass",) for read in usage.reads)
@@ -63,20 +63,20 @@ def _is_password(usage: Usage) -> bool:
     return bool(is_named and not is_for_mail) or usage.is_compared
 
 
-def exposed_passwords(index: Index) -> Iterator[ExposedSecret]:
+def exposed_passwords(index: SourceIndex) -> Iterator[ExposedSecret]:
     """Yield the texts that code hashes or takes for the administrator's password, also in seeds."""
-    flow = Flow(index)
+    flow = DataFlow(index)
     for node in _password_nodes(index):
         values = flow.values(node)
-        names = [variable.name for variable in variables(values)]
-        yield from (exposed_text(text, *names) for text in texts(values)[:1] if text.text)
+        names = [variable.name for variable in env_values(values)]
+        yield from (exposed_text(text, *names) for text in text_values(values)[:1] if text.text)
 
 
-def _password_nodes(index: Index) -> Iterator[Node | None]:
-    for file in index.files(*_HASHERS, roles=Role.OWN):
+def _password_nodes(index: SourceIndex) -> Iterator[Node | None]:
+    for file in index.files(*_HASHERS, roles=FileRole.OWN):
         calls = file.calls("hash", "hashSync", "hashPassword")
         yield from (call.argument(0) for call in calls if call.dotted != "crypto.hash")
-    for word in index.words(*_ADMIN_PASSWORDS, roles=Role.OWN):
+    for word in index.words(*_ADMIN_PASSWORDS, roles=FileRole.OWN):
         if word.parent and word.parent.type == "variable_declarator":
             yield word.parent.field("value")
     keys = (call.argument(1) for call in index.calls("createHmac"))

@@ -6,10 +6,10 @@ from ood.detect.source.scopes import file_of
 from ood.detect.source.syntax import CALLS, FUNCTIONS, MEMBERS, Node
 from ood.detect.variables.usage import (
     OF_STRINGS,
-    Usage,
+    VariableUsage,
     depends_on_feature,
     functions_called,
-    stops,
+    throws_or_exits,
 )
 
 _ARGUMENTS = {
@@ -23,14 +23,14 @@ _OPTIONS = {"expiresIn": ("jsonwebtoken", "Jwt"), "expires": (".cookie(",), "max
 """The same for the lifetimes of tokens and cookies."""
 
 
-def fails_without(usage: Usage) -> bool:
+def fails_without(usage: VariableUsage) -> bool:
     if usage.is_enforced or any(_demands(usage, word) for word in usage.index.words(usage.name)):
         return True
     uses = (*usage.uses, *(read.node for read in usage.reads))
     return any(_throws(usage, use) or _is_needed_by_package(use) for use in uses)
 
 
-def _demands(usage: Usage, name: Node) -> bool:
+def _demands(usage: VariableUsage, name: Node) -> bool:
     """Whether a name is given to a getter that throws, a list of required ones or a validator."""
     parent = name.parent or name
     if name.string and (call := name.passed_to):
@@ -51,11 +51,11 @@ def _rejects_absence(code: Node) -> bool:
         test = test.children[0] if test.operator == "||" else test
         is_absence = test.operator in {"==", "==="} and any(test.find("undefined", "null"))
         is_negation = test.operator == "!" and test.children[0].type not in CALLS
-        return (is_absence or is_negation) and stops(branch)
+        return (is_absence or is_negation) and throws_or_exits(branch)
     return False
 
 
-def _throws(usage: Usage, use: Node) -> bool:
+def _throws(usage: VariableUsage, use: Node) -> bool:
     parent = use.parent
     if parent is None or depends_on_feature(use):
         return False

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from ood.detect.source.environment import UPPER_CASE
-from ood.detect.source.index import Index
+from ood.detect.source.index import SourceIndex
 from ood.detect.source.scopes import definition_of
 from ood.detect.source.syntax import CALLS, Node
 
@@ -19,7 +19,7 @@ _LIBRARIES = (*_REQUIRE_BY_DEFAULT, *_REQUIRE_ON_REQUEST, "zod", "cleanEnv", "de
 _OPTIONAL = frozenset({"optional", "optionalWhen", "nullish", "catch"})
 
 
-class Rule(NamedTuple):
+class ValidationRule(NamedTuple):
     """:ivar required: whether the library refuses to start the app without the variable."""
 
     name: str
@@ -28,7 +28,7 @@ class Rule(NamedTuple):
     default: Node | None = None
 
 
-def schema_rules(index: Index) -> Iterator[Rule]:
+def schema_rules(index: SourceIndex) -> Iterator[ValidationRule]:
     for file in index.files(*_LIBRARIES):
         if file.mentions("env", "Env", "onfig") or re.search("env|config", file.path):
             tables = [
@@ -38,29 +38,31 @@ def schema_rules(index: Index) -> Iterator[Rule]:
                 yield from _of_validator(node.keys[-1], node, tables) if node.keys else ()
     for file in index.files("convict"):
         for option in file.objects("env"):
-            yield Rule(option.entries["env"].name, option, default=option.get("default"))
+            yield ValidationRule(option.entries["env"].name, option, default=option.get("default"))
     yield from _of_node_config(index)
 
 
-def _of_validator(name: str, node: Node, tables: list[Node]) -> Iterator[Rule]:
+def _of_validator(name: str, node: Node, tables: list[Node]) -> Iterator[ValidationRule]:
     """:param tables: the objects that are passed to envalid."""
     calls = {call.name: call for call in node.find(*CALLS, nested=False)}
     options = node.argument(0) or node
     default = calls["default"].argument(0) if "default" in calls else options.get("default")
     if default:
-        yield Rule(name, node, default=default)
+        yield ValidationRule(name, node, default=default)
     elif node.dotted.startswith(_REQUIRE_BY_DEFAULT) or any(
         table.contains(node) for table in tables
     ):
-        yield Rule(name, node, required=_OPTIONAL.isdisjoint(calls))
+        yield ValidationRule(name, node, required=_OPTIONAL.isdisjoint(calls))
     elif node.dotted.startswith(_REQUIRE_ON_REQUEST):
-        yield Rule(name, node, required="required" in node.dotted.split("."))
+        yield ValidationRule(name, node, required="required" in node.dotted.split("."))
 
 
-def _of_node_config(index: Index) -> Iterator[Rule]:
+def _of_node_config(index: SourceIndex) -> Iterator[ValidationRule]:
     """The package ``config`` has names and defaults in files of the same structure."""
     files = [index.file(f"config/{stem}.json") for stem in ("production", "default")]
     for name in index.file("config/custom-environment-variables.json").strings(UPPER_CASE):
         values = (value for file in files for value in file.properties(*name.keys[-1:]))
         default = next((value for value in values if value.keys == name.keys), None)
-        yield Rule(name.name, name, required=not default or default.string == "", default=default)
+        yield ValidationRule(
+            name.name, name, required=not default or default.string == "", default=default
+        )

@@ -6,29 +6,29 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from ood.detect.source.index import Index
+from ood.detect.source.index import SourceIndex
 from ood.detect.source.scopes import file_of
-from ood.detect.source.tracing import Flow
+from ood.detect.source.tracing import DataFlow
 from ood.detect.source.values import (
-    Imported,
-    Joined,
-    Record,
-    Text,
+    Concatenation,
+    EnvValue,
+    ObjectValue,
+    PackageValue,
+    TextValue,
     Values,
-    Variable,
-    records,
-    texts,
-    variables,
+    env_values,
+    object_values,
+    text_values,
 )
 
-_POSITIONS: Mapping[Imported, int] = {
-    Imported("jsonwebtoken", "sign"): 1,
-    Imported("jwt-simple", "encode"): 1,
-    Imported("hono/jwt", "sign"): 1,
-    Imported("@hapi/jwt", "generate"): 1,
-    Imported("jose", "sign"): 0,
-    Imported("cookie-parser"): 0,
-    Imported("cookie-signature", "sign"): 1,
+_POSITIONS: Mapping[PackageValue, int] = {
+    PackageValue("jsonwebtoken", "sign"): 1,
+    PackageValue("jwt-simple", "encode"): 1,
+    PackageValue("hono/jwt", "sign"): 1,
+    PackageValue("@hapi/jwt", "generate"): 1,
+    PackageValue("jose", "sign"): 0,
+    PackageValue("cookie-parser"): 0,
+    PackageValue("cookie-signature", "sign"): 1,
 }
 """Functions that sign, with the position of the secret among their arguments.
 
@@ -55,7 +55,7 @@ _OF_COOKIES = frozenset({"httpOnly", "sameSite", "maxAge"})
 
 
 @dataclass
-class Signing:
+class SigningSettings:
     """:ivar secrets: variables that can be any random string, with the place that reads each.
     :ivar lifetimes: values for the variables without which signing a token throws.
     :ivar written: secrets in the code, with the variables that take their place.
@@ -63,30 +63,32 @@ class Signing:
 
     secrets: dict[str, str] = field(default_factory=dict)
     lifetimes: dict[str, str] = field(default_factory=dict)
-    written: dict[Text, list[str]] = field(default_factory=dict)
+    written: dict[TextValue, list[str]] = field(default_factory=dict)
 
 
-def find_signing(index: Index) -> Signing:
-    flow, found = Flow(index), Signing()
+def find_signing(index: SourceIndex) -> SigningSettings:
+    flow, found = DataFlow(index), SigningSettings()
     for secret in _secrets(flow):
-        parts = (part for value in secret if isinstance(value, Joined) for part in value.parts)
-        read = [variable for values in (secret, *parts) for variable in variables(values)]
+        parts = (
+            part for value in secret if isinstance(value, Concatenation) for part in value.parts
+        )
+        read = [variable for values in (secret, *parts) for variable in env_values(values)]
         found.secrets |= {each.name: each.node.place if each.node else "" for each in read}
-        if read or texts(secret) == secret:
+        if read or text_values(secret) == secret:
             names = [variable.name for variable in read]
-            found.written |= {text: names for text in texts(secret)[:1] if text.text}
+            found.written |= {text: names for text in text_values(secret)[:1] if text.text}
     for lifetime in index.properties("expiresIn"):
         if not file_of(lifetime).mentions("jwt", "Jwt", "JWT", "jsonwebtoken", ".sign"):
             continue  # stored data may expire too
         match flow.values(lifetime):
-            case (Variable(name, is_converted=False),):
+            case (EnvValue(name, is_converted=False),):
                 found.lifetimes[name] = _ONE_DAY[""]
-            case (Joined(((Variable(name),), (Text(unit),))),) if unit in _ONE_DAY:
+            case (Concatenation(((EnvValue(name),), (TextValue(unit),))),) if unit in _ONE_DAY:
                 found.lifetimes[name] = _ONE_DAY[unit]
     return found
 
 
-def secure_cookie(index: Index) -> str:
+def find_secure_cookie(index: SourceIndex) -> str:
     """Return the place where an app restricts a cookie to HTTPS in production; may be empty."""
     for options in index.objects("secure"):
         secure = options.entries["secure"]
@@ -96,31 +98,31 @@ def secure_cookie(index: Index) -> str:
     return ""
 
 
-def _secrets(flow: Flow) -> Iterator[Values]:
+def _secrets(flow: DataFlow) -> Iterator[Values]:
     for callee, _, nodes in flow.package_calls(*_PACKAGES):
         if callee not in _POSITIONS and callee.package not in _WITH_OPTIONS:
             continue
         arguments = [*map(flow.values, nodes)]
-        options = tuple(value for values in arguments for value in records(values))
+        options = tuple(value for values in arguments for value in object_values(values))
         if callee not in _POSITIONS:
             yield from _of_options(flow, options)
             yield flow.member(options, "password") if callee.package == "iron-session" else ()
         elif len(arguments) > _POSITIONS[callee] and not _has_key_pair(flow, options):
             yield arguments[_POSITIONS[callee]]
     for literal in flow.index.objects(*_COMPANIONS):
-        yield from _of_options(flow, (Record(literal),))
+        yield from _of_options(flow, (ObjectValue(literal),))
     for file in flow.index.files("app.keys"):  # Koa
         for keys in file.references("app.keys"):
             yield flow.values(keys.parent and keys.parent.field("right"))
 
 
-def _of_options(flow: Flow, options: Values) -> Iterator[Values]:
+def _of_options(flow: DataFlow, options: Values) -> Iterator[Values]:
     for path in _NESTED:
-        nested = records(flow.member(options, *path))
+        nested = object_values(flow.member(options, *path))
         if not _has_key_pair(flow, nested):
             yield from (flow.member(nested, key) for key in _OPTIONS)
 
 
-def _has_key_pair(flow: Flow, options: Values) -> bool:
+def _has_key_pair(flow: DataFlow, options: Values) -> bool:
     named = (*flow.member(options, "algorithm"), *flow.member(options, "signOptions", "algorithm"))
-    return any(isinstance(value, Text) and _KEY_PAIR.fullmatch(value.text) for value in named)
+    return any(isinstance(value, TextValue) and _KEY_PAIR.fullmatch(value.text) for value in named)

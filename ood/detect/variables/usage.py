@@ -11,14 +11,14 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain
 
-from ood.detect.source.environment import Read, env_reads, is_test, reads_in
-from ood.detect.source.index import Index
-from ood.detect.source.roles import Role
+from ood.detect.source.environment import EnvRead, env_reads, is_only_tested, reads_in
+from ood.detect.source.index import SourceIndex
+from ood.detect.source.roles import FileRole
 from ood.detect.source.scopes import binding_of, declared_in, uses_of
 from ood.detect.source.syntax import CALLS, FUNCTIONS, MEMBERS, STRINGS, Node
-from ood.detect.source.tracing import Flow
-from ood.detect.source.values import Text, Values, Variable, texts, variables
-from ood.detect.variables.schemas import Rule, schema_rules
+from ood.detect.source.tracing import DataFlow
+from ood.detect.source.values import EnvValue, TextValue, Values, env_values, text_values
+from ood.detect.variables.schemas import ValidationRule, schema_rules
 from ood.model.apps.variables import is_credential
 
 USES_MAX = 200
@@ -37,16 +37,16 @@ _HOLDERS = frozenset({"variable_declarator", "pair", "assignment_expression"})
 
 
 @dataclass
-class Usage:
+class VariableUsage:
     """The code's use of one variable.
 
     :ivar is_followed: whether to follow it into other files, which takes parsing them.
     """
 
     name: str
-    index: Index
-    reads: list[Read] = field(default_factory=list)
-    rules: list[Rule] = field(default_factory=list)
+    index: SourceIndex
+    reads: list[EnvRead] = field(default_factory=list)
+    rules: list[ValidationRule] = field(default_factory=list)
     is_followed: bool = False
 
     @property
@@ -54,8 +54,8 @@ class Usage:
         return (self.rules or self.reads)[0].node.place
 
     @cached_property
-    def _flow(self) -> Flow:
-        return Flow(self.index)
+    def _flow(self) -> DataFlow:
+        return DataFlow(self.index)
 
     def _fallback_values(self, node: Node | None) -> Values:
         """Return the values of ``b || c`` for the ``b`` of ``a || b || c``; not empty ones."""
@@ -75,8 +75,8 @@ class Usage:
         return tuple(value for node in nodes for value in self._fallback_values(node))
 
     @property
-    def default(self) -> Text | None:
-        return next((text for text in texts(self._fallbacks) if text.text), None)
+    def default(self) -> TextValue | None:
+        return next((text for text in text_values(self._fallbacks) if text.text), None)
 
     @property
     def has_empty_default(self) -> bool:
@@ -86,13 +86,13 @@ class Usage:
     def alternatives(self) -> tuple[str, ...]:
         """The variables that it falls back to, and those that always come before it."""
         chains = [self._chain(read.node) for read in self.reads] or [set()]
-        later = {value.name for value in variables(self._fallbacks)}
+        later = {value.name for value in env_values(self._fallbacks)}
         return tuple(sorted((set.intersection(*chains) | later) - {self.name}))
 
     def _chain(self, node: Node) -> set[str]:
         parent = node.parent
         is_chain = parent and parent.operator in {"||", "??"}
-        return {each.name for each in variables(self._flow.values(parent if is_chain else None))}
+        return {each.name for each in env_values(self._flow.values(parent if is_chain else None))}
 
     @property
     def is_enforced(self) -> bool:
@@ -105,7 +105,7 @@ class Usage:
 
     @property
     def _has_fallback(self) -> bool:
-        return not all(isinstance(value, Variable) for value in self._fallbacks)
+        return not all(isinstance(value, EnvValue) for value in self._fallbacks)
 
     @property
     def is_tested(self) -> bool:
@@ -129,7 +129,7 @@ class Usage:
         for call in (call for rule in self.rules for call in rule.node.find(*CALLS)):
             if call.name == "transform" and (function := call.argument(0)):
                 named += function.find("identifier")
-        for use in self._followed([*self.uses, *named], self._copies, self._parameters):
+        for use in self._followed([*self.uses, *named], self._aliases, self._parameters):
             other = _other_operand(use)
             calls = (node for node in use.ancestors() if node.type in CALLS)
             if any(_COMPARES.fullmatch(call.name) for call in calls):
@@ -156,7 +156,9 @@ class Usage:
         if not self.is_validation(use) or depends_on_feature(use):
             return False
         if other and operator in {"==", "==="} and self.default:
-            return any(text.text == self.default.text for text in texts(self._flow.values(other)))
+            return any(
+                text.text == self.default.text for text in text_values(self._flow.values(other))
+            )
         is_absence = operator in {"!", "typeof"} or bool(other and other.text in _NOTHING)
         is_bare = any(use in read.uses and not read.fallback for read in self.reads)
         return is_absence and (is_bare or not self._has_fallback)
@@ -178,7 +180,7 @@ class Usage:
 
     @cached_property
     def uses(self) -> list[Node]:
-        return self._followed([use for read in self.reads for use in read.uses], self._copies)
+        return self._followed([use for read in self.reads for use in read.uses], self._aliases)
 
     def _followed(self, starts: list[Node], *steps: Callable[[Node], Iterator[Node]]) -> list[Node]:
         uses = [*dict.fromkeys(starts)][:USES_MAX]
@@ -197,12 +199,12 @@ class Usage:
                     if binding.position is not None and call.argument(binding.position) == use:
                         yield from uses_of(binding.name)
 
-    def _copies(self, use: Node) -> Iterator[Node]:
+    def _aliases(self, use: Node) -> Iterator[Node]:
         """Yield the uses of the constant, property or function that an expression is stored in."""
         holder: Node | None = use
         if use.type != "shorthand_property_identifier":
             holder = next((up for up in use.ancestors() if up.type in _HOLDERS | FUNCTIONS), None)
-        if holder is None or is_test(use):
+        if holder is None or is_only_tested(use):
             return
         name = (holder.field("left") or holder).name
         files = self.index.files(name) if self.is_followed else [self.index.file(use.path)]
@@ -214,27 +216,27 @@ class Usage:
     def _may_hold_value(self, node: Node) -> bool:
         """An untraceable setting of the same name counts, except for a name such as ``secret``."""
         values = self._flow.values(node)
-        if variables(values) or texts(values) or not node.receiver:
-            return any(variable.name == self.name for variable in variables(values))
+        if env_values(values) or text_values(values) or not node.receiver:
+            return any(variable.name == self.name for variable in env_values(values))
         is_setting = bool(_SETTINGS.search(node.receiver.dotted))
         is_spelled_out = "_" in self.name and _letters(node.name) == _letters(self.name)
         is_distinct = is_spelled_out or not is_credential(self.name)
         return node.name == self.name or (is_setting and is_distinct)
 
 
-def find_usages(index: Index) -> dict[str, Usage]:
+def find_usages(index: SourceIndex) -> dict[str, VariableUsage]:
     """Examine the app's code, and its migration scripts, which a deployment runs."""
-    found: dict[str, Usage] = {}
-    scripts = index.files("env", roles=Role.SCRIPT)
+    found: dict[str, VariableUsage] = {}
+    scripts = index.files("env", roles=FileRole.SCRIPT)
     migrations = (reads_in(file) for file in scripts if "migrat" in file.path.lower())
     for read in chain(env_reads(index), *migrations):
-        found.setdefault(read.name, Usage(read.name, index)).reads.append(read)
+        found.setdefault(read.name, VariableUsage(read.name, index)).reads.append(read)
     for rule in schema_rules(index):
-        found.setdefault(rule.name, Usage(rule.name, index)).rules.append(rule)
+        found.setdefault(rule.name, VariableUsage(rule.name, index)).rules.append(rule)
     return found
 
 
-def functions_called(index: Index, call: Node) -> Iterator[Node]:
+def functions_called(index: SourceIndex, call: Node) -> Iterator[Node]:
     """Yield the app's functions that have the name of a call."""
     for word in index.words(call.name) if call.name else ():
         holder = word.parent or word
@@ -243,7 +245,7 @@ def functions_called(index: Index, call: Node) -> Iterator[Node]:
             yield function
 
 
-def stops(code: Node) -> bool:
+def throws_or_exits(code: Node) -> bool:
     return _fails(code) or _ends_process(code)
 
 
@@ -266,7 +268,7 @@ def _expressions(word: Node) -> list[Node]:
 def _decides(use: Node) -> bool:
     call = _whole_chain(use)
     searches = call.name == "includes" and any(argument.string for argument in call.arguments)
-    return searches or is_test(use) or (use.parent or use).operator == "&&"
+    return searches or is_only_tested(use) or (use.parent or use).operator == "&&"
 
 
 def _whole_chain(node: Node) -> Node:

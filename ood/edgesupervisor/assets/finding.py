@@ -14,7 +14,7 @@ from typing import NamedTuple
 import msgspec
 
 from ood.common import userfiles
-from ood.proxy.core.assets.names import hashed_among
+from ood.proxy.core.assets.names import select_hashed
 from ood.proxy.core.assets.releases import HashedFiles
 
 ENTRIES_MAX = 50_000
@@ -37,7 +37,7 @@ _BUILD_DIRECTORIES = frozenset((".output", ".next"))
 _BASE = re.compile(r"(?:/[\w.~-]+)*", re.ASCII)
 
 
-class Found(NamedTuple):
+class AssetTree(NamedTuple):
     """:ivar sizes: of each file, in bytes, by its name."""
 
     files: HashedFiles
@@ -53,13 +53,13 @@ class _NextSettings(msgspec.Struct):
     config: _NextConfig
 
 
-def served_files(root: str, release: str) -> list[Found]:
+def find_static_assets(root: str, release: str) -> list[AssetTree]:
     """Return the hashed files in a directory that ood serves, in the directory ``release``."""
     sizes = _files(root, lambda _, name: not name.startswith(".") and name != "node_modules")
     return _hashed(root, "/", sizes, release)
 
 
-def program_files(cwd: str) -> list[Found]:
+def find_program_assets(cwd: str) -> list[AssetTree]:
     """Return the hashed files that a program may serve; only it knows whether it does."""
     trees: defaultdict[tuple[str, str], dict[str, int]] = defaultdict(dict)
     sizes = _files(cwd, _is_searched)
@@ -96,16 +96,16 @@ def _next_base(build: str) -> str:
     return next((path for path in paths if path and _BASE.fullmatch(path)), "") + "/_next/static/"
 
 
-def _hashed(root: str, base: str, sizes: Mapping[str, int], top: str) -> list[Found]:
+def _hashed(root: str, base: str, sizes: Mapping[str, int], top: str) -> list[AssetTree]:
     """Select the hashed files that aren't copies of the project's own, which lie below ``top``."""
-    paths = hashed_among([base[1:] + name for name in sizes])[:HASHED_MAX]
+    paths = select_hashed([base[1:] + name for name in sizes])[:HASHED_MAX]
     originals = [path for path in _source_directories(root, top) if userfiles.is_directory(path)]
     names = [
         path.removeprefix(base[1:])
         for path in sorted(paths)
         if not any(_is_other(f"{directory}/{path}", root) for directory in originals)
     ]
-    return [Found(HashedFiles(root, base, tuple(names)), sizes)] if names else []
+    return [AssetTree(HashedFiles(root, base, tuple(names)), sizes)] if names else []
 
 
 def _is_other(path: str, root: str) -> bool:
@@ -127,7 +127,7 @@ def _files(root: str, enters: Callable[[str, str], bool]) -> dict[str, int]:
     """
     sizes: dict[str, int] = {}
     seen = 0
-    with suppress(OSError), userfiles.directory(root) as top:
+    with suppress(OSError), userfiles.open_directory(root) as top:
         for parent, directories, names, descriptor in os.fwalk(".", dir_fd=top):
             seen += len(directories) + len(names)
             if seen > ENTRIES_MAX:

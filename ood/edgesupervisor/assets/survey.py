@@ -9,13 +9,13 @@ from urllib.parse import quote
 from twisted.internet.defer import TimeoutError
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
-from ood.edgesupervisor.assets.finding import Found
+from ood.edgesupervisor.assets.finding import AssetTree
 from ood.health import NoAnswerError, Probe
 from ood.procmon.endpoints.base import Endpoint
 from ood.proxy.core import forward
-from ood.proxy.core.assets.releases import HashedFiles, Survey, paths_of
-from ood.proxy.core.assets.sharing import STRANGER, STRANGER_FIELDS, is_personal
-from ood.proxy.core.caching.fields import named
+from ood.proxy.core.assets.releases import AssetSurvey, HashedFiles, url_paths
+from ood.proxy.core.assets.sharing import ANONYMOUS_ADDRESS, ANONYMOUS_FIELDS, is_personal
+from ood.proxy.core.caching.fields import fields_by_name
 from ood.proxy.core.grammar import MalformedError
 from ood.proxy.core.heads import Request, Response, parse_response
 
@@ -26,12 +26,12 @@ SAMPLE_SIZE = 12
 DRAINED_BYTES_MAX = 1 << 18
 """A body is read up to this size, so that the worker sees no client that left early."""
 
-_PEER = forward.Peer(STRANGER, 1, b"https", 443)
-_FIELDS = STRANGER_FIELDS + b"Range: bytes=0-0\r\n"
+_PEER = forward.Peer(ANONYMOUS_ADDRESS, 1, b"https", 443)
+_FIELDS = ANONYMOUS_FIELDS + b"Range: bytes=0-0\r\n"
 _NOT_HTTP = Response(502, b"", b"", 0)
 
 
-class Surveyor:
+class AssetSurveyor:
     """:param host: the name by which visitors reach the site."""
 
     def __init__(
@@ -42,7 +42,7 @@ class Surveyor:
         self._endpoint = endpoint
         self._host = host.encode("ascii")
 
-    async def survey(self, trees: Sequence[Found]) -> Survey:
+    async def survey(self, trees: Sequence[AssetTree]) -> AssetSurvey:
         public: list[HashedFiles] = []
         for files, sizes in trees:
             sent: set[str] = set()
@@ -54,8 +54,8 @@ class Surveyor:
                     break
             if sent:
                 public.append(HashedFiles(files.root, files.base, tuple(sorted(sent))))
-        refused = paths_of([found.files for found in trees]) - paths_of(public)
-        return Survey(tuple(public), tuple(sorted(refused)))
+        refused = url_paths([found.files for found in trees]) - url_paths(public)
+        return AssetSurvey(tuple(public), tuple(sorted(refused)))
 
     async def _ask(self, path: str) -> Response | None:
         """Return the head of the worker's response; None if there is none."""
@@ -86,7 +86,7 @@ def _is_file(response: Response | None, size: int) -> bool:
     """Whether a response is a file of this size, and not a page that stands in for it."""
     if response is None or response.status not in (200, 206):
         return False
-    fields = named(response.fields)
+    fields = fields_by_name(response.fields)
     if b"html" in fields.get(b"content-type", b"").lower() or is_personal(fields):
         return False
     if response.status == 206:

@@ -10,22 +10,31 @@ from collections.abc import Callable, Mapping
 from ood.common import userfiles
 from ood.net.connect import connecting_socket
 from ood.proxy.core.static.paths import is_public
-from ood.proxy.ipc.opener import REQUEST_BYTES_MAX, Answer, Opened, Request, decode_request, encode
-from ood.proxy.process.privileges import give_up_privileges
-from ood.proxy.static.files import Root
+from ood.proxy.ipc.opener import (
+    REQUEST_BYTES_MAX,
+    OpenedFile,
+    OpenReplyMessage,
+    OpenRequestMessage,
+    decode_request,
+    encode,
+)
+from ood.proxy.process.privileges import drop_privileges
+from ood.proxy.static.files import DocumentRoot
 
 
 def serve(sock: socket.socket) -> None:
     """Handle requests on ``sock`` until the other end is closed."""
-    give_up_privileges(None)  # needs privileges to read and connect, not to write
+    drop_privileges(None)  # needs privileges to read and connect, not to write
     while data := sock.recv(REQUEST_BYTES_MAX):
         request = decode_request(data)
         try:
             descriptor, path = OPENERS[request.kind](request)
         except OSError as error:
-            sock.send(encode(Answer(request.number, _number(error))))
+            sock.send(encode(OpenReplyMessage(request.number, _number(error))))
         else:
-            socket.send_fds(sock, [encode(Answer(request.number, path=path))], [descriptor])
+            socket.send_fds(
+                sock, [encode(OpenReplyMessage(request.number, path=path))], [descriptor]
+            )
             os.close(descriptor)
 
 
@@ -34,7 +43,7 @@ def _number(error: OSError) -> int:
     return error.errno or (errno.ENOENT if absent else errno.EACCES)
 
 
-def _site_file(request: Request) -> Opened:
+def _static_file(request: OpenRequestMessage) -> OpenedFile:
     """Open a world-readable file.
 
     Links are safe, because the opened file must be in the site, and accessible to everybody.
@@ -49,18 +58,18 @@ def _site_file(request: Request) -> Opened:
             return _public_file(request)
 
 
-def _owner(place: str) -> int:
+def _owner(path: str) -> int:
     try:
-        return userfiles.owner_of(place)
+        return userfiles.owner_of(path)
     except OSError:
         return 0
 
 
-def _public_file(request: Request) -> Opened:
+def _public_file(request: OpenRequestMessage) -> OpenedFile:
     if b"\0" in request.path or not is_public(request.path.split(b"/")):
         raise FileNotFoundError
     try:
-        root = Root(request.place)
+        root = DocumentRoot(request.place)
     except OSError:
         raise NotADirectoryError(errno.ENOTDIR, "the root can't be entered") from None
     with root:
@@ -70,22 +79,22 @@ def _public_file(request: Request) -> Opened:
     return file.descriptor, file.path
 
 
-def _unix_socket(request: Request) -> Opened:
+def _unix_socket(request: OpenRequestMessage) -> OpenedFile:
     """Connect with the rights of the user who can replace the socket, or place a link there."""
-    with userfiles.entry(request.place) as (directory, name):
-        place = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
+    with userfiles.open_parent(request.place) as (directory, name):
+        handle = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
         try:
-            return connecting_socket(socket.AF_UNIX, f"/proc/self/fd/{place}").detach(), b""
+            return connecting_socket(socket.AF_UNIX, f"/proc/self/fd/{handle}").detach(), b""
         finally:
-            os.close(place)
+            os.close(handle)
 
 
-def _tls_file(request: Request) -> Opened:
+def _tls_file(request: OpenRequestMessage) -> OpenedFile:
     return userfiles.open_file(request.place, keys=True), b""
 
 
-OPENERS: Mapping[str, Callable[[Request], Opened]] = {
-    "site": _site_file,
+OPENERS: Mapping[str, Callable[[OpenRequestMessage], OpenedFile]] = {
+    "site": _static_file,
     "socket": _unix_socket,
     "tls": _tls_file,
 }

@@ -10,15 +10,15 @@ import socket
 import msgspec
 from setproctitle import setproctitle
 
-from ood.common.descriptors import close_others
+from ood.common.descriptors import close_other_descriptors
 from ood.edgesupervisor.opener import opening
 from ood.net.fdchannel import close_all
 from ood.proxy.ipc.opener import (
     ANSWER_BYTES_MAX,
     REQUEST_BYTES_MAX,
-    Answer,
-    Openable,
-    Request,
+    Allowlist,
+    OpenReplyMessage,
+    OpenRequestMessage,
     decode_request,
     encode,
 )
@@ -39,8 +39,8 @@ class OpenerServer:
     """
 
     def __init__(self) -> None:
-        self.openable: Openable = {}
-        self._edges: list[socket.socket] = []
+        self.openable: Allowlist = {}
+        self._clients: list[socket.socket] = []
         self._opening: socket.socket | None = None
         self._stuck: dict[str, socket.socket] = {}
 
@@ -48,7 +48,7 @@ class OpenerServer:
         """Return the socket on which a new edge sends its requests."""
         ours, theirs = _pair()
         ours.setblocking(False)
-        self._edges.append(ours)
+        self._clients.append(ours)
         return theirs
 
     def wait(self, *others: socket.socket) -> list[tuple[socket.socket, bytes]]:
@@ -57,41 +57,41 @@ class OpenerServer:
         :param others: also return when any of these becomes readable.
         """
         stuck = {sock.fileno(): place for place, sock in self._stuck.items()}
-        edges = {edge.fileno(): edge for edge in self._edges}
+        clients = {client.fileno(): client for client in self._clients}
         poll = select.poll()
-        for number in (*stuck, *edges, *(one.fileno() for one in others)):
+        for number in (*stuck, *clients, *(one.fileno() for one in others)):
             poll.register(number, select.POLLIN)
         found = []
         for number, _ in poll.poll():
             if number in stuck:
                 self._stuck.pop(stuck[number]).close()  # it has recovered, and will exit
-            elif number in edges:
-                found.append((edges[number], _received(edges[number])))
+            elif number in clients:
+                found.append((clients[number], _received(clients[number])))
         return found
 
-    def _forget(self, edge: socket.socket) -> None:
-        self._edges.remove(edge)
-        edge.close()
+    def _forget(self, client: socket.socket) -> None:
+        self._clients.remove(client)
+        client.close()
 
-    def answer(self, edge: socket.socket, asked: bytes) -> None:
+    def answer(self, client: socket.socket, asked: bytes) -> None:
         """Send an edge the descriptor that it requested, or an error."""
         try:
             request = decode_request(asked)
         except msgspec.MsgspecError:  # the process has exited, or sent an invalid answer
-            self._forget(edge)
+            self._forget(client)
             return
         descriptors: list[int] = []
         try:
             data, descriptors = self._opened(request, asked)
         except OSError as error:
-            data = encode(Answer(request.number, error.errno or errno.ETIMEDOUT))
+            data = encode(OpenReplyMessage(request.number, error.errno or errno.ETIMEDOUT))
         try:
-            socket.send_fds(edge, [data], descriptors)
+            socket.send_fds(client, [data], descriptors)
         except OSError:  # the edge has exited, or doesn't read its answers
-            self._forget(edge)
+            self._forget(client)
         close_all(descriptors)
 
-    def _opened(self, request: Request, asked: bytes) -> tuple[bytes, list[int]]:
+    def _opened(self, request: OpenRequestMessage, asked: bytes) -> tuple[bytes, list[int]]:
         place = request.place
         if place not in self.openable.get(request.kind, ()):
             raise PermissionError(errno.EACCES, "proxy processes may not open it")
@@ -114,7 +114,7 @@ class OpenerServer:
 
     def close(self) -> bool:
         """Stop opening files; return whether all opener processes will exit now."""
-        for sock in (*self._edges, *self._stuck.values(), self._opening):
+        for sock in (*self._clients, *self._stuck.values(), self._opening):
             if sock is not None:
                 sock.close()
         return not self._stuck
@@ -124,9 +124,9 @@ def _pair() -> tuple[socket.socket, socket.socket]:
     return socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
 
 
-def _received(edge: socket.socket) -> bytes:
+def _received(client: socket.socket) -> bytes:
     try:
-        return edge.recv(REQUEST_BYTES_MAX)
+        return client.recv(REQUEST_BYTES_MAX)
     except OSError:
         return b""  # the process has exited
 
@@ -136,7 +136,7 @@ def _start_opening() -> socket.socket:
     with theirs:
         if os.fork() == 0:
             try:
-                close_others(theirs.fileno())
+                close_other_descriptors(theirs.fileno())
                 setproctitle("ood edge (opener)")
                 opening.serve(theirs)
             finally:

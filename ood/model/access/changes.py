@@ -9,14 +9,14 @@ from collections.abc import Iterable, Iterator
 from functools import cache
 
 from ood.model.access.effective import (
-    Access,
-    Addresses,
+    AddressFilter,
+    PathAccess,
     access_at,
-    guarded_paths,
+    access_rule_paths,
     is_within,
     networks_of,
 )
-from ood.model.access.route_changes import side_openings
+from ood.model.access.route_changes import route_access_warnings
 from ood.model.document import App, Document
 from ood.model.values.networks import EVERYBODY
 
@@ -24,15 +24,15 @@ NAMED_MAX = 5
 """Users or networks that one sentence names."""
 
 
-def openings(before: Document, after: Document) -> list[str]:
+def opened_access_warnings(before: Document, after: Document) -> list[str]:
     """Describe, in sentences, how the sites of ``before`` are less guarded in ``after``."""
     found: list[str] = []
     for name, app in after.apps.items():
         old = before.apps.get(name)
-        if old is None or old == app or not app.is_site:
+        if old is None or old == app or not app.serves_http:
             continue
-        found += site_openings(name, old, app)
-        if old.part_of != app.part_of and before.inherits_guards(name):
+        found += opened_path_warnings(name, old, app)
+        if old.part_of != app.part_of and before.inherits_access_rules(name):
             found.append(f"The access rules of {old.part_of} no longer cover {name}.")
     found += (
         f"The allow setting of {name} lists a trusted proxy, but it is matched against visitors' "
@@ -40,7 +40,7 @@ def openings(before: Document, after: Document) -> list[str]:
         "that come through the proxy: ood config -s trustedProxiesOnly true"
         for name in sorted(_allowing_proxies(after) - _allowing_proxies(before))
     )
-    return [*found, *side_openings(before, after)]
+    return [*found, *route_access_warnings(before, after)]
 
 
 def _allowing_proxies(document: Document) -> set[str]:
@@ -54,9 +54,9 @@ def _allowing_proxies(document: Document) -> set[str]:
     }
 
 
-def site_openings(name: str, before: App, after: App) -> Iterator[str]:
+def opened_path_warnings(name: str, before: App, after: App) -> Iterator[str]:
     """Yield a sentence for each path that is opened, or that a new guard above it doesn't cover."""
-    paths = sorted(guarded_paths(before) | guarded_paths(after))
+    paths = sorted(access_rule_paths(before) | access_rule_paths(after))
     old = {path: access_at(before, path) for path in paths}
     new = {path: access_at(after, path) for path in paths}
     gains = cache(_gains)
@@ -72,7 +72,7 @@ def site_openings(name: str, before: App, after: App) -> Iterator[str]:
                 yield f"{name}{path} stays open {' and '.join(left)}, because of its own rule."
 
 
-def _gains(strict: Access, loose: Access) -> tuple[str, ...]:
+def _gains(strict: PathAccess, loose: PathAccess) -> tuple[str, ...]:
     """Describe the clients that ``loose`` admits and ``strict`` refuses."""
     found = []
     if strict.users and not loose.users:
@@ -88,10 +88,10 @@ def _gains(strict: Access, loose: Access) -> tuple[str, ...]:
     return tuple(found)
 
 
-def _further_addresses(strict: Access, loose: Access) -> str:
+def _further_addresses(strict: PathAccess, loose: PathAccess) -> str:
     if (strict.allow, strict.deny) == (loose.allow, loose.deny):
         return ""
-    old, new = Addresses(strict.allow, strict.deny), Addresses(loose.allow, loose.deny)
+    old, new = AddressFilter(strict.allow, strict.deny), AddressFilter(loose.allow, loose.deny)
     networks = networks_of(old, new)
     further = [str(net) for net in networks if new.allows(net) and not old.allows(net)]
     if {*EVERYBODY} <= {*further}:

@@ -12,7 +12,7 @@ from ood.model.http.urlpath import is_below
 from ood.model.values.networks import EVERYBODY, Network
 
 
-class Addresses:
+class AddressFilter:
     """``allow`` and ``deny``, asked about whole networks."""
 
     def __init__(self, allow: Iterable[str] | None, deny: Iterable[str] | None) -> None:
@@ -30,13 +30,13 @@ class Addresses:
         return self._otherwise if found is None else self.decisions[found]
 
 
-def networks_of(*lists: Addresses) -> list[Network]:
+def networks_of(*lists: AddressFilter) -> list[Network]:
     """Return networks such that every address is treated like the narrowest one around it."""
     listed = (network for addresses in lists for network in addresses.decisions)
     return list(dict.fromkeys((*map(ip_network, EVERYBODY), *listed)))
 
 
-class Access(msgspec.Struct, frozen=True):
+class PathAccess(msgspec.Struct, frozen=True):
     """The guards at one path.
 
     :ivar users: who may log in; empty if no password is needed.
@@ -49,9 +49,9 @@ class Access(msgspec.Struct, frozen=True):
     has_rate_limit: bool
 
 
-def guarded_paths(app: App) -> set[str]:
+def access_rule_paths(app: App) -> set[str]:
     """Return the paths at which access may differ from that above, without a final slash."""
-    ruled = (path for path, rule in app.rules.items() if rule.is_guard)
+    ruled = (path for path, rule in app.rules.items() if rule.is_access_rule)
     return {"", *(path.rstrip("/") for path in (*ruled, *app.basic_auth_paths))}
 
 
@@ -59,12 +59,12 @@ def is_within(path: str, prefix: str) -> bool:
     return is_below(path.encode(), prefix.rstrip("/").encode())
 
 
-def access_at(app: App, path: str) -> Access:
+def access_at(app: App, path: str) -> PathAccess:
     here = app
     for prefix in sorted((prefix for prefix in app.rules if is_within(path, prefix)), key=len):
         here = here.with_rule(prefix, app)
     paths = here.basic_auth_paths or ("/",)
     users = here.basic_auth if any(is_within(path, prefix) for prefix in paths) else ()
-    return Access(
+    return PathAccess(
         frozenset(users), here.allow, here.deny, bool(here.client_ca), bool(here.rate_limit)
     )

@@ -13,7 +13,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from ood.model.document import App, Document
-from ood.model.sitefile import escapes
+from ood.model.sitefile import escapes_release
 
 NO_GRANT = "/"
 """The ``accessId`` of a clone of such an app: it runs developers' code, but they have no access."""
@@ -28,7 +28,9 @@ def grant_of(name: str, app: App) -> str | None:
 def with_grant(name: str, app: App, grant: str) -> App:
     """Return ``app`` with a grant. Reserved settings from its release become its own."""
     origins = {
-        key: origin for key, origin in app.origins.items() if not is_reserved(key, app.client_ca)
+        key: origin
+        for key, origin in app.origins.items()
+        if not is_admin_only_setting(key, app.client_ca)
     }
     return replace(app, access_id=f"{name}/{grant}", origins=origins)
 
@@ -39,7 +41,7 @@ def with_grant_renamed(app: App, old: str, new: str) -> App:
     return replace(app, access_id=f"{new}/{grant}" if grant else app.access_id and NO_GRANT)
 
 
-def is_reserved(key: str, value: Any) -> bool:
+def is_admin_only_setting(key: str, value: Any) -> bool:
     """Whether a setting in ``ood.json`` would let developers choose a host name or an outside file.
 
     :param key: a key, or ``KEY.ENTRY``.
@@ -47,7 +49,7 @@ def is_reserved(key: str, value: Any) -> bool:
     """
     head, _, entry = key.partition(".")
     if head == "clientCa":
-        return escapes(value)
+        return escapes_release(value)
     return head == "domains" or (head == "redirects" and not entry.startswith("/"))
 
 

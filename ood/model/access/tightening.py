@@ -12,18 +12,18 @@ from typing import Any
 
 import msgspec
 
-from ood.model.access.effective import Addresses, networks_of
-from ood.model.access.grants import is_reserved
+from ood.model.access.effective import AddressFilter, networks_of
+from ood.model.access.grants import is_admin_only_setting
 from ood.model.document import App
 from ood.model.http.rules import PathRule, rate_of
 from ood.model.http.urlpath import is_below
 from ood.model.settings.key import keys_where
 
-GUARD_KEYS = frozenset(keys_where(App, lambda key: key.may_loosen))
+LOOSENING_KEYS = frozenset(keys_where(App, lambda key: key.may_loosen))
 """The keys with which a release could loosen another key."""
 
 
-def tightened(admin: App, key: str, value: Any) -> Any:
+def tighten_value(admin: App, key: str, value: Any) -> Any:
     """Return a release's value without what would loosen a guard; None if nothing is left.
 
     :param admin: the app with the administrator's settings only; ``key`` is not among them.
@@ -33,13 +33,13 @@ def tightened(admin: App, key: str, value: Any) -> Any:
     head, _, entry = key.partition(".")
     if (
         (head in {"basicAuth", "basicAuthPaths"} and admin.basic_auth)
-        or (admin.access_id and is_reserved(key, value))
+        or (admin.access_id and is_admin_only_setting(key, value))
         or head == "maintenanceAllow"  # an earlier ood accepted it
         or (head == "errorPages" and _hides_content(admin))  # refused clients could get any file
     ):
         return None
     if (head, value) == ("tls", "passthrough"):
-        return None if msgspec.structs.replace(admin, maintenance=None).is_guarded else value
+        return None if msgspec.structs.replace(admin, maintenance=None).restricts_access else value
     if head == "requestHeaders":  # an app may read _ as -
         fixed = {name.lower().replace("_", "-") for name in admin.request_headers}
         return None if entry.lower().replace("_", "-") in fixed else value
@@ -48,7 +48,7 @@ def tightened(admin: App, key: str, value: Any) -> Any:
         return None if admin.rate_limit or by_path else value
     if head == "allow":
         # The longer prefix would win. For the same network, deny does.
-        denied = Addresses((), admin.deny)
+        denied = AddressFilter((), admin.deny)
         allowed = [str(denied.match(ip_network(text)) or text) for text in value]
         return value if allowed == list(value) else list(dict.fromkeys(allowed))
     if head == "rules":
@@ -84,7 +84,9 @@ def _rule(admin: App, path: str, rule: PathRule) -> PathRule:
 
     access = source("allow", "deny")
     if (rule.allow is not None or rule.deny is not None) and (access.allow or access.deny):
-        changes |= _both(Addresses(access.allow, access.deny), Addresses(rule.allow, rule.deny))
+        changes |= _both(
+            AddressFilter(access.allow, access.deny), AddressFilter(rule.allow, rule.deny)
+        )
     if rule.basic_auth is not None:
         changes["basic_auth"] = _users(admin, source("basic_auth"), rule.basic_auth)
     if rule.rate_limit is not None and _is_faster(rule, source("rate_limit")):
@@ -115,7 +117,7 @@ def _is_faster(rule: PathRule, limit: App | PathRule) -> bool:
     return requests * period > most * seconds or burst > (limit.rate_limit_burst or most)
 
 
-def _both(first: Addresses, second: Addresses) -> dict[str, Sequence[str]]:
+def _both(first: AddressFilter, second: AddressFilter) -> dict[str, Sequence[str]]:
     """Return ``allow`` and ``deny`` for the clients that both admit."""
     networks = networks_of(first, second)
     allowed = {network: first.allows(network) and second.allows(network) for network in networks}

@@ -12,7 +12,7 @@ from typing import Any
 
 from ood.errors import Fault, InvalidError
 
-RULE_GUARDS = ("allow", "deny", "basicAuth", "rateLimit")
+RESTRICTING_KEYS = ("allow", "deny", "basicAuth", "rateLimit")
 """The keys of a path's rule that refuse clients."""
 
 _PATTERN = re.compile(r"\*|/(?::|\[|\{)|\$$|[,;]/|\|")
@@ -23,7 +23,7 @@ _NO_PATTERN = "{} is not a pattern: only a path with exactly that name is protec
 _PATHS = "a file or directory such as /admin, which covers everything below it"
 
 
-def check_new_guards(before: Mapping[str, Any], after: Mapping[str, Any]) -> None:
+def check_new_access_rules(before: Mapping[str, Any], after: Mapping[str, Any]) -> None:
     """Check a change of an app's settings, as they are stored.
 
     :raises InvalidError: it adds a guard for a pattern.
@@ -42,25 +42,25 @@ def _patterns(config: Mapping[str, Any]) -> dict[str, str]:
     """Return the guarded paths that look like patterns, each with its key."""
     keys = dict.fromkeys(config.get("basicAuthPaths") or (), "basicAuthPaths")
     for path, rule in (config.get("rules") or {}).items():
-        if any(map(rule.get, RULE_GUARDS)):
+        if any(map(rule.get, RESTRICTING_KEYS)):
             keys[path] = f"rules.{path}"
     return {path: key for path, key in keys.items() if _PATTERN.search(path)}
 
 
-def change_warnings(config: Mapping[str, Any], changes: Mapping[str, Any]) -> list[str]:
+def rule_change_warnings(config: Mapping[str, Any], changes: Mapping[str, Any]) -> list[str]:
     """Return the warnings for ``changes`` as they were typed, which resulted in ``config``."""
     if not any(key.partition(".")[0] in {"rules", "basicAuthPaths", "deny"} for key in changes):
         return []
-    return [*guard_warnings(config), *_star_warnings(changes)]
+    return [*weak_rule_warnings(config), *_star_warnings(changes)]
 
 
-def guard_warnings(config: Mapping[str, Any]) -> Iterator[str]:
+def weak_rule_warnings(config: Mapping[str, Any]) -> Iterator[str]:
     """Yield a warning for each misleading guard in an app's settings, as they are stored."""
     for path in _patterns(config):
         yield f"Warning: {_NO_PATTERN.format(path)}. Specify {_PATHS}."
     rules: Mapping[str, Any] = config.get("rules") or {}
-    for path, guards in (("the app", config), *rules.items()):
-        denied = guards.get("deny") or ()
+    for path, access_rules in (("the app", config), *rules.items()):
+        denied = access_rules.get("deny") or ()
         if "0.0.0.0/0" in denied and not {"::/0", "all"} & {*denied}:
             yield (
                 f"Warning: 0.0.0.0/0 leaves {path} open over IPv6. To deny everyone, use the "
@@ -72,7 +72,9 @@ def _star_warnings(changes: Mapping[str, Any]) -> Iterator[str]:
     """Yield a warning for each guard such as ``/report*`` in changes, as they were typed."""
     for key, value in changes.items():
         entries = value.items() if key == "rules" and isinstance(value, dict) else [(key, value)]
-        ruled = (name for name, rule in entries if any(word in str(rule) for word in RULE_GUARDS))
+        ruled = (
+            name for name, rule in entries if any(word in str(rule) for word in RESTRICTING_KEYS)
+        )
         paths = json.dumps(value) if key == "basicAuthPaths" else " ".join(ruled)
         for path in _CUT_STAR.findall(paths):
             yield f"Warning: {path}* protects {path} and everything below it, but not {path}.pdf."

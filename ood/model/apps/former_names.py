@@ -11,18 +11,18 @@ class Rename(msgspec.Struct, frozen=True):
     old: str
     new: str
 
-    def of(self, name: str) -> str:
+    def apply(self, name: str) -> str:
         return self.new if name == self.old else name
 
-    def of_all(self, names: Iterable[str]) -> tuple[str, ...]:
-        return tuple(dict.fromkeys(map(self.of, names)))
+    def apply_all(self, names: Iterable[str]) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(map(self.apply, names)))
 
-    def of_saved(self, name: str) -> str:
-        """Like :meth:`of`, for backups: a deleted app may have left some under the new name."""
-        return f"former.{name}" if name == self.new else self.of(name)
+    def apply_to_backup(self, name: str) -> str:
+        """Like :meth:`apply`, for backups: a deleted app may have left some under the new name."""
+        return f"former.{name}" if name == self.new else self.apply(name)
 
 
-def identity(name: str, renames: Sequence[Rename]) -> str:
+def stable_app_id(name: str, renames: Sequence[Rename]) -> str:
     """Return a name that an app keeps through renames, and no heir of its old name gets."""
     for number, rename in reversed([*enumerate(renames, 1)]):
         if name == rename.old:

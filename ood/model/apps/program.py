@@ -16,15 +16,15 @@ from ood.model.values.kinds import (
     BOOLEAN,
     STRING,
     ValueType,
+    as_integer,
     as_object,
     as_text,
+    check_no_control_chars,
     checked_text,
     choice,
     list_of,
-    no_control,
     port,
-    show,
-    whole,
+    show_value,
 )
 from ood.model.values.placeholders import DATA
 
@@ -53,7 +53,7 @@ def _instances(value: Any) -> int | str:
     parts = _RANGE.fullmatch(value.strip()) if isinstance(value, str) else None
     if parts is not None:
         return _instances_range(int(parts[1]), parts[2])
-    number = whole(value)
+    number = as_integer(value)
     if not 1 <= number <= INSTANCES_MAX:
         raise ValueError(f"{number} is out of range")
     return number
@@ -63,10 +63,10 @@ def _processors(value: Any) -> float:
     text = str(value).strip()
     match = re.fullmatch(r"(\d{1,5}(?:\.\d{1,3})?)\s*(%?)", text)
     if match is None or isinstance(value, bool):
-        raise ValueError(f"{show(value)} is not a number of CPUs")
+        raise ValueError(f"{show_value(value)} is not a number of CPUs")
     number = float(match[1]) / (100 if match[2] else 1)
     if not PROCESSORS_MIN <= number <= INSTANCES_MAX:
-        raise ValueError(f"{show(value)} is out of range")
+        raise ValueError(f"{show_value(value)} is out of range")
     return number
 
 
@@ -83,7 +83,7 @@ def _schedule(value: Any) -> str:
     try:
         next(CronSim(text, datetime(2000, 1, 1, tzinfo=timezone.utc)))
     except (CronSimError, StopIteration) as error:
-        raise ValueError(f"{show(text)} is not a valid schedule: {error}") from None
+        raise ValueError(f"{show_value(text)} is not a valid schedule: {error}") from None
     return text
 
 
@@ -103,7 +103,7 @@ def _glob(value: Any) -> str:
 
 def _env_value(value: Any) -> str:
     if isinstance(value, bool) or not isinstance(value, str | int | float):
-        raise ValueError(f"{show(value)} is not a string")
+        raise ValueError(f"{show_value(value)} is not a string")
     text = str(value)
     if "\0" in text or len(text) > 1 << 17:
         raise ValueError("contains a NUL character or is longer than 128 KiB")
@@ -114,7 +114,7 @@ def _environment(value: Any) -> dict[str, str]:
     value = as_object(value, "variable: --set env.NAME VALUE")
     for name in value:
         if not _ENV_NAME.fullmatch(name):
-            raise ValueError(f"{show(name)} is not a valid variable name")
+            raise ValueError(f"{show_value(name)} is not a valid variable name")
     return {name: _env_value(text) for name, text in value.items()}
 
 
@@ -146,7 +146,7 @@ WATCH = ValueType(
 )
 GLOBS = list_of(_glob, "names or patterns such as uploads, *.json or data/**/cache")
 ARGUMENTS = list_of(
-    lambda value: no_control(_env_value(value)), "a list of arguments", shell_words=True
+    lambda value: check_no_control_chars(_env_value(value)), "a list of arguments", shell_words=True
 )
 ENVIRONMENT = ValueType(
     _environment,
@@ -173,15 +173,15 @@ def _is_below(path: str) -> bool:
 
 _below = checked_text(_is_below, "{} is not a path below the app's directory", "").parse
 DIRECTORY = ValueType(lambda value: _below(value).rstrip("/"), "a path such as apps/web", STRING)
-SHARED = list_of(_below, "paths relative to the app's directory, such as uploads,data.db")
+PERSISTENT_PATHS = list_of(_below, "paths relative to the app's directory, such as uploads,data.db")
 
 
 def _granted_path(value: Any) -> str:
     path = as_text(value)
     if path.startswith("~") or ".." in path.split("/") or "{" in path.removeprefix(DATA):
-        raise ValueError(f"{show(path)} is not a plain path")
+        raise ValueError(f"{show_value(path)} is not a plain path")
     if path.startswith(DATA) and path.removeprefix(DATA)[:1] not in ("", "/"):
-        raise ValueError(f"{show(path)} lacks a slash after {DATA}")
+        raise ValueError(f"{show_value(path)} lacks a slash after {DATA}")
     return path
 
 

@@ -1,8 +1,8 @@
 """The protocol of ``ood run``, on a Unix socket that only the service's own user can reach.
 
-The client sends a :class:`CommandOrder` as one line of JSON, together with three descriptors for
+The client sends a :class:`RunRequest` as one line of JSON, together with three descriptors for
 the command's standard streams. Each further line interrupts the command, and closing the socket
-ends it. The service answers with a :class:`CommandEnd` when no process of the command is left.
+ends it. The service answers with a :class:`RunResult` when no process of the command is left.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ SIGNALLED = 128
 """Added to a signal's number for the status of a command that it killed, as shells do."""
 
 
-class CommandOrder(msgspec.Struct, frozen=True, kw_only=True):
+class RunRequest(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar env: variables that describe the terminal; the app's own take precedence.
     :ivar terminal: whether the first descriptor is a terminal for the command to control.
     """
@@ -26,7 +26,7 @@ class CommandOrder(msgspec.Struct, frozen=True, kw_only=True):
     terminal: bool = False
 
 
-class CommandEnd(msgspec.Struct, frozen=True, kw_only=True):
+class RunResult(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar status: the command's exit status, which is 0 with any error but a lack of memory.
     :ivar error: why ood didn't start the command, or has ended it.
     """

@@ -13,7 +13,7 @@ import msgspec
 
 from ood.model.apps.program import SCHEDULE, TIMEZONE
 from ood.model.apps.types import WORKER
-from ood.model.values.kinds import STRING, ValueType, as_object, as_text, checked_text, show
+from ood.model.values.kinds import STRING, ValueType, as_object, as_text, checked_text, show_value
 
 TASKS_MAX = 64
 """Maximum number of an app's cron jobs, and of its background workers: each is a process."""
@@ -41,14 +41,16 @@ class CronJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     timezone: str | None = None
 
 
-def name_for(text: str) -> str:
+def derive_task_name(text: str) -> str:
     """Derive a task's name from its command: invoices from ``npm run invoices``."""
     words = (PurePosixPath(word).stem for word in text.lower().split() if _WORD.fullmatch(word))
     word = next((word for word in words if word not in _LAUNCHERS), "")
     return re.sub(r"[^a-z0-9_]+", "-", word)[:NAME_LENGTH_MAX].strip("-_") or "job"
 
 
-def add_command(app: str, name: str, command: str, schedule: str = "", timezone: str = "") -> str:
+def add_task_command(
+    app: str, name: str, command: str, schedule: str = "", timezone: str = ""
+) -> str:
     """Return the command line that adds a cron job or, without a schedule, a background worker."""
     zone = ("--timezone", timezone) if timezone else ()
     words = (
@@ -63,18 +65,20 @@ def add_command(app: str, name: str, command: str, schedule: str = "", timezone:
     return f"ood {join(words)} -- {arguments}"
 
 
-def replace_part_command(name: str, part: Mapping[str, Any]) -> str:
+def component_to_task_command(name: str, component: Mapping[str, Any]) -> str:
     """Return the command line that turns a part into a task of its app; empty for other apps.
 
-    :param part: its settings, as plain values.
+    :param component: its settings, as plain values.
     """
-    schedule, script = part.get("schedule") or "", part.get("script") or ""
-    if not part.get("partOf") or not (schedule or part.get("type") == WORKER):
+    schedule, script = component.get("schedule") or "", component.get("script") or ""
+    if not component.get("partOf") or not (schedule or component.get("type") == WORKER):
         return ""
-    is_plain = script.endswith((".js", ".mjs", ".cjs")) and not part.get("args")
+    is_plain = script.endswith((".js", ".mjs", ".cjs")) and not component.get("args")
     command = join(("node", script)) if is_plain else "COMMAND"
-    zone = part.get("timezone") or ""
-    adding = add_command(part["partOf"], name_for(name.replace(".", "-")), command, schedule, zone)
+    zone = component.get("timezone") or ""
+    adding = add_task_command(
+        component["partOf"], derive_task_name(name.replace(".", "-")), command, schedule, zone
+    )
     return f"{adding} && ood delete {quote(name)}"
 
 
@@ -89,7 +93,7 @@ _REQUIRED = ["schedule", "command"]
 def _cron_job(value: Any) -> CronJob:
     given = as_object(value, "job: ood cron add APP SCHEDULE -- COMMAND")
     for key in given.keys() - _JOB_KEYS.keys():
-        raise ValueError(f"has the unknown key {show(key)}")
+        raise ValueError(f"has the unknown key {show_value(key)}")
     if not all(key in given for key in _REQUIRED):
         raise ValueError("needs a schedule and a command")
     return CronJob(**{key: _JOB_KEYS[key](text) for key, text in given.items()})

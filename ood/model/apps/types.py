@@ -13,11 +13,11 @@ STATIC = "static"
 APP_TYPES = (NODE, WORKER, JOB, PROXY, STATIC)
 PROGRAMS = (NODE, WORKER, JOB)
 """Types that ood runs."""
-LASTING = (NODE, WORKER)
+LONG_RUNNING = (NODE, WORKER)
 """Types with long-running workers, which are restarted when they exit."""
 BUILT = (*PROGRAMS, STATIC)
 """Types that have files here, which ood can build from sources."""
-SITES = (NODE, PROXY, STATIC)
+HTTP_TYPES = (NODE, PROXY, STATIC)
 """Types that visitors reach: they have host names and a port."""
 CRON = "cron"
 TASK_NOUNS = {CRON: "cron job", WORKER: "background worker"}

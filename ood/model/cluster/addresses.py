@@ -23,7 +23,7 @@ class FloatingAddress(msgspec.Struct, frozen=True, kw_only=True, rename="camel")
     length: int | None = None
 
 
-class Trouble(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class AddressFault(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Why a machine can't take an address.
 
     :ivar code: the error's code, for programs.
@@ -42,7 +42,7 @@ class AddressStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     address: str
     machines: tuple[str, ...] = ()
-    troubles: dict[str, Trouble] = {}
+    troubles: dict[str, AddressFault] = {}
 
 
 def parse_address(text: str) -> FloatingAddress:

@@ -104,7 +104,7 @@ class NewCluster(MachineOptions, frozen=True, kw_only=True, rename="camel"):
     etcd_login: str = ""
 
 
-class Newcomer(MachineOptions, frozen=True, kw_only=True, rename="camel"):
+class JoiningMachine(MachineOptions, frozen=True, kw_only=True, rename="camel"):
     """A joining machine, whose document is replaced by the cluster's.
 
     :ivar apps: what to do with its own apps: ``keep`` or ``remove``; empty if it has none.
@@ -113,7 +113,7 @@ class Newcomer(MachineOptions, frozen=True, kw_only=True, rename="camel"):
     apps: str = ""
 
 
-class NewMember(Newcomer, frozen=True, kw_only=True, rename="camel"):
+class NewMember(JoiningMachine, frozen=True, kw_only=True, rename="camel"):
     """:ivar host: a machine of the cluster: its name or address, and its port unless it is the
         default.
     :ivar token: from that machine's invitation.
@@ -125,7 +125,7 @@ class NewMember(Newcomer, frozen=True, kw_only=True, rename="camel"):
     witness: bool = False
 
 
-class Backup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class ClusterBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Everything that the machines of a cluster share, including the keys of certificates.
 
     :ivar version: the version of ood that wrote it.

@@ -14,19 +14,19 @@ S = TypeVar("S", bound=msgspec.Struct)
 _MACHINE_FIELDS = fields_where(Settings, lambda key: key.per_machine)
 
 
-def shared_part(document: Document) -> Document:
+def without_machine_settings(document: Document) -> Document:
     """Return the document without the settings of this machine."""
-    return on_machine(document, Settings())
+    return with_machine_settings(document, Settings())
 
 
-def on_machine(document: Document, local: Settings) -> Document:
+def with_machine_settings(document: Document, local: Settings) -> Document:
     """Return the document with the machine-specific settings from ``local``."""
     values: dict[str, Any] = {name: getattr(local, name) for name in _MACHINE_FIELDS}
     settings = msgspec.structs.replace(document.settings, **values)
     return msgspec.structs.replace(document, settings=settings)
 
 
-def merged(before: Document, edited: Document, now: Document) -> Document:
+def merge_documents(before: Document, edited: Document, now: Document) -> Document:
     """Apply the changes from ``before`` to ``edited`` to ``now``.
 
     If both changed the same key, the edit wins.

@@ -18,7 +18,7 @@ def altered_tables(before: Iterable[str], after: Iterable[str]) -> list[str]:
     return sorted(name.decode(errors="replace") for name in names)
 
 
-def doubts(altered: Iterable[str]) -> list[str]:
+def altered_table_warnings(altered: Iterable[str]) -> list[str]:
     """Describe what the last of all attempts may lack."""
     return [
         f"the table {name} was altered or emptied during each of {ATTEMPTS} dumps, so its rows may "

@@ -7,13 +7,13 @@ from typing import Any
 
 import msgspec
 
-from ood.errors import UnavailableError, without_logins
-from ood.model.copies import Gap, Replaced
-from ood.model.values.kinds import STRING, ValueType, as_text, show
+from ood.errors import UnavailableError, mask_credentials
+from ood.model.copies import DataGap, ReplacementResult
+from ood.model.values.kinds import STRING, ValueType, as_text, show_value
 
 OFF = "off"
 """Location value that disables backups."""
-PLACE_ALLOWED = (
+REPOSITORY_ALLOWED = (
     "an absolute path, sftp://USER@HOST/PATH, s3:HOST/BUCKET or rclone:REMOTE:PATH; off disables "
     "backups"
 )
@@ -21,7 +21,7 @@ COUNT_MAX = 1000
 """Maximum number of backups to keep of one kind: almost three years of daily ones."""
 
 _HOST = r"(?:\w[\w.-]*@)?(?:\w[\w.-]*|\[[0-9a-fA-F:]+\])"
-_PLACE = re.compile(
+_REPOSITORY = re.compile(
     rf"/.+|sftp://{_HOST}(?::[0-9]+)?/\S+|sftp:{_HOST}:\S+|s3:[^\s@]+|rclone:\w[\w .-]*:\S*"
 )
 """Passwords aren't allowed, because read-only users can see the location."""
@@ -36,7 +36,7 @@ BACKUP_STATES = (OFF, NONE, WAITING, GOOD, FAILED, LATE)
 TROUBLES = frozenset({FAILED, LATE})
 
 
-class DisturbedError(UnavailableError):
+class BackupInterruptedError(UnavailableError):
     """The backup of an app has given way to a command, and can be repeated."""
 
     def __init__(self) -> None:
@@ -87,12 +87,12 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     next: str | None = None
     error: str = ""
     hint: str = ""
-    gaps: tuple[Gap, ...] = ()
+    gaps: tuple[DataGap, ...] = ()
     apps: dict[str, AppBackup] = {}
     only_read: tuple[str, ...] = ()
 
 
-class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class BackedUpApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar bytes: size of its files and dumps."""
 
     name: str
@@ -110,10 +110,10 @@ class BackupSet(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     name: str
     time: str
     machine: str
-    sites: tuple[SavedSite, ...]
+    sites: tuple[BackedUpApp, ...]
 
 
-class BackupPlace(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class BackupRepository(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A backup location.
 
     :ivar place: empty for the current location.
@@ -155,7 +155,7 @@ class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return f"<restore {self.sites or 'everything'} from {self.place or 'here'}>"
 
 
-class PlannedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class AppToRestore(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar time: time of its backup, RFC 3339 in UTC.
     :ivar bytes: size of its files and dumps.
     :ivar exists: whether this machine has the site.
@@ -184,7 +184,7 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     label: str
     machine: str
     until: str
-    sites: tuple[PlannedSite, ...]
+    sites: tuple[AppToRestore, ...]
     settings: str | None = None
     missing: tuple[str, ...] = ()
     done: tuple[str, ...] = ()
@@ -192,7 +192,7 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     packages: tuple[tuple[str, ...], ...] = ()
 
 
-class Restored(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class RestoreResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Result of a restore.
 
     :ivar time: time of the newest backup that was used, RFC 3339 in UTC.
@@ -217,10 +217,10 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     failed: dict[str, str] = {}
     replaced: tuple[str, ...] = ()
     times: dict[str, str] = {}
-    results: dict[str, Replaced] = {}
+    results: dict[str, ReplacementResult] = {}
     notes: tuple[str, ...] = ()
-    gaps: tuple[Gap, ...] = ()
-    unrestored: tuple[Gap, ...] = ()
+    gaps: tuple[DataGap, ...] = ()
+    unrestored: tuple[DataGap, ...] = ()
     done: tuple[str, ...] = ()
     other_parts: dict[str, tuple[str, ...]] = {}
     down: dict[str, str] = {}
@@ -229,18 +229,18 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     packages: tuple[tuple[str, ...], ...] = ()
 
 
-def is_elsewhere(place: str) -> bool:
+def is_remote_repository(repository: str) -> bool:
     """Whether a backup location is on another machine."""
-    return not place.startswith("/")
+    return not repository.startswith("/")
 
 
-def _place(value: Any) -> str:
+def _parse_repository(value: Any) -> str:
     text = as_text(value)
-    if text != OFF and not _PLACE.fullmatch(text):
+    if text != OFF and not _REPOSITORY.fullmatch(text):
         raise ValueError(
-            f"{show(without_logins(text))} isn't a valid backup repository, or contains a password"
+            f"{show_value(mask_credentials(text))} isn't a valid backup repository, or contains a password"
         )
     return text
 
 
-PLACE = ValueType(_place, PLACE_ALLOWED, {**STRING, "minLength": 2})
+REPOSITORY = ValueType(_parse_repository, REPOSITORY_ALLOWED, {**STRING, "minLength": 2})

@@ -29,7 +29,7 @@ _REMOTE = re.compile(r"(?!your|host\.docker)[\w-]{1,63}(?:\.[\w-]{1,63})+", re.I
 """Another machine; a name without a dot is that of a developer's container."""
 
 
-def usual_login(engine: str, port: int = 0) -> Login:
+def default_login(engine: str, port: int = 0) -> Login:
     """Return the address of a server on this machine, without a user."""
     port = port or PORTS[engine]
     return Login(
@@ -51,7 +51,7 @@ def remote_host(part: str, value: str) -> str:
     return host if _REMOTE.fullmatch(host) and host not in LOCAL else ""
 
 
-def leads_to(login: Login, part: str, value: str) -> bool:
+def matches_login(login: Login, part: str, value: str) -> bool:
     """Whether the value of a variable agrees with the address and name of a database."""
     found = _split(part, value)
     if part == "url":
@@ -77,7 +77,7 @@ def local_login(engine: str, parts: Mapping[str, str], values: Mapping[str, str]
     port = int(number) if re.fullmatch("[0-9]{1,5}", number) else PORTS[engine]
     if found.get("host") not in LOCAL or port > PORT_MAX:
         return None
-    login = usual_login(engine, port)
+    login = default_login(engine, port)
     user, database, password = (found.get(part, "") for part in ("user", "database", "password"))
     has_password = bool({"password", "url", SERVER} & {*parts.values()}) and password.isprintable()
     if has_password and _NAME.fullmatch(user) and _NAME.fullmatch(database):
@@ -85,7 +85,7 @@ def local_login(engine: str, parts: Mapping[str, str], values: Mapping[str, str]
     return login
 
 
-def leading_elsewhere(
+def variables_for_other_database(
     env: Mapping[str, str], wanted: Mapping[str, str], engine: str, logins: Sequence[Login] = ()
 ) -> list[str]:
     """Return those of a database's variables that ``env`` points at another one.
@@ -99,6 +99,6 @@ def leading_elsewhere(
         if value in locating and name in env and not DATABASE.search(env[name])
     }
     for login in (login for login in logins if login.engine == engine and login.external):
-        if all(leads_to(login, part, env[name]) for name, part in parts.items()):
+        if all(matches_login(login, part, env[name]) for name, part in parts.items()):
             return []
     return [name for name, part in parts.items() if part != "port"]

@@ -9,7 +9,7 @@ from pathlib import Path
 COMPRESSED = ".zst"
 """Suffix that is added to the name of a compressed dump."""
 
-Sink = Callable[[Path, int], Awaitable[None]]
+DumpSink = Callable[[Path, int], Awaitable[None]]
 """``sink(path, pipe)`` reads the content of ``path`` from a pipe, which it doesn't close.
 
 If the dump fails, the sink is cancelled before the pipe ends. If the dump is repeated, the last
@@ -29,6 +29,6 @@ class DumpOptions:
     """
 
     compressed: bool = False
-    sink: Sink | None = None
+    sink: DumpSink | None = None
     fixed: Callable[[], None] | None = None
     blocking: Callable[[], None] | None = None

@@ -37,7 +37,7 @@ FILE = f"file:{DATA}/site.db"
 """URL of the SQLite database of an app that lets a variable choose it."""
 
 
-def usual_variable(engine: str) -> str:
+def default_url_variable(engine: str) -> str:
     """Return the conventional variable for a database's URL."""
     if engine in SQL:
         return "DATABASE_URL"

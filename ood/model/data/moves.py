@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
-from ood.model.copies import Gap
+from ood.model.copies import DataGap
 
 COPY, HOLD, LEAVE = "copy", "hold", "leave"
 """Steps of the old machine: copy the running site, stop it and copy the changes since then, and
@@ -70,7 +70,7 @@ class MoveState(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     size: int = 0
     release: str = ""
     outside: tuple[str, ...] = ()
-    gaps: tuple[Gap, ...] = ()
+    gaps: tuple[DataGap, ...] = ()
     undo: str = ""
     notes: tuple[str, ...] = ()
     http_port: int = 0

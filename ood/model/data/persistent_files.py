@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-Version = tuple[int, int]
+FileVersion = tuple[int, int]
 """Modification time in ns, and size. A link has a negative checksum of its target as its size."""
 PACKAGES = "node_modules"
 DOWNLOADS = ".ood-downloads"
@@ -33,10 +33,10 @@ SQLITE_HEADER = b"SQLite format 3\0"
 
 
 @dataclass(frozen=True)
-class Written:
+class WrittenPaths:
     """Files in a release that have to outlive it.
 
-    :ivar shared: paths to add to the setting ``shared``.
+    :ivar persistent: paths to add to the setting ``persistent``.
     """
 
-    shared: tuple[str, ...] = ()
+    persistent: tuple[str, ...] = ()

@@ -10,7 +10,7 @@ NAMES_SHOWN = 8
 ROWS_COUNTED_MAX = 10_000
 """Rows to count in each table while a command waits: a few milliseconds, however large it is."""
 
-_JOURNAL = re.compile(
+_MIGRATIONS_TABLE = re.compile(
     r"migrat|SequelizeMeta|typeorm_metadata|schema_?version"
     r"|^prisma(?:\.|_(?:ledger|signatures|config)$)",
     re.IGNORECASE,
@@ -19,15 +19,15 @@ _SESSIONS = re.compile(r"[sS]essions?")
 """The usual names in express-mysql-session, connect-session-knex and the like."""
 
 
-def is_journal(table: str) -> bool:
+def is_migrations_table(table: str) -> bool:
     """Whether a table is one in which a tool records the migrations that it has applied."""
-    return _JOURNAL.search(table) is not None
+    return _MIGRATIONS_TABLE.search(table) is not None
 
 
 def has_own_tables(tables: Iterable[str]) -> bool:
     """Whether a database has more than a tool's journal and the table of a session store."""
-    return any(not (is_journal(table) or _SESSIONS.fullmatch(table)) for table in tables)
+    return any(not (is_migrations_table(table) or _SESSIONS.fullmatch(table)) for table in tables)
 
 
-def listed(names: Sequence[str]) -> str:
+def abbreviate_names(names: Sequence[str]) -> str:
     return ", ".join(names[:NAMES_SHOWN]) + " and others" * (len(names) > NAMES_SHOWN)

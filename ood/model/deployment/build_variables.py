@@ -19,11 +19,13 @@ PREFIXES = (
 )
 
 
-def is_built_in(name: str) -> bool:
+def is_build_time_variable(name: str) -> bool:
     return name.startswith(PREFIXES) or name == ACTIONS_KEY
 
 
-def built_in_digest(env: Mapping[str, str]) -> str:
+def build_variables_digest(env: Mapping[str, str]) -> str:
     """Return a value that changes with the built-in variables; empty if there are none."""
-    entries = sorted(f"{name}={value}" for name, value in env.items() if is_built_in(name))
+    entries = sorted(
+        f"{name}={value}" for name, value in env.items() if is_build_time_variable(name)
+    )
     return hashlib.sha256("\0".join(entries).encode()).hexdigest() if entries else ""

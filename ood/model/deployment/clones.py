@@ -53,7 +53,7 @@ class RehearsalError(WorkerError):
     code = "rehearsal_failed"
 
 
-class InconclusiveError(ConflictError):
+class InconclusiveRehearsalError(ConflictError):
     """A rehearsal's app has never used the clone's databases."""
 
     code = "rehearsal_inconclusive"
@@ -90,7 +90,7 @@ class PreviewOrder(CloneOrder, frozen=True, kw_only=True):
     record: Mapping[str, Any]
 
 
-class Cloned(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class CloneResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar user: the login for visitors; empty if none was generated.
     :ivar password: that user's password, which is shown only this once.
     """
@@ -100,7 +100,7 @@ class Cloned(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     password: str = ""
 
 
-class Rehearsal(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class RehearsalResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """What a successful update has done to a temporary clone.
 
     :ivar migration_ms: the duration of the release command, and of a build that migrates; null if

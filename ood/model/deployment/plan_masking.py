@@ -7,8 +7,8 @@ from typing import TypeVar
 
 from msgspec import structs
 
-from ood.errors import without_logins
-from ood.model.plan import Entry, Plan, PlanChanges
+from ood.errors import mask_credentials
+from ood.model.plan import Plan, PlanChanges, PlanEntry
 from ood.model.sitefile import SECRET_NAME
 
 P = TypeVar("P", bound=Plan)
@@ -17,7 +17,7 @@ _ASSIGNMENT = re.compile(r"""\b(\w+)=('[^']*'|"[^"$`]*"|[^\s"'$`;&|{][^\s;&|$`]*
 """A variable or option with a literal value. Masking a substitution would hide a command."""
 
 
-def masked(plan: P) -> P:
+def mask_plan(plan: P) -> P:
     """Return a plan for display; the stored one has to stay comparable with the next."""
     fields = {"entries": tuple(map(_masked, plan.entries))}
     if isinstance(plan, PlanChanges):
@@ -25,8 +25,8 @@ def masked(plan: P) -> P:
     return structs.replace(plan, **fields)
 
 
-def _masked(entry: Entry) -> Entry:
+def _masked(entry: PlanEntry) -> PlanEntry:
     value = _ASSIGNMENT.sub(
         lambda match: f"{match[1]}=***" if SECRET_NAME.search(match[1]) else match[0], entry.value
     )
-    return structs.replace(entry, value=without_logins(value))
+    return structs.replace(entry, value=mask_credentials(value))

@@ -37,7 +37,7 @@ def branch_events(app: App, push: Push) -> Iterator[BranchEvent]:
     """Yield what a webhook's message means for an app's previews."""
     if not app.preview_branches or not is_repository(app.source or "", push.repository):
         return
-    own = {BRANCH + push.default, *(ref.name for ref in push.moving(app.ref))}
+    own = {BRANCH + push.default, *(ref.name for ref in push.followed_refs(app.ref))}
     for name in filter(_is_branch, push.deleted):
         yield BranchEvent(name.removeprefix(BRANCH), deleted=True)
     for ref in push.refs:
@@ -64,20 +64,20 @@ def previews_of(document: Document, name: str) -> dict[str, str]:
     return {app.preview_branch: preview for preview, app in apps if app.preview_of == name}
 
 
-def expiry(document: Document, preview: App) -> datetime:
+def preview_expiry(document: Document, preview: App) -> datetime:
     owner = document.apps.get(preview.preview_of or "", App())
     days = owner.preview_days if owner.preview_branches else 0
     return datetime.fromtimestamp(preview.preview_pushed, timezone.utc) + timedelta(days=days)
 
 
-def original_for(document: Document, name: str) -> str:
+def preview_original(document: Document, name: str) -> str:
     """Return the app from which an app's previews are cloned.
 
     :raises OodError: it can't have any.
     """
     app = document.app(name)
     original = app.preview_from or name
-    if app.preview_of or app.part_of or not app.is_site:
+    if app.preview_of or app.part_of or not app.serves_http:
         raise ConflictError(f"{name} is not a standalone web app, so it can't have previews")
     if app.source is None or not may_be_git(app.source, app.ref):
         hint = f"set one with: ood config -a {quote(name)} -s source GIT-URL"

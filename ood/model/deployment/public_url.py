@@ -21,7 +21,7 @@ def public_url(
     :param ports: those to which visitors connect for HTTP and HTTPS.
     :param has_certificate: whether browsers trust the certificate for a host name.
     """
-    if not app.is_site:
+    if not app.serves_http:
         return f"http://127.0.0.1:{app.port}"
     host, (http, https) = app.main_host(name), ports
     if app.https == "only" or app.tls == "passthrough" or (https and has_certificate(host)):

@@ -60,7 +60,7 @@ class Push(msgspec.Struct, frozen=True):
     repository: str = ""
     forge: str = ""
 
-    def moving(self, ref: str | None) -> list[PushedRef]:
+    def followed_refs(self, ref: str | None) -> list[PushedRef]:
         """Return the pushed refs that an app with the setting ``ref`` may follow."""
         if ref and ref != "HEAD":  # as git completes it
             names = {ref, f"refs/{ref}", _TAG + ref, BRANCH + ref}
@@ -93,7 +93,7 @@ class PushSecret(msgspec.Struct, frozen=True):
     secret: str
 
 
-def derived_secret(key: bytes, app: str) -> PushSecret:
+def derive_push_secret(key: bytes, app: str) -> PushSecret:
     """Return the secrets of an app's webhook on the machine with this key."""
     return PushSecret(ADDRESS + _derived(key, "address", app), _derived(key, "secret", app))
 

@@ -11,9 +11,9 @@ from ood.errors import Remedy
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.plan import Plan, PlanChanges
 from ood.model.security.sandbox import SHARED_TEMPORARY
-from ood.model.security.vulnerabilities import Fix
+from ood.model.security.vulnerabilities import PackageFix
 from ood.model.values.node_versions import NodeChoice
-from ood.model.values.placeholders import DATA, HOSTS, PORT, URL, fill
+from ood.model.values.placeholders import DATA, HOSTS, PORT, URL, fill_placeholders
 
 if TYPE_CHECKING:  # commands that only show releases start faster without the settings
     from ood.model.document import App
@@ -26,7 +26,7 @@ FACTS = ".facts"
 
 PLANNING = "planning"
 MIGRATING = "running the release command"
-KEEPING = "taking a snapshot"
+TAKING_SNAPSHOT = "taking a snapshot"
 STARTING = "starting new workers"
 REPLACING = "stopping old workers, then starting new ones"
 HELD_BACK = "nothing new was pushed since the rollback"
@@ -36,7 +36,7 @@ REMOVING = "removing old releases"
 _FORMER_STEPS = ("starting it beside the old one", "stopping the old one, then starting it")
 """How services of earlier releases report ``STARTING`` and ``REPLACING``."""
 UNCANCELLABLE_STEPS = frozenset(
-    {KEEPING, STARTING, REPLACING, VERIFYING, SWITCHING, REMOVING, *_FORMER_STEPS}
+    {TAKING_SNAPSHOT, STARTING, REPLACING, VERIFYING, SWITCHING, REMOVING, *_FORMER_STEPS}
 )
 """Steps during which a deployment continues even if the client disconnects."""
 
@@ -56,7 +56,7 @@ class NothingNewError(Exception):
     """The new release would be the same as the current one."""
 
 
-class Order(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Parameters of a new release.
 
     :ivar source: an absolute path of a directory or an archive, or a git URL; by default the app's
@@ -90,13 +90,13 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     verify: bool = True
 
 
-class FixOrder(Order, frozen=True, kw_only=True):
+class SecurityFixOrder(DeployOrder, frozen=True, kw_only=True):
     """An order with fixes that ood has chosen; clients of the API can't name any."""
 
-    fixes: tuple[Fix, ...]
+    fixes: tuple[PackageFix, ...]
 
 
-class PushOrder(Order, frozen=True, kw_only=True):
+class PushOrder(DeployOrder, frozen=True, kw_only=True):
     """A webhook's order, which doesn't undo a rollback.
 
     :ivar commits: those that its messages name; an empty string for a message that names none.
@@ -156,7 +156,7 @@ class Commit(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     message: str
 
 
-class Tables(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class SchemaSetup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """What the build of a release has done for the tables of the app's database.
 
     :ivar engines: the databases that it has dealt with.
@@ -216,8 +216,8 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     node: NodeChoice | None = None
     commit: Commit | None = None
     build: bool = False
-    fixes: tuple[Fix, ...] = ()
-    tables: Tables | None = None
+    fixes: tuple[PackageFix, ...] = ()
+    tables: SchemaSetup | None = None
     missing_databases: tuple[str, ...] = ()
     unused_databases: tuple[str, ...] = ()
     plan: Plan = Plan()
@@ -289,7 +289,7 @@ def private_directories(apps: str, name: str) -> dict[str, str]:
     return dict(zip(SHARED_TEMPORARY, own, strict=True))
 
 
-def placed(apps: str, name: str, app: App, url: PublicUrl = public_url) -> App:
+def resolve_app(apps: str, name: str, app: App, url: PublicUrl = public_url) -> App:
     """Return ``app`` with its real working directory as ``cwd``.
 
     An app with a source has its data directory as its home.
@@ -314,8 +314,8 @@ def placed(apps: str, name: str, app: App, url: PublicUrl = public_url) -> App:
         home = {}
         if app.source is not None:
             known[DATA], home = data, {"HOME": data}
-        args = tuple(fill(one, known) for one in app.args)
-        env = {**home, **{key: fill(value, known) for key, value in app.env.items()}}
+        args = tuple(fill_placeholders(one, known) for one in app.args)
+        env = {**home, **{key: fill_placeholders(value, known) for key, value in app.env.items()}}
         if (args, env) != (app.args, app.env):
             changes.update(args=args, env=env)
     return msgspec.structs.replace(app, **changes) if changes else app

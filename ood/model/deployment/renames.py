@@ -17,46 +17,49 @@ REDIRECT_STATUS = HTTPStatus.TEMPORARY_REDIRECT.value
 """Keeps a form's data. Browsers would remember a permanent redirect after an undo."""
 
 
-class Renamed(msgspec.Struct, frozen=True, kw_only=True):
+class RenameResult(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar notes: what is left for the administrator to do."""
 
     app: AppStatus
     notes: tuple[str, ...] = ()
 
 
-def with_references(name: str, app: App, rename: Rename) -> App:
+def with_renamed_references(name: str, app: App, rename: Rename) -> App:
     """Return any app's settings after a rename, given its name before."""
     if name == rename.old:
         former = (*(other for other in app.former_names if other != rename.new), name)
         app = replace(with_grant_renamed(app, name, rename.new), former_names=former)
     return replace(
         app,
-        part_of=app.part_of and rename.of(app.part_of),
-        clone_of=app.clone_of and rename.of(app.clone_of),
-        preview_of=app.preview_of and rename.of(app.preview_of),
-        preview_from=app.preview_from and rename.of(app.preview_from),
-        depends_on=rename.of_all(app.depends_on),
-        allow_connect=rename.of_all(app.allow_connect),
-        routes={path: replace(to, app=rename.of(to.app)) for path, to in app.routes.items()},
+        part_of=app.part_of and rename.apply(app.part_of),
+        clone_of=app.clone_of and rename.apply(app.clone_of),
+        preview_of=app.preview_of and rename.apply(app.preview_of),
+        preview_from=app.preview_from and rename.apply(app.preview_from),
+        depends_on=rename.apply_all(app.depends_on),
+        allow_connect=rename.apply_all(app.allow_connect),
+        routes={path: replace(to, app=rename.apply(to.app)) for path, to in app.routes.items()},
     )
 
 
-def renamed(document: Document, rename: Rename, *, redirect: bool) -> Document:
+def with_app_renamed(document: Document, rename: Rename, *, redirect: bool) -> Document:
     """:param redirect: whether the old name redirects to the new one."""
     apps = {
-        rename.of(name): with_references(name, app, rename) for name, app in document.apps.items()
+        rename.apply(name): with_renamed_references(name, app, rename)
+        for name, app in document.apps.items()
     }
     if "." in rename.new:
         apps[rename.new] = _with_redirects(apps[rename.new], rename, redirect=redirect)
     settings = document.settings
-    notify = tuple(replace(target, apps=rename.of_all(target.apps)) for target in settings.notify)
+    notify = tuple(
+        replace(target, apps=rename.apply_all(target.apps)) for target in settings.notify
+    )
     return replace(document, apps=apps, settings=replace(settings, notify=notify))
 
 
 def _with_redirects(app: App, rename: Rename, *, redirect: bool) -> App:
     """Serve the new domain, and point the redirects to the old one at it."""
     redirects = {
-        source: replace(target, to=rename.of(target.to))
+        source: replace(target, to=rename.apply(target.to))
         for source, target in app.redirects.items()
         if source != rename.new
     }

@@ -39,10 +39,10 @@ def _address(value: Any) -> str:
     host, _, port = text.rpartition(":")
     try:
         version = ipaddress.ip_address(host.strip("[]")).version
-        right = port.isascii() and port.isdigit() and 0 < int(port) < 65536
+        is_valid = port.isascii() and port.isdigit() and 0 < int(port) < 65536
     except ValueError:
-        right, version = False, 4
-    if not right or (version == 6) != host.startswith("["):
+        is_valid, version = False, 4
+    if not is_valid or (version == 6) != host.startswith("["):
         raise ValueError("address must look like 10.0.0.5:2017 or [2001:db8::5]:2017")
     return text
 

@@ -29,7 +29,7 @@ _SEPARATOR = re.compile("[/\\\\;?#\0\ufffd]")
 """What ends a name for some server once it is decoded; U+FFFD stands for bytes that aren't text."""
 
 
-class Readings(msgspec.Struct, frozen=True):
+class PathVariants(msgspec.Struct, frozen=True):
     """All paths that a server may take one path for.
 
     :ivar names: its names, decoded and in lower case.
@@ -54,7 +54,7 @@ class Readings(msgspec.Struct, frozen=True):
         return self.fixed <= len(path) and self.may_be_below(path)
 
 
-def readings_of(path: bytes) -> Readings:
+def variants_of(path: bytes) -> PathVariants:
     """Return the readings of a path that begins with a slash and has no dot segments.
 
     :raises ValueError: some reading has a ``..``, or escapes are nested too deeply.
@@ -71,7 +71,7 @@ def readings_of(path: bytes) -> Readings:
                 fixed = len(names)
             if name:
                 names.append(name)
-    return Readings(tuple(names), fixed)
+    return PathVariants(tuple(names), fixed)
 
 
 def _text(segment: bytes) -> str:
@@ -95,7 +95,7 @@ def _visible(text: str) -> str:
     return (text if text.isprintable() else "".join(filter(str.isprintable, text))).strip()
 
 
-class Scope:
+class RuleScope:
     """The requests that a rule for a path may concern.
 
     :param path: the rule's path.
@@ -103,7 +103,7 @@ class Scope:
 
     def __init__(self, path: str) -> None:
         try:
-            self.names = readings_of(path.encode("ascii")).names
+            self.names = variants_of(path.encode("ascii")).names
         except ValueError:
             self.names = ("..",)  # requests for such a path are refused
         *directory, last = self.names or ("",)
@@ -113,7 +113,7 @@ class Scope:
         if last == INDEX_PAGE:
             self._pages.append(tuple(directory))
 
-    def may_cover(self, readings: Readings) -> bool:
+    def may_cover(self, readings: PathVariants) -> bool:
         """Whether a reading is the path, is below it, or is a shorter URL of that page."""
         if readings.fixed is None:
             names = readings.names

@@ -78,12 +78,12 @@ SET_BY_OOD = frozenset(
 """Request fields about the client and the target, which ood sets itself."""
 
 
-Entry = Callable[[str, Any], tuple[str, Any]]
+EntryParser = Callable[[str, Any], tuple[str, Any]]
 """``entry(name, value)`` parses an entry of an object; raises ValueError."""
 
 
 def object_of(
-    entry: Entry,
+    entry: EntryParser,
     allowed: str,
     one: str,
     schema: Mapping[str, Any],
@@ -104,9 +104,9 @@ def object_of(
             try:
                 key, read = entry(name, inner)
             except ValueError as error:
-                raise ValueError(f"{kinds.show(name)} {error}") from None
+                raise ValueError(f"{kinds.show_value(name)} {error}") from None
             if key in found:
-                raise ValueError(f"{kinds.show(name)} is given twice")
+                raise ValueError(f"{kinds.show_value(name)} is given twice")
             found[key] = read
         return found
 
@@ -130,7 +130,7 @@ def _route(name: str, value: Any) -> tuple[str, Route]:
     if isinstance(value, str) and not value.lstrip().startswith("{"):
         app, _, flags = value.strip().partition(" ")
         if flags.split() not in ([], ["strip"], ["strip", "restore"]):
-            raise ValueError(f"has {kinds.show(flags)} after the app's name")
+            raise ValueError(f"has {kinds.show_value(flags)} after the app's name")
         value = {"app": app, "strip": "strip" in flags, "restore": "restore" in flags}
     plain = _fields(value, "app", "strip", "restore")
     strip, restore = (kinds.BOOLEAN.parse(plain.get(flag, False)) for flag in ("strip", "restore"))
@@ -160,13 +160,13 @@ def parse_redirect(name: str, value: Any) -> tuple[str, Redirect]:
         else:
             value = {"to": value}
     plain = _fields(value, "to", "status")
-    status = kinds.whole(plain.get("status", REDIRECT_STATUS_DEFAULT))
+    status = kinds.as_integer(plain.get("status", REDIRECT_STATUS_DEFAULT))
     if str(GONE) in (plain["to"], str(status)):
         if plain["to"] not in ("", str(GONE)):
             raise ValueError(f"has a target, which status {GONE} doesn't allow")
         return source, Redirect("", GONE)
     if status not in REDIRECT_STATUSES:
-        raise ValueError(f"has the status {kinds.show(status)}")
+        raise ValueError(f"has the status {kinds.show_value(status)}")
     target = parse_redirect_target(plain["to"])
     if target.endswith("*") and source.startswith("/") and not source.endswith("/*"):
         raise ValueError("redirects to a path with *, but does not end in /* itself")
@@ -185,9 +185,9 @@ def parse_redirect_target(value: Any) -> str:
     if isinstance(value, str) and ("://" in value or value.startswith("/")):
         value = parse_url(value)
     if not isinstance(value, str) or not _TARGET.fullmatch(value) or len(value) > 2000:
-        raise ValueError(f"has an invalid target: {kinds.show(value)}")
+        raise ValueError(f"has an invalid target: {kinds.show_value(value)}")
     if "\\" in value or "*" in value.removesuffix("/*"):
-        raise ValueError(f"has an invalid target: {kinds.show(value)}")
+        raise ValueError(f"has an invalid target: {kinds.show_value(value)}")
     if value.startswith("/"):
         if value.startswith("//"):
             raise ValueError("redirects to another host with //; use https:// and the host name")
@@ -195,7 +195,7 @@ def parse_redirect_target(value: Any) -> str:
     match = _ORIGIN.fullmatch(value)
     if match is not None:
         if not _AUTHORITY.fullmatch(match[2].lower()):
-            raise ValueError(f"has an invalid target: {kinds.show(value)}")
+            raise ValueError(f"has an invalid target: {kinds.show_value(value)}")
         return value
     return parse_domain(value)
 
@@ -218,7 +218,7 @@ def _rewrite(name: str, value: Any) -> tuple[str, str]:
     return source, target + mark + query
 
 
-def _header(forbidden: frozenset[str]) -> Entry:
+def _header(forbidden: frozenset[str]) -> EntryParser:
     def entry(name: str, value: Any) -> tuple[str, str]:
         if not _TOKEN.fullmatch(name) or len(name) > 100:
             raise ValueError("is not a valid header name")
@@ -286,7 +286,7 @@ def _rate(value: Any) -> str:
     text = str(value).strip() if isinstance(value, str | int) else ""
     match = _RATE.fullmatch(text)
     if match is None or isinstance(value, bool):
-        raise ValueError(f"{kinds.show(value)} is not a rate")
+        raise ValueError(f"{kinds.show_value(value)} is not a rate")
     number, unit = int(match[1]), (match[2] or "s")[0].lower()
     if not 1 <= number <= RATE_MAX:
         raise ValueError(f"{number} is out of range")
@@ -360,7 +360,7 @@ RATE = ValueType(
     {"type": "string"},
 )
 BODY_SIZE = ValueType(
-    kinds.size(1, BODY_BYTES_MAX),
+    kinds.size_parser(1, BODY_BYTES_MAX),
     f"bytes, or a number with K, M or G, such as 10M; at most {format_size_bytes(BODY_BYTES_MAX)}",
     {"type": "integer", "minimum": 1, "maximum": BODY_BYTES_MAX},
     unit="bytes",
@@ -426,7 +426,7 @@ def _from_words(text: str) -> dict[str, Any]:
     for word in shlex.split(text):
         key, equals, value = word.partition("=")
         if not equals:
-            raise ValueError(f"has {kinds.show(word)}, which is not KEY=VALUE")
+            raise ValueError(f"has {kinds.show_value(word)}, which is not KEY=VALUE")
         header = _LIKE_HEADERS.fullmatch(key)
         if header is not None:
             found.setdefault("headers", {})[header[1]] = value
@@ -449,7 +449,7 @@ def _rule(name: str, value: Any) -> tuple[str, PathRule]:
         raise ValueError(f"must have at least one of: {', '.join(_RULE_PARSERS)}")
     unknown = sorted(set(value) - {*_RULE_PARSERS})
     if unknown:
-        raise ValueError(f"has {kinds.show(unknown[0])}; allowed: {', '.join(_RULE_PARSERS)}")
+        raise ValueError(f"has {kinds.show_value(unknown[0])}; allowed: {', '.join(_RULE_PARSERS)}")
     if _EXTENSION.fullmatch(name) and set(value) != {"headers"}:
         raise ValueError("can only set headers, because apps may treat /admin/x.css as /admin")
     parsed = {}

@@ -62,7 +62,7 @@ class PathRule(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
     headers: Mapping[str, str] = {}
 
     @property
-    def is_guard(self) -> bool:
+    def is_access_rule(self) -> bool:
         """Whether it changes who has access."""
         values = (self.allow, self.deny, self.basic_auth, self.rate_limit)
         return any(value is not None for value in values)

@@ -59,7 +59,7 @@ class UpstreamAddress:
         return f"{begin}{host}:{self.port}"
 
 
-class Tls(msgspec.Struct, frozen=True):
+class UpstreamTlsOptions(msgspec.Struct, frozen=True):
     """:ivar server_name: the name to verify, and to send as SNI.
     :ivar ca_file: trusted CAs instead of the system's.
     :ivar cert_file: client certificate.
@@ -85,7 +85,7 @@ class Upstream(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
     :ivar backup: whether it gets requests only while no other upstream is available.
     :ivar host: the ``Host`` header to send; empty to pass on the client's.
     :ivar server_name: the name in its certificate, if it isn't the address's host.
-    :ivar ca_file: see :class:`Tls`, also for the other fields.
+    :ivar ca_file: see :class:`UpstreamTlsOptions`, also for the other fields.
     """
 
     address: str
@@ -98,16 +98,16 @@ class Upstream(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
     key_file: str = ""
     verify: bool = True
 
-    def place(self) -> UpstreamAddress:
+    def parsed_address(self) -> UpstreamAddress:
         return parse_address(self.address)
 
-    def tls(self) -> Tls | None:
+    def tls(self) -> UpstreamTlsOptions | None:
         """Return its TLS options; None without TLS."""
-        place = self.place()
-        if not place.secure:
+        parsed = self.parsed_address()
+        if not parsed.secure:
             return None
-        name = self.server_name or place.host
-        return Tls(name, self.ca_file, self.cert_file, self.key_file, self.verify)
+        name = self.server_name or parsed.host
+        return UpstreamTlsOptions(name, self.ca_file, self.cert_file, self.key_file, self.verify)
 
 
 @lru_cache(maxsize=4096)  # every document change parses all addresses repeatedly
@@ -199,10 +199,10 @@ def _upstream(value: Any) -> Upstream:
         raise ValueError(f"{address}: weight is not a whole number from 1 to {WEIGHT_MAX}")
     if not isinstance(backup, bool):
         raise ValueError(f"{address}: backup is neither true nor false")
-    place = parse_address(address)
-    options = _tls_options(plain, address, secure=place.secure)
+    parsed = parse_address(address)
+    options = _tls_options(plain, address, secure=parsed.secure)
     host = _host(plain.get("host", ""), address)
-    return Upstream(str(place), weight, backup, host, **options)
+    return Upstream(str(parsed), weight, backup, host, **options)
 
 
 def _tls_options(plain: Mapping[str, Any], address: str, *, secure: bool) -> dict[str, Any]:
@@ -279,7 +279,7 @@ def _host(value: Any, address: str) -> str:
         raise ValueError(problem) from None
 
 
-def unverified(upstreams: Iterable[Upstream]) -> tuple[str, ...]:
+def unverified_upstreams(upstreams: Iterable[Upstream]) -> tuple[str, ...]:
     """Return the servers whose certificates aren't verified."""
     return tuple(one.address for one in upstreams if not one.verify)
 

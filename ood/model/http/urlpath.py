@@ -15,7 +15,7 @@ import re
 
 import msgspec
 
-from ood.model.http.path_variants import Readings, readings_of
+from ood.model.http.path_variants import PathVariants, variants_of
 
 _PLAIN = re.compile(rb"(?:/[A-Za-z0-9._~@:+,=-]+(?<!\.))*/?")
 """A path that all servers read alike, but for its case."""
@@ -26,7 +26,7 @@ _BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 _USUAL = re.compile(r"(?:/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)+/?")
 """A path that is its own exact form."""
 _UNRESERVED = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
-ROOT = Readings(())
+ROOT = PathVariants(())
 
 
 class UrlPath(msgspec.Struct, frozen=True):
@@ -39,7 +39,7 @@ class UrlPath(msgspec.Struct, frozen=True):
     """
 
     exact: bytes
-    readings: Readings
+    readings: PathVariants
     sent: bytes
     rest: bytes
 
@@ -61,7 +61,7 @@ def read_target(target: bytes) -> UrlPath:
     rest = question + query
     if path and _PLAIN.fullmatch(path):
         names = path.decode("ascii").lower().removesuffix("/").split("/")
-        return UrlPath(path, Readings(tuple(names[1:])), path, rest)
+        return UrlPath(path, PathVariants(tuple(names[1:])), path, rest)
     if path[:1] != b"/":  # "*": the whole server
         return UrlPath(b"/", ROOT, path, rest)
     path, mark, fragment = path.partition(b"#")  # for some servers, the path goes on
@@ -73,7 +73,7 @@ def read_target(target: bytes) -> UrlPath:
     host = _TWO_SLASHES.match(whole)
     if host is not None and whole[host.end() : host.end() + 1] not in (b"", b"/"):
         raise ValueError("its path begins like a URL with a user or a port")
-    return UrlPath(exact, readings_of(whole), path, mark + fragment + rest)
+    return UrlPath(exact, variants_of(whole), path, mark + fragment + rest)
 
 
 def _decoded(path: bytes) -> bytes:

@@ -11,7 +11,7 @@ would get requests half of the time.
 
 
 @dataclass(frozen=True)
-class Health:
+class HealthState:
     """:ivar checked: result of the checks; None before the first one.
     :ivar streak: consecutive checks that contradict it.
     :ivar lost: consecutive failed requests.
@@ -39,7 +39,9 @@ class Health:
     def usable(self, now: float) -> bool:
         return self.up and now >= self.out_until
 
-    def after_check(self, failure: str | None, fails_max: int, rise: int = RISE_CHECKS) -> Health:
+    def after_check(
+        self, failure: str | None, fails_max: int, rise: int = RISE_CHECKS
+    ) -> HealthState:
         """Return the health after a check.
 
         :param failure: why it failed; None if it didn't.
@@ -57,7 +59,7 @@ class Health:
             return replace(self, streak=self.streak + 1, reason=failure or self.reason)
         return replace(self, checked=good, streak=0, reason=reason)
 
-    def after_failure(self, why: str, now: float, fails_max: int, seconds: float) -> Health:
+    def after_failure(self, why: str, now: float, fails_max: int, seconds: float) -> HealthState:
         """Return the health after a failed request.
 
         :param fails_max: consecutive failures after which it gets no requests.
@@ -67,6 +69,6 @@ class Health:
         until = now + seconds if lost >= fails_max else self.out_until
         return replace(self, lost=lost, out_until=until, reason=why)
 
-    def after_answer(self) -> Health:
+    def after_answer(self) -> HealthState:
         reason = self.reason if self.checked is False else ""
         return replace(self, lost=0, out_until=0.0, reason=reason)

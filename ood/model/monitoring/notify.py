@@ -1,7 +1,7 @@
 """Events, and the setting ``notify``: targets of notifications about them.
 
 A target's URL is a secret, because anybody who knows it can write into the chat. URLs and passwords
-are stored as they are and shown as by :func:`masked`; written back, a mask stands for what is
+are stored as they are and shown as by :func:`mask_targets`; written back, a mask stands for what is
 stored.
 """
 
@@ -112,7 +112,7 @@ class NotifyTarget(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     @property
     def shown(self) -> str:
         """The target without secrets."""
-        return mask(self.url) if self.url else self.email or self.command[0]
+        return mask_url(self.url) if self.url else self.email or self.command[0]
 
     @property
     def selected(self) -> tuple[str, ...]:
@@ -152,7 +152,7 @@ class TargetStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     error: str = ""
 
 
-def status_of(target: NotifyTarget, waiting: int = 0, error: str = "") -> TargetStatus:
+def target_status(target: NotifyTarget, waiting: int = 0, error: str = "") -> TargetStatus:
     return TargetStatus(
         id=target.id,
         kind=target.kind,
@@ -174,7 +174,7 @@ def _split(url: str) -> SplitResult:
     return urlsplit(re.sub(r"^(\w+://)[^/?#]*@", r"\1", url))
 
 
-def mask(url: str) -> str:
+def mask_url(url: str) -> str:
     """Hide everything in ``url`` except the scheme and, for the web, the host."""
     scheme = url.partition(":")[0].lower()
     if scheme not in {"http", "https"}:  # Apprise has tokens in place of the host
@@ -192,18 +192,18 @@ def _with_secret(target: NotifyTarget, secret: str) -> NotifyTarget:
     return msgspec.structs.replace(target, smtp=server)
 
 
-def masked(targets: tuple[NotifyTarget, ...]) -> tuple[NotifyTarget, ...]:
+def mask_targets(targets: tuple[NotifyTarget, ...]) -> tuple[NotifyTarget, ...]:
     """Return ``targets`` without secrets."""
 
     def hide(target: NotifyTarget) -> NotifyTarget:
         if target.smtp is not None and target.smtp.password:
             return _with_secret(target, HIDDEN)
-        return _with_secret(target, mask(target.url)) if target.url else target
+        return _with_secret(target, mask_url(target.url)) if target.url else target
 
     return tuple(map(hide, targets))
 
 
-def restored(
+def unmask_targets(
     targets: tuple[NotifyTarget, ...], stored: tuple[NotifyTarget, ...]
 ) -> tuple[NotifyTarget, ...]:
     """Return ``targets`` with the stored secret in place of each mask.
@@ -212,7 +212,7 @@ def restored(
 
     :raises InvalidError: a mask matches nothing that is stored.
     """
-    urls = {mask(target.url): target.url for target in stored if target.url}
+    urls = {mask_url(target.url): target.url for target in stored if target.url}
     passwords = {target.smtp.login: target.smtp.password for target in stored if target.smtp}
 
     def restore(target: NotifyTarget) -> NotifyTarget:
@@ -236,10 +236,10 @@ def _web_url(key: str) -> Callable[[Any], str]:
         url = valuetypes.TEXT.parse(value)
         try:
             parts = _split(url)
-            right = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
+            is_valid = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
         except ValueError:
-            right = False
-        if not right or not url.isascii() or " " in url:
+            is_valid = False
+        if not is_valid or not url.isascii() or " " in url:
             raise ValueError(f"{key} is not a URL that begins with http:// or https://")
         return str(url)
 

@@ -25,7 +25,7 @@ _LEGACY_SENTENCES = {
 }
 
 
-class Relation(Enum):
+class TroubleRelation(Enum):
     """How a trouble relates to the other troubles of its apps."""
 
     NONE = "none"
@@ -61,17 +61,17 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True):
     apps: tuple[str, ...] = ()
     behind: tuple[str, ...] = ()
     after_seconds: float = 0.0
-    relation: Relation = Relation.NONE
+    relation: TroubleRelation = TroubleRelation.NONE
     since: str = ""
     codes: tuple[str, ...] = ()
 
 
-def sentence(text: str) -> str:
+def with_full_stop(text: str) -> str:
     """Return ``text`` with a full stop."""
     return text if text.endswith((".", "?", "!")) else f"{text}."
 
 
-Source = Callable[[], Iterable[Trouble] | None]
+ProblemSource = Callable[[], Iterable[Trouble] | None]
 """Returns what is wrong now, from memory; None if it hasn't looked yet."""
 
 

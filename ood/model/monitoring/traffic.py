@@ -14,11 +14,11 @@ HOURS = 24
 PATHS_SHOWN = 10
 """Failing paths in an answer."""
 
-Failed = tuple[str, int]
+FailureKey = tuple[str, int]
 """A path without its query, and the status of the response."""
 
 
-class Tally(msgspec.Struct, frozen=True, rename="camel"):
+class RequestTotals(msgspec.Struct, frozen=True, rename="camel"):
     """:ivar requests: responses.
     :ivar errors: responses with a status of 500 or more.
     """
@@ -26,8 +26,8 @@ class Tally(msgspec.Struct, frozen=True, rename="camel"):
     requests: int = 0
     errors: int = 0
 
-    def __add__(self, other: Tally) -> Tally:
-        return Tally(self.requests + other.requests, self.errors + other.errors)
+    def __add__(self, other: RequestTotals) -> RequestTotals:
+        return RequestTotals(self.requests + other.requests, self.errors + other.errors)
 
 
 class FailingPath(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -44,7 +44,7 @@ class FailingPath(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     week: int
 
 
-class SiteTraffic(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class AppTraffic(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Requests of a site. Days begin at midnight in the machine's time zone.
 
     :ivar week: today and the six days before it.
@@ -53,14 +53,14 @@ class SiteTraffic(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """
 
     app: str
-    today: Tally = Tally()
-    week: Tally = Tally()
+    today: RequestTotals = RequestTotals()
+    week: RequestTotals = RequestTotals()
     hours: tuple[int, ...] = (0,) * HOURS
     failing_paths: tuple[FailingPath, ...] = ()
 
 
-def most_failing(
-    today: Mapping[Failed, int], week: Mapping[Failed, int]
+def top_failing_paths(
+    today: Mapping[FailureKey, int], week: Mapping[FailureKey, int]
 ) -> tuple[FailingPath, ...]:
     """Return the paths that fail most; a past outage doesn't displace today's."""
     ranked = sorted(week, key=lambda failed: (-today.get(failed, 0), -week[failed], failed))
@@ -76,25 +76,25 @@ def most_failing(
     )
 
 
-def added_traffic(parts: Iterable[SiteTraffic]) -> list[SiteTraffic]:
+def sum_traffic(reports: Iterable[AppTraffic]) -> list[AppTraffic]:
     """Return the sums by app."""
-    by_app: dict[str, list[SiteTraffic]] = {}
-    for part in parts:
-        by_app.setdefault(part.app, []).append(part)
+    by_app: dict[str, list[AppTraffic]] = {}
+    for report in reports:
+        by_app.setdefault(report.app, []).append(report)
     return [_added(app, own) for app, own in sorted(by_app.items())]
 
 
-def _added(app: str, parts: Sequence[SiteTraffic]) -> SiteTraffic:
-    today: Counter[Failed] = Counter()
-    week: Counter[Failed] = Counter()
-    for part in parts:
-        for failing in part.failing_paths:
+def _added(app: str, reports: Sequence[AppTraffic]) -> AppTraffic:
+    today: Counter[FailureKey] = Counter()
+    week: Counter[FailureKey] = Counter()
+    for report in reports:
+        for failing in report.failing_paths:
             today[failing.path, failing.status] += failing.today
             week[failing.path, failing.status] += failing.week
-    return SiteTraffic(
+    return AppTraffic(
         app=app,
-        today=sum((part.today for part in parts), Tally()),
-        week=sum((part.week for part in parts), Tally()),
-        hours=tuple(map(sum, zip(*(part.hours for part in parts), strict=True))),
-        failing_paths=most_failing(today, week),
+        today=sum((report.today for report in reports), RequestTotals()),
+        week=sum((report.week for report in reports), RequestTotals()),
+        hours=tuple(map(sum, zip(*(report.hours for report in reports), strict=True))),
+        failing_paths=top_failing_paths(today, week),
     )

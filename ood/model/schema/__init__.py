@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ood.model.schema.changes import changed_app, changed_settings, check_settable, scaled
+from ood.model.schema.changes import changed_app, changed_settings, check_settable, scaled_instances
 from ood.model.schema.checks import check_app, check_document, check_settings, parse_document
 from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS, parse_value
 from ood.model.schema.settings import AT_START, MACHINE_SETTINGS
@@ -22,5 +22,5 @@ __all__ = (
     "check_settings",
     "parse_document",
     "parse_value",
-    "scaled",
+    "scaled_instances",
 )

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ood.errors import Fault
-from ood.model.apps.types import APP_TYPES, NODE, PROGRAMS, PROXY, SITES, STATIC, WORKER
+from ood.model.apps.types import APP_TYPES, HTTP_TYPES, NODE, PROGRAMS, PROXY, STATIC, WORKER
 from ood.model.http.upstreams import UPSTREAMS
 from ood.model.schema.key import APP_KEYS
 from ood.model.values import kinds
@@ -26,7 +26,7 @@ def type_faults(plain: Any, prefix: str = "") -> list[Fault]:
     if not isinstance(plain, Mapping):
         return []
     kind = plain.get("type", NODE)
-    if kind in SITES and "port" not in plain:
+    if kind in HTTP_TYPES and "port" not in plain:
         missing = Fault(f"{prefix}port", "is missing", kinds.port().allowed)
         return [missing, *_kind_faults(plain, kind, prefix)]
     return _kind_faults(plain, kind, prefix)

@@ -10,9 +10,9 @@ import msgspec
 from ood.errors import Fault, InvalidError
 from ood.model.apps import program
 from ood.model.document import App, Settings, to_plain
-from ood.model.monitoring.notify import restored
+from ood.model.monitoring.notify import unmask_targets
 from ood.model.schema.checks import check_app, check_settings
-from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS, stored_key, unknown
+from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS, stored_key, unknown_key_fault
 from ood.model.settings.key import Key
 
 
@@ -43,7 +43,7 @@ def _changed(
         elif value is None and key in table:
             plain.pop(key, None)
         elif value is None:
-            raise InvalidError([unknown(key, table, "")])
+            raise InvalidError([unknown_key_fault(key, table, "")])
         else:
             plain[key] = value
     return plain
@@ -64,7 +64,7 @@ def changed_settings(settings: Settings, changes: Mapping[str, Any]) -> Settings
     :raises InvalidError: with all errors.
     """
     new = check_settings(_changed(to_plain(settings), SETTINGS_KEYS, changes))
-    return msgspec.structs.replace(new, notify=restored(new.notify, settings.notify))
+    return msgspec.structs.replace(new, notify=unmask_targets(new.notify, settings.notify))
 
 
 RESERVED_VARIABLES = frozenset(
@@ -98,7 +98,7 @@ def check_settable(values: Mapping[str, Any]) -> None:
         raise InvalidError(faults)
 
 
-def scaled(app: App, wanted: str) -> int | str:
+def scaled_instances(app: App, wanted: str) -> int | str:
     """Return the new instance count for N, +N, -N, max or a range. If the app has a range, +N and
     -N change its upper bound.
 

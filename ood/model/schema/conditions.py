@@ -7,8 +7,8 @@ from typing import Any
 
 import msgspec
 
-from ood.errors import ChangedError, Fault, InvalidError
-from ood.model.schema.key import stored_key, unknown
+from ood.errors import ConcurrentChangeError, Fault, InvalidError
+from ood.model.schema.key import stored_key, unknown_key_fault
 from ood.model.settings.key import Key
 
 IF_UNCHANGED = "ifUnchanged"
@@ -35,7 +35,7 @@ def check_unchanged(
     table: Mapping[str, Key], shown: Mapping[str, Any], conditions: Mapping[str, Any]
 ) -> None:
     """:param shown: all present values, as clients get them.
-    :raises ChangedError: a value isn't the expected one; None stands for an absent entry.
+    :raises ConcurrentChangeError: a value isn't the expected one; None stands for an absent entry.
     """
     # An entry has two spellings if its name changes only in case.
     matches: dict[str, bool] = {}
@@ -43,11 +43,11 @@ def check_unchanged(
         stored = stored_key(table, shown, key)
         head, _, entry = stored.partition(".")
         if head not in table or (entry and not table[head].kind.entries):
-            raise InvalidError([unknown(key, table, f"{IF_UNCHANGED}.")])
+            raise InvalidError([unknown_key_fault(key, table, f"{IF_UNCHANGED}.")])
         value = shown[head].get(entry) if entry else shown[head]
         as_sent = msgspec.json.decode(msgspec.json.encode(value))  # noqa: TID251 - of ood
         matches[stored] = matches.get(stored, False) or as_sent == expected
     if changed := [key for key, is_same in matches.items() if not is_same]:
-        raise ChangedError(
+        raise ConcurrentChangeError(
             f"someone else has changed {', '.join(changed)}", "review the change, then try again"
         )

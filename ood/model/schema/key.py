@@ -17,7 +17,7 @@ APP_KEYS = declarations(App)
 SETTINGS_KEYS = declarations(Settings)
 
 
-def unknown(key: str, table: Mapping[str, Key], prefix: str) -> Fault:
+def unknown_key_fault(key: str, table: Mapping[str, Key], prefix: str) -> Fault:
     """Return the error for a key that isn't in ``table``."""
     near = difflib.get_close_matches(key, table, n=1)
     allowed = ", ".join(name for name, entry in table.items() if not entry.internal)
@@ -45,7 +45,7 @@ def parse_value(table: Mapping[str, Key], key: str, value: Any, prefix: str = ""
     """
     entry = table.get(key)
     if entry is None:
-        raise InvalidError([unknown(key, table, prefix)])
+        raise InvalidError([unknown_key_fault(key, table, prefix)])
     try:
         return entry.kind.parse(value)
     except ValueError as error:
@@ -65,7 +65,7 @@ def parse_values(
     return values
 
 
-def every_key(value: App | Settings, table: Mapping[str, Key]) -> dict[str, Any]:
+def values_with_defaults(value: App | Settings, table: Mapping[str, Key]) -> dict[str, Any]:
     """Return ``value`` as plain values, including defaults, in the order of its table."""
     names = names_by_key(type(value))
     plain: dict[str, Any] = msgspec.to_builtins({key: getattr(value, names[key]) for key in table})

@@ -25,15 +25,15 @@ from ood.model.services import (
     FORWARDERS,
     SCHEDULERS,
     TYPES,
-    Check,
+    HealthCheck,
     Server,
     Service,
-    address,
+    parse_ip,
     wire_bytes,
 )
 from ood.model.settings.key import Key
 from ood.model.values.hostnames import parse_name
-from ood.model.values.kinds import ValueType, choice, integer, show
+from ood.model.values.kinds import ValueType, choice, integer, show_value
 
 Value = TypeVar("Value")
 
@@ -72,14 +72,14 @@ MOST_SERVERS = 4093
 
 def _text(value: Any) -> str:
     if not isinstance(value, str):
-        raise ValueError(f"{show(value)} is not a string")
+        raise ValueError(f"{show_value(value)} is not a string")
     return value
 
 
 def _host(value: Any) -> str:
-    parsed = address(_text(value))
+    parsed = parse_ip(_text(value))
     if parsed is None:
-        raise ValueError(f"{show(value)} is not an address")
+        raise ValueError(f"{show_value(value)} is not an address")
     return str(parsed)
 
 
@@ -87,13 +87,13 @@ def _app(value: Any) -> str:
     try:
         return parse_name(_text(value))
     except ValueError:
-        raise ValueError(f"{show(value)} is not an app's name") from None
+        raise ValueError(f"{show_value(value)} is not an app's name") from None
 
 
 def _seconds(value: Any) -> float:
     number = isinstance(value, int | float) and not isinstance(value, bool)
     if not number or not SHORTEST_CHECK_SECONDS <= value <= LONGEST_CHECK_SECONDS:
-        raise ValueError(f"{show(value)} is not valid")
+        raise ValueError(f"{show_value(value)} is not valid")
     return float(value)
 
 
@@ -107,7 +107,7 @@ def _flags(value: Any) -> tuple[str, ...]:
     words = _words(value)
     unknown = next((word for word in words if word not in FLAGS), None)
     if unknown is not None:
-        raise ValueError(f"{show(unknown)} is unknown")
+        raise ValueError(f"{show_value(unknown)} is unknown")
     return words
 
 
@@ -124,7 +124,7 @@ def _statuses(value: Any) -> tuple[int, int]:
         and value[0] <= value[1]
     ):
         return (value[0], value[1])
-    raise ValueError(f"{show(value)} is not valid")
+    raise ValueError(f"{show_value(value)} is not valid")
 
 
 def _known(problem: str, *words: str) -> ValueType:
@@ -200,7 +200,7 @@ FIELD_ALIASES = {"UpperThreshold": "upper_threshold", "LowerThreshold": "lower_t
 
 
 @dataclass(frozen=True)
-class Leniency:
+class ParseOptions:
     """What requests may leave out or repeat, unlike a stored document.
 
     :ivar address_of: returns the address of a network interface, None if it has none; a service may
@@ -215,10 +215,12 @@ class Leniency:
     later_wins: bool = False
 
 
-STRICT = Leniency()
+STRICT = ParseOptions()
 
 
-def read_services(raw: object, at: str = "", leniency: Leniency = STRICT) -> tuple[Service, ...]:
+def read_services(
+    raw: object, at: str = "", leniency: ParseOptions = STRICT
+) -> tuple[Service, ...]:
     """Return the services of a JSON array; ids must differ.
 
     :param at: path of the array, for errors.
@@ -226,15 +228,17 @@ def read_services(raw: object, at: str = "", leniency: Leniency = STRICT) -> tup
     return _read(lambda faults: _services(raw, at, faults, leniency))
 
 
-def read_service(raw: object, leniency: Leniency = STRICT) -> Service:
+def read_service(raw: object, leniency: ParseOptions = STRICT) -> Service:
     return _read(lambda faults: _service(raw, "", faults, leniency))
 
 
-def read_server(raw: object, service: Service, leniency: Leniency = STRICT) -> Server:
+def read_server(raw: object, service: Service, leniency: ParseOptions = STRICT) -> Server:
     return _read(lambda faults: _server(raw, "", service, faults, leniency))
 
 
-def read_servers(raw: object, service: Service, leniency: Leniency = STRICT) -> tuple[Server, ...]:
+def read_servers(
+    raw: object, service: Service, leniency: ParseOptions = STRICT
+) -> tuple[Server, ...]:
     return _read(lambda faults: _servers(raw, "", service, faults, leniency))
 
 
@@ -296,7 +300,9 @@ def _items(raw: object, at: str, faults: list[Fault]) -> list[tuple[str, object]
     return []
 
 
-def _services(raw: object, at: str, faults: list[Fault], leniency: Leniency) -> tuple[Service, ...]:
+def _services(
+    raw: object, at: str, faults: list[Fault], leniency: ParseOptions
+) -> tuple[Service, ...]:
     items = _items(raw, at, faults)
     services = [_service(item, path, faults, leniency) for path, item in items]
     return _distinct(services, items, faults, leniency)
@@ -306,7 +312,10 @@ Entry = TypeVar("Entry", Service, Server)
 
 
 def _distinct(
-    entries: list[Entry], items: list[tuple[str, object]], faults: list[Fault], leniency: Leniency
+    entries: list[Entry],
+    items: list[tuple[str, object]],
+    faults: list[Fault],
+    leniency: ParseOptions,
 ) -> tuple[Entry, ...]:
     """Return the entries; duplicate ids are an error, unless the later one may win."""
     if faults:  # placeholders for invalid values would look like duplicates
@@ -319,14 +328,16 @@ def _distinct(
     return tuple({entry.id: entry for entry in entries}.values())
 
 
-def _service(raw: object, at: str, faults: list[Fault], leniency: Leniency) -> Service:
+def _service(raw: object, at: str, faults: list[Fault], leniency: ParseOptions) -> Service:
     fields = _Fields(SERVICE_KEYS, raw, at, faults)
     if leniency.address_of is None:
         fields.refuse(["interface"], "can only be set through the API")
     elif "interface" in fields:  # it takes precedence over a host
         found = leniency.address_of(fields["interface"])
         if found is None:
-            fields.wrong("interface", f"{show(fields['interface'])} has no address on this server")
+            fields.wrong(
+                "interface", f"{show_value(fields['interface'])} has no address on this server"
+            )
         fields["host"] = fields.given["host"] = found or ALL_IPV4
     kind = fields.get("type", DEFAULT_TYPE)
     if kind == "fwmark":
@@ -355,15 +366,15 @@ def _check_netmask(fields: _Fields, service: Service) -> None:
     if service.family == 6:
         good, allowed = text.isdecimal() and 1 <= int(text) <= 128, "a prefix length, 1 to 128"
     else:
-        mask = address(text)
+        mask = parse_ip(text)
         hosts = int(mask) ^ 0xFFFFFFFF if isinstance(mask, IPv4Address) and int(mask) else 1 << 32
         good, allowed = hosts < 1 << 32 and not hosts & (hosts + 1), "a mask like 255.255.255.0"
     if text and not good:
-        fields.wrong("netmask", f"{show(text)} is not valid", allowed)
+        fields.wrong("netmask", f"{show_value(text)} is not valid", allowed)
 
 
 def _servers(
-    raw: object, at: str, service: Service, faults: list[Fault], leniency: Leniency
+    raw: object, at: str, service: Service, faults: list[Fault], leniency: ParseOptions
 ) -> tuple[Server, ...]:
     items = _items(raw, at, faults)
     if len(items) > MOST_SERVERS:
@@ -374,7 +385,7 @@ def _servers(
 
 
 def _server(
-    raw: object, at: str, service: Service, faults: list[Fault], leniency: Leniency
+    raw: object, at: str, service: Service, faults: list[Fault], leniency: ParseOptions
 ) -> Server:
     fields = _Fields(SERVER_KEYS, raw, at, faults)
     marked = service.type == "fwmark"
@@ -406,7 +417,7 @@ def _check_app(fields: _Fields, service: Service) -> None:
     fields["forwarder"] = "m"
 
 
-def _choose_forwarder(fields: _Fields, service: Service, leniency: Leniency) -> None:
+def _choose_forwarder(fields: _Fields, service: Service, leniency: ParseOptions) -> None:
     """Apply the default forwarder, or relaying if the server's IP family differs from the
     service's.
     """
@@ -420,9 +431,9 @@ def _choose_forwarder(fields: _Fields, service: Service, leniency: Leniency) -> 
         fields["forwarder"] = "r"
 
 
-def _check(raw: object, at: str, faults: list[Fault]) -> Check:
+def _check(raw: object, at: str, faults: list[Fault]) -> HealthCheck:
     fields = _Fields(CHECK_KEYS, raw, at, faults)
-    check = Check(**fields.of(Check))
+    check = HealthCheck(**fields.of(HealthCheck))
     if (check.type == "script") != bool(check.script):
         fields.wrong(
             "script",
@@ -434,7 +445,7 @@ def _check(raw: object, at: str, faults: list[Fault]) -> Check:
     if check.expect and not check.send and check.type == "udp":
         fields.wrong("expect", "needs send: a UDP server only sends replies")
     if not check.path.startswith("/") or any(ord(letter) <= 32 for letter in check.path):
-        fields.wrong("path", f"{show(check.path)} is not valid", "a path that begins with /")
+        fields.wrong("path", f"{show_value(check.path)} is not valid", "a path that begins with /")
     if any(ord(letter) <= 32 for letter in check.host):
-        fields.wrong("host", f"{show(check.host)} is not a host name")
+        fields.wrong("host", f"{show_value(check.host)} is not a host name")
     return check

@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 
 from ood.model.document import Settings
-from ood.model.monitoring.notify import masked
-from ood.model.schema.key import SETTINGS_KEYS, every_key
+from ood.model.monitoring.notify import mask_targets
+from ood.model.schema.key import SETTINGS_KEYS, values_with_defaults
 from ood.model.settings.key import keys_where
 
 AT_START = frozenset(keys_where(Settings, lambda key: key.needs_restart))
@@ -23,6 +23,6 @@ def effective_settings(settings: Settings, *, root: bool) -> dict[str, Any]:
     :param root: whether the service runs as root.
     """
     http, https = settings.ports(root=root)
-    values = every_key(settings, SETTINGS_KEYS)
-    shown = {"notify": msgspec.to_builtins(masked(settings.notify))}
+    values = values_with_defaults(settings, SETTINGS_KEYS)
+    shown = {"notify": msgspec.to_builtins(mask_targets(settings.notify))}
     return {**values, **shown, "httpPort": http, "httpsPort": https}

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import msgspec
 
-HOLE = "hole"
+VULNERABILITY = "hole"
 """A package of the app has a known critical hole."""
 UNCHECKED = "unchecked"
 """The last check for known holes has failed."""
 INTRUSION = "intrusion"
 """A sign of a break-in."""
-FINDING_KINDS = (HOLE, UNCHECKED, INTRUSION)
+FINDING_KINDS = (VULNERABILITY, UNCHECKED, INTRUSION)
 
 
-class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class SecurityFinding(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Something that an admin should know about an app's security.
 
     :ivar kind: ``hole``, ``unchecked`` (for holes) or ``intrusion``.

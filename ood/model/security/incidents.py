@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import msgspec
 
-from ood.model.security.findings import Finding
+from ood.model.security.findings import SecurityFinding
 
 
-class Dismissed(msgspec.Struct, frozen=True, kw_only=True):
+class DismissedAlerts(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar signs: the signs of a break-in that no longer show."""
 
-    signs: tuple[Finding, ...] = ()
+    signs: tuple[SecurityFinding, ...] = ()
 
 
-class Renewal(msgspec.Struct, frozen=True, kw_only=True):
+class RotationResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result of renewing a site's secrets. It contains none of them.
 
     :ivar renewed: the secrets that are new, for people.

@@ -25,7 +25,7 @@ class Destination(NamedTuple):
     port: int | None = None
 
 
-def destination(text: str) -> Destination:
+def parse_destination(text: str) -> Destination:
     """Parse ``PORT``, ``ADDRESS``, ``NETWORK``, or one of the latter with ``:PORT``.
 
     :raises ValueError: it is none of these.
@@ -45,13 +45,13 @@ def is_port(text: str) -> bool:
     return re.fullmatch("[0-9]{1,5}", text) is not None and 0 < int(text) <= PORT_MAX
 
 
-def destinations(values: Iterable[str]) -> frozenset[Destination]:
-    return frozenset(destination(value) for value in values if value != NONE)
+def parse_destinations(values: Iterable[str]) -> frozenset[Destination]:
+    return frozenset(parse_destination(value) for value in values if value != NONE)
 
 
 def _checked(value: Any) -> str:
     text = kinds.as_text(str(value) if isinstance(value, int) else value).lower()
-    destinations((text,))
+    parse_destinations((text,))
     return text
 
 

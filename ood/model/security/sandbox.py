@@ -15,7 +15,7 @@ NO_OVERLAYS = "the service can't mount overlay file systems"
 NO_PROPAGATION = "/ is a private mount, so apps wouldn't see disks that are mounted later"
 
 
-class AppConfinement(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class AppSandboxStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar state: ``on``, ``off``, or ``pending`` while workers run without it.
     :ivar own_user: whether ood has made its user; only then its ports and processes are limited.
     :ivar released: whether it runs a release.
@@ -33,7 +33,7 @@ class AppConfinement(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     host_temporary: tuple[str, ...] = ()
 
 
-class ConfinementStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class SandboxStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar landlock: the version of Landlock in use; 0 if the service can't use it.
     :ivar ports_fault: why neighbours' ports aren't closed; empty if they are.
     :ivar temporary_fault: why apps get no private /tmp; empty if they do, None if unknown.
@@ -49,4 +49,4 @@ class ConfinementStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     clones_fault: str = ""
     shares_processors: bool = False
     hides_processes: bool = False
-    apps: tuple[AppConfinement, ...] = ()
+    apps: tuple[AppSandboxStatus, ...] = ()

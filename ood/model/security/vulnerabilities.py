@@ -20,7 +20,7 @@ _ADVISORY = kinds.checked_text(ADVISORY_ID.fullmatch, "is not an advisory ID", "
 ADVISORIES = kinds.list_of(_ADVISORY.parse, "advisories such as GHSA-9qr9-h5gf-34mp")
 
 
-class Hole(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class Vulnerability(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """An advisory that applies to an installed package.
 
     :ivar advisory: its name, such as ``GHSA-9qr9-h5gf-34mp``.
@@ -65,7 +65,7 @@ class Hole(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return f"{self.package} {self.advisory}"
 
 
-class Fix(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class PackageFix(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Replaces the versions of a package from ``first`` up to ``version`` with ``version``.
 
     If ``version`` is older than ``first``, it replaces only that.
@@ -96,8 +96,8 @@ class AuditReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     fault: str = ""
     packages: int = 0
     skipped: tuple[str, ...] = ()
-    holes: tuple[Hole, ...] = ()
-    fixes: tuple[Fix, ...] = ()
+    holes: tuple[Vulnerability, ...] = ()
+    fixes: tuple[PackageFix, ...] = ()
     pending: bool = False
 
     @property
@@ -107,16 +107,16 @@ class AuditReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return f"not scanned for vulnerabilities {since}: {self.fault}"
 
 
-def fixed_version(fixes: Iterable[Fix], package: str, version: str) -> str:
+def fixed_version(fixes: Iterable[PackageFix], package: str, version: str) -> str:
     """Return the version that replaces one of a package; the same if no fix applies."""
     own = [fix for fix in fixes if fix.package == package]
-    for fix in sorted(own, key=lambda fix: semver.order(fix.version)):
-        if semver.order(fix.first) <= semver.order(version) < semver.order(fix.version):
+    for fix in sorted(own, key=lambda fix: semver.sort_key(fix.version)):
+        if semver.sort_key(fix.first) <= semver.sort_key(version) < semver.sort_key(fix.version):
             version = fix.version
     return next((fix.version for fix in own if fix.first == version), version)
 
 
-def after_malware(app: str) -> str:
+def malware_advice(app: str) -> str:
     """Return what to do once malware is removed."""
     return (
         f"rotate the secrets that it could read: the app's own (ood rotate-secrets {quote(app)}) "

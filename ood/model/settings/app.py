@@ -16,7 +16,7 @@ from ood.model.values.node_versions import NODE_CHOICE, NodeChoice
 class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
     """:ivar release: None if the app runs in ``cwd``.
     :ivar node_choice: None for the machine's own Node.
-    :ivar answers: see :class:`~ood.model.deployment.release.Order`.
+    :ivar answers: see :class:`~ood.model.deployment.release.DeployOrder`.
     :ivar origins: by key or ``KEY.ENTRY``: :data:`~ood.model.document.FOUND`, or the name of the
         site's own file.
     """
@@ -28,7 +28,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
             "Message and retry time shown in maintenance mode.",
             set_by="ood maintenance",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             proxied=True,
         ),
     ] = None
@@ -39,7 +39,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
             "Whether the app is started.",
             set_by="ood start and ood stop",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
         ),
     ] = False
     release: Annotated[
@@ -86,7 +86,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
             "The app that this app was cloned from.",
             set_by="ood clone",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
         ),
     ] = None
     cloned_secrets: Annotated[
@@ -114,7 +114,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
             "Previous names of the app, recorded by ood rename. Their paths still lead to the "
             "app's files, so no other app can use these names.",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             group=Group.ADDRESSES,
         ),
     ] = ()

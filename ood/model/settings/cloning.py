@@ -53,7 +53,7 @@ CHANGED = frozenset(
 """Each has a rule in :mod:`ood.control.clones.settings`."""
 
 
-def may_supply(key: str) -> bool:
+def clone_takes_from_release(key: str) -> bool:
     """Whether a clone takes a key or ``KEY.ENTRY`` from its release."""
     head, _, entry = key.partition(".")
     return entry.startswith("/") if head == "redirects" else head not in DROPPED

@@ -51,7 +51,7 @@ class Group(Enum):
 
 
 @dataclass(frozen=True)
-class Basic:
+class BasicRow:
     """A setting's row among the basic settings of the web page.
 
     :ivar doc: a description in plain words; ``{app}`` stands for the app's name.
@@ -73,7 +73,7 @@ class Key:
     :ivar set_by: the commands that set it, if ``ood config`` doesn't.
     :ivar default_doc: describes a default that depends on the app or the machine.
     :ivar types: the types of app that accept it.
-    :ivar for_edges: whether edges get it; otherwise they see its default. They read untrusted
+    :ivar for_proxy: whether edges get it; otherwise they see its default. They read untrusted
         input, so they never get a secret of the app's program or source.
     :ivar in_project: whether a project's own ``ood.json`` may set it. That requires that it
         concerns no other site, user or port, and that :mod:`ood.model.access.tightening` keeps it
@@ -89,7 +89,7 @@ class Key:
     :ivar secret: its value may have a password, so the web page masks it until it is asked for.
     :ivar proxied: a value makes ood proxy every request, so that no connection is handed off.
     :ivar cacheable: it is ``proxied``, but doesn't make responses depend on the client.
-    :ivar guard: it restricts visitors, so a user's change during a restore wins over the backup.
+    :ivar restricts_visitors: it restricts visitors, so a user's change during a restore wins over the backup.
     :ivar may_loosen: a release could loosen another key with it; see ``tightening``.
     :ivar by_address: its effect may depend on a visitor's address.
     :ivar has_paths: its values are paths, which a project must keep within its release.
@@ -107,17 +107,17 @@ class Key:
     default_doc: str = ""
     types: tuple[str, ...] = APP_TYPES
     needs: Needs = Needs.RESTART
-    for_edges: bool = False
+    for_proxy: bool = False
     in_project: bool = False
     for_developers: bool = False
     per_machine: bool = False
     group: Group = Group.MORE
-    basic: Basic | None = None
+    basic: BasicRow | None = None
 
     secret: bool = False
     proxied: bool = False
     cacheable: bool = False
-    guard: bool = False
+    restricts_visitors: bool = False
     may_loosen: bool = False
     by_address: bool = False
     has_paths: bool = False

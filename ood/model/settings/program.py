@@ -9,18 +9,18 @@ from ood.model.apps import program
 from ood.model.apps.types import (
     APP_TYPES,
     BUILT,
+    HTTP_TYPES,
     JOB,
-    LASTING,
+    LONG_RUNNING,
     NODE,
     PROGRAMS,
     PROXY,
-    SITES,
     STATIC,
     WORKER,
 )
 from ood.model.security.outgoing import DESTINATIONS
 from ood.model.security.vulnerabilities import ADVISORIES
-from ood.model.settings.key import Basic, Group, Key, Needs
+from ood.model.settings.key import BasicRow, Group, Key, Needs
 from ood.model.values import kinds
 from ood.model.values.names import APP, APPS, DOMAINS, MACHINES, URL_PATH, USER
 from ood.model.values.node_versions import NODE_VERSION
@@ -42,7 +42,7 @@ class ProgramSettings(
             "Type of app: node (a web app that ood runs), worker (a program without a port), job "
             "(a scheduled program), proxy (a reverse proxy) or static (a static site).",
             needs=Needs.RESTART,
-            for_edges=True,
+            for_proxy=True,
             in_project=True,
             chooses_files=True,
             shape=True,
@@ -56,7 +56,7 @@ class ProgramSettings(
             "Working directory.",
             default_doc="set by `ood init`",
             needs=Needs.RESTART,
-            for_edges=True,
+            for_proxy=True,
             chooses_node=True,
             chooses_files=True,
             shape=True,
@@ -70,7 +70,7 @@ class ProgramSettings(
             "The app's own port on 127.0.0.1, passed to it as PORT.",
             default_doc="assigned by `ood init`",
             needs=Needs.RESTART,
-            for_edges=True,
+            for_proxy=True,
             forwarded=True,
             group=Group.PROGRAM,
         ),
@@ -154,7 +154,7 @@ class ProgramSettings(
             for_developers=True,
             in_project=True,
             group=Group.PROGRAM,
-            basic=Basic(
+            basic=BasicRow(
                 Group.PROGRAM,
                 "Variables",
                 "The app's environment variables. You can paste a whole .env file.",
@@ -169,11 +169,13 @@ class ProgramSettings(
             program.INSTANCES,
             "Number of workers. A range turns on autoscaling; with 0-N, an idle app scales to "
             "zero.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.WORKERS,
-            basic=Basic(Group.PROGRAM, "Workers", "The number of processes that share the load."),
+            basic=BasicRow(
+                Group.PROGRAM, "Workers", "The number of processes that share the load."
+            ),
         ),
     ] = 1
     idle_timeout: Annotated[
@@ -195,7 +197,7 @@ class ProgramSettings(
             "Whether external health checks wake a sleeping app and keep it awake.",
             types=(NODE,),
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             in_project=True,
             group=Group.WORKERS,
         ),
@@ -205,13 +207,13 @@ class ProgramSettings(
         Key(
             DOMAINS,
             "Additional domains of the app.",
-            types=SITES,
+            types=HTTP_TYPES,
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             in_project=True,
             forwarded=True,
             group=Group.ADDRESSES,
-            basic=Basic(
+            basic=BasicRow(
                 Group.ADDRESSES,
                 "Host names",
                 "In addition to {app}. Certificates are obtained once the names point to this "
@@ -224,9 +226,9 @@ class ProgramSettings(
         Key(
             kinds.BOOLEAN,
             "Whether the app gets requests for unknown hosts.",
-            types=SITES,
+            types=HTTP_TYPES,
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             forwarded=True,
             group=Group.ADDRESSES,
         ),
@@ -271,7 +273,7 @@ class ProgramSettings(
         Key(
             kinds.BOOLEAN,
             "Whether a worker is online only after it calls process.send('ready').",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.RESTART,
             in_project=True,
             group=Group.WORKERS,
@@ -282,7 +284,7 @@ class ProgramSettings(
         Key(
             kinds.DURATION,
             "How long a new worker can take to start responding.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.WORKERS,
@@ -319,7 +321,7 @@ class ProgramSettings(
             "is healthy.",
             types=(NODE, PROXY),
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             in_project=True,
             group=Group.HEALTH,
         ),
@@ -331,7 +333,7 @@ class ProgramSettings(
             "Timeout of a health check.",
             types=(NODE, PROXY),
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             in_project=True,
             group=Group.HEALTH,
         ),
@@ -365,7 +367,7 @@ class ProgramSettings(
         Key(
             kinds.BOOLEAN,
             "Whether a worker that exits is restarted.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.HEALTH,
@@ -376,7 +378,7 @@ class ProgramSettings(
         Key(
             kinds.DURATION,
             "Minimum uptime of a worker; an earlier exit counts as a failed start.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.HEALTH,
@@ -388,7 +390,7 @@ class ProgramSettings(
             kinds.integer(1, 1000),
             "Number of consecutive failed starts (see minUptime) after which the app is marked as "
             "errored.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.HEALTH,
@@ -399,7 +401,7 @@ class ProgramSettings(
         Key(
             kinds.DURATION,
             "Initial delay after a failed start (see minUptime); it doubles each time, up to 15 s.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.HEALTH,
@@ -410,7 +412,7 @@ class ProgramSettings(
         Key(
             kinds.DURATION,
             "Minimum delay before a worker that exited is replaced.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.HEALTH,
@@ -422,11 +424,11 @@ class ProgramSettings(
             kinds.SIZE,
             "Memory that a worker and its child processes can use before it is gracefully "
             "replaced.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.RESOURCES,
-            basic=Basic(
+            basic=BasicRow(
                 Group.PROGRAM, "Memory", "A worker that uses more is replaced without downtime."
             ),
         ),
@@ -461,7 +463,7 @@ class ProgramSettings(
             "for a single-instance app; requests then wait during restarts. If unset, ood detects "
             "such apps.",
             default_doc="`true` for type node, `false` for type worker",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.WORKERS,
@@ -472,7 +474,7 @@ class ProgramSettings(
         Key(
             program.SCHEDULE,
             "Schedule for graceful restarts of the workers.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.HEALTH,
@@ -508,7 +510,7 @@ class ProgramSettings(
             program.WATCH,
             "Whether to restart the workers gracefully when files in cwd change; or a list of the "
             "files and directories to watch.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             has_paths=True,
@@ -521,7 +523,7 @@ class ProgramSettings(
             program.GLOBS,
             "Files that watch ignores, besides node_modules, logs, uploads, databases, editors' "
             "files and hidden files (except .env).",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.HEALTH,
@@ -544,9 +546,9 @@ class ProgramSettings(
         Key(
             program.ACCESS_LOG,
             "Format of the app's access log (ood log APP --access).",
-            types=SITES,
+            types=HTTP_TYPES,
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             in_project=True,
             forwarded=True,
             group=Group.REQUESTS,
@@ -570,7 +572,7 @@ class ProgramSettings(
             "started, stopped, restarted and deleted with that app, and shares its access rules. "
             "If both have the same source, they are also updated and rolled back together.",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             group=Group.WORKERS,
         ),
     ] = None
@@ -591,7 +593,7 @@ class ProgramSettings(
             MACHINES,
             "Cluster members that run the app; by default all except witnesses.",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             group=Group.WORKERS,
         ),
     ] = ()
@@ -622,7 +624,7 @@ class ProgramSettings(
             "Whether a push to the git repository triggers a deployment; set up by ood deploy APP "
             "--on-push.",
             needs=Needs.NOTHING,
-            basic=Basic(
+            basic=BasicRow(
                 Group.UPDATES,
                 "Deploy each push",
                 "A push to the app's git repository deploys a new release.",
@@ -639,7 +641,7 @@ class ProgramSettings(
             "installs Node.js patch releases.",
             types=PROGRAMS,
             needs=Needs.NOTHING,
-            basic=Basic(
+            basic=BasicRow(
                 Group.UPDATES,
                 "Security updates",
                 "Automatically patch critical vulnerabilities in packages and install Node.js "
@@ -673,7 +675,7 @@ class ProgramSettings(
     shared: Annotated[
         tuple[str, ...],
         Key(
-            program.SHARED,
+            program.PERSISTENT_PATHS,
             "Persistent files and directories, such as uploads. A path that you add belongs to "
             "the app, including code, and later commits don't change it.",
             needs=Needs.NOTHING,

@@ -6,7 +6,7 @@ from typing import Annotated
 import msgspec
 
 from ood.model.apps import program
-from ood.model.data.backups import COUNT_MAX, PLACE
+from ood.model.data.backups import COUNT_MAX, REPOSITORY
 from ood.model.http.api_tls import API_TLS, ApiTls
 from ood.model.http.rule_parsers import COMMON_PAGES, NETWORKS
 from ood.model.monitoring.notify import NOTIFY, NotifyTarget
@@ -14,7 +14,7 @@ from ood.model.settings.key import Group, Key, Needs
 from ood.model.values import kinds
 from ood.model.values.names import CHALLENGES, DOMAIN, EMAIL, HTTPS_URL
 
-EDGES_MAX = 32
+PROXY_PROCESSES_MAX = 32
 """Maximum number of proxy processes; more than one per processor is useless."""
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 """The default CA."""
@@ -30,7 +30,7 @@ class ServiceSettings(
             "HTTP port (80 for root, otherwise 8080). Requires a restart of the service.",
             default_doc="80 for root, else 8080",
             needs=Needs.RESTART,
-            for_edges=True,
+            for_proxy=True,
             per_machine=True,
             group=Group.PORTS,
         ),
@@ -42,7 +42,7 @@ class ServiceSettings(
             "HTTPS port (443 for root, otherwise 8443). Requires a restart of the service.",
             default_doc="443 for root, else 8443",
             needs=Needs.RESTART,
-            for_edges=True,
+            for_proxy=True,
             per_machine=True,
             group=Group.PORTS,
         ),
@@ -71,7 +71,7 @@ class ServiceSettings(
     edges: Annotated[
         int | None,
         Key(
-            kinds.integer(1, EDGES_MAX),
+            kinds.integer(1, PROXY_PROCESSES_MAX),
             "Number of proxy processes; by default one per CPU, up to four, or one on a server "
             "with less than 1 GB of memory.",
             needs=Needs.NOTHING,
@@ -97,7 +97,7 @@ class ServiceSettings(
             "Public domain that serves the web interface and the API over HTTPS. Logging in there "
             "requires a second factor (see: ood help access).",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             group=Group.PORTS,
         ),
     ] = None
@@ -147,7 +147,7 @@ class ServiceSettings(
             COMMON_PAGES,
             "Custom HTML error pages for unknown hosts, and for apps that have none of their own.",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             group=Group.REQUESTS,
         ),
     ] = {}
@@ -158,7 +158,7 @@ class ServiceSettings(
             "Proxies whose X-Forwarded-* and Forwarded headers are trusted; cloudflare stands for "
             "Cloudflare's networks.",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             group=Group.REQUESTS,
         ),
     ] = ()
@@ -169,7 +169,7 @@ class ServiceSettings(
             "Whether httpPort and httpsPort accept connections only from trustedProxies (see: ood "
             "help behind-cloudflare).",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             group=Group.REQUESTS,
         ),
     ] = False
@@ -179,7 +179,7 @@ class ServiceSettings(
             NETWORKS,
             "Clients that send the PROXY protocol; they must do so on every connection.",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             group=Group.REQUESTS,
         ),
     ] = ()
@@ -189,7 +189,7 @@ class ServiceSettings(
             program.ACCESS_LOG,
             "Format of access logs, for apps without their own setting.",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             group=Group.REQUESTS,
         ),
     ] = "off"
@@ -199,7 +199,7 @@ class ServiceSettings(
             kinds.SIZE,
             "Total memory for cached responses and assets; by default 1/16 of the server's memory.",
             needs=Needs.NOTHING,
-            for_edges=True,
+            for_proxy=True,
             per_machine=True,
             group=Group.RESOURCES,
         ),
@@ -330,7 +330,7 @@ class ServiceSettings(
     backup_to: Annotated[
         str | None,
         Key(
-            PLACE,
+            REPOSITORY,
             "Backup repository. Set it with ood backup --to, which also shows the recovery key.",
             default_doc="`/var/backups/ood` if the state directory is `/var/lib/ood`, otherwise "
             "inside the state directory",

@@ -9,7 +9,7 @@ from ood.model.apps.program import DIRECTORY
 from ood.model.settings.key import Group, Key, Needs
 from ood.model.settings.previews import PreviewSettings
 from ood.model.values import kinds
-from ood.model.values.kinds import show
+from ood.model.values.kinds import show_value
 from ood.model.values.placeholders import DATA
 
 ALWAYS, MIGRATIONS, NEVER = "always", "migrations", "never"
@@ -23,9 +23,9 @@ SNAPSHOTS_KEPT_MAX = 100
 def _excluded_path(value: Any) -> str:
     path: str = DIRECTORY.parse(value)
     if path == DATA:
-        raise ValueError(f"{show(path)} is the whole data directory")
+        raise ValueError(f"{show_value(path)} is the whole data directory")
     if not set("*?{").isdisjoint(path.removeprefix(f"{DATA}/")):
-        raise ValueError(f"{show(path)} is a pattern, not a plain path")
+        raise ValueError(f"{show_value(path)} is a pattern, not a plain path")
     return path
 
 

@@ -4,20 +4,20 @@ from collections.abc import Mapping
 from typing import Annotated
 
 from ood.model.apps.tasks import BACKGROUND_WORKERS, CRON_JOBS, CronJob
-from ood.model.apps.types import LASTING
+from ood.model.apps.types import LONG_RUNNING
 from ood.model.settings.key import Group, Key, Needs
-from ood.model.settings.site import SiteSettings
+from ood.model.settings.site import HttpSettings
 from ood.model.values import kinds
 
 
-class TaskSettings(SiteSettings, frozen=True, kw_only=True):
+class TaskSettings(HttpSettings, frozen=True, kw_only=True):
     cron_jobs: Annotated[
         Mapping[str, CronJob],
         Key(
             CRON_JOBS,
             "Cron jobs, by name: shell commands that run on a schedule in the app's environment. "
             "Add one with ood cron add.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             for_developers=True,
             group=Group.JOBS,
@@ -30,7 +30,7 @@ class TaskSettings(SiteSettings, frozen=True, kw_only=True):
             BACKGROUND_WORKERS,
             "Background workers, by name: shell commands that are kept running in the app's "
             "environment. Add one with ood worker add.",
-            types=LASTING,
+            types=LONG_RUNNING,
             needs=Needs.NOTHING,
             for_developers=True,
             group=Group.JOBS,

@@ -17,12 +17,12 @@ def _piece(text: str) -> str:
         inner = text[1:-1].replace("\\", "\\\\").replace("[", "\\[").replace("^", "\\^")
         return f"[^{inner[1:]}]" if inner[0] == "!" and len(inner) > 1 else f"[{inner}]"
     if text[0] == "{" and len(text) > 1:
-        choices = "|".join(expression(one) for one in text[1:-1].split(","))
+        choices = "|".join(glob_to_regex(one) for one in text[1:-1].split(","))
         return f"(?:{choices})"
     return re.escape(text)
 
 
-def expression(glob: str) -> str:
+def glob_to_regex(glob: str) -> str:
     """Translate a glob to a regular expression."""
     return "".join(map(_piece, _PIECE.findall(glob)))
 
@@ -59,7 +59,7 @@ class Globs:
 
 def _compiled(glob: str) -> str:
     try:
-        text = expression(glob)
+        text = glob_to_regex(glob)
         re.compile(text)
     except (re.error, RecursionError) as error:
         raise ValueError(f"{glob} isn't a valid pattern: {error}") from None

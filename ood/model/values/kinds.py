@@ -54,7 +54,7 @@ class ValueType:
     entry_name: Callable[[str], str] = str
 
 
-def no_control(text: str) -> str:
+def check_no_control_chars(text: str) -> str:
     """Check that ``text`` has no control characters and isn't too long."""
     if len(text) > TEXT_LENGTH_MAX:
         raise ValueError(f"is {len(text)} characters long")
@@ -69,7 +69,7 @@ def as_text(value: Any) -> str:
         raise ValueError(f"is {type_name(value)}, not a string")
     if not value:
         raise ValueError("is empty")
-    return no_control(value)
+    return check_no_control_chars(value)
 
 
 def type_name(value: Any) -> str:
@@ -78,7 +78,7 @@ def type_name(value: Any) -> str:
     return names.get(type(value), "a number" if isinstance(value, int | float) else "a string")
 
 
-def whole(value: Any) -> int:
+def as_integer(value: Any) -> int:
     """Check that a value is a whole number."""
     if isinstance(value, str) and re.fullmatch(r"-?\d{1,15}", value.strip()):
         return int(value)
@@ -86,10 +86,10 @@ def whole(value: Any) -> int:
         return value
     if isinstance(value, float) and value.is_integer():
         return int(value)
-    raise ValueError(f"{show(value)} is not a whole number")
+    raise ValueError(f"{show_value(value)} is not a whole number")
 
 
-def show(value: Any) -> str:
+def show_value(value: Any) -> str:
     """Format a value in the user's notation, shortened."""
     text = json.dumps(value, ensure_ascii=False)
     return text if len(text) <= 60 else text[:57] + "..."
@@ -141,7 +141,7 @@ def integer(lowest: int, highest: int) -> ValueType:
     """Return the type of whole numbers from ``lowest`` to ``highest``."""
 
     def parse(value: Any) -> int:
-        number = whole(value)
+        number = as_integer(value)
         if not lowest <= number <= highest:
             raise ValueError(f"{number} is out of range")
         return number
@@ -163,32 +163,32 @@ def _boolean(value: Any) -> bool:
         return bool(value)
     if isinstance(value, str) and value.strip().lower() in words:
         return words[value.strip().lower()]
-    raise ValueError(f"{show(value)} is neither true nor false")
+    raise ValueError(f"{show_value(value)} is neither true nor false")
 
 
 def _quantity(value: Any, parse: Callable[[str], int], what: str) -> int:
     try:
-        return parse(value) if isinstance(value, str) else whole(value)
+        return parse(value) if isinstance(value, str) else as_integer(value)
     except ValueError as error:
         problem = str(error) if isinstance(value, str) else f"is not a {what}"
-        raise ValueError(f"{show(value)} {problem}") from None
+        raise ValueError(f"{show_value(value)} {problem}") from None
 
 
 def _duration(value: Any) -> int:
     milliseconds = _quantity(value, parse_duration_ms, "duration")
     if not 0 <= milliseconds <= DURATION_MS_MAX:
-        raise ValueError(f"{show(value)} is out of range")
+        raise ValueError(f"{show_value(value)} is out of range")
     return milliseconds
 
 
-def size(lowest: int, highest: int) -> Callable[[Any], int]:
+def size_parser(lowest: int, highest: int) -> Callable[[Any], int]:
     """Return the parser of sizes from ``lowest`` to ``highest`` bytes."""
 
     def parse(value: Any) -> int:
         count = _quantity(value, parse_size_bytes, "size")
         if not lowest <= count <= highest:
             bare = str(value).strip().isdecimal() and 0 < count < lowest
-            raise ValueError(f"{show(value)} is out of range{' as bytes' if bare else ''}")
+            raise ValueError(f"{show_value(value)} is out of range{' as bytes' if bare else ''}")
         return count
 
     return parse
@@ -197,7 +197,7 @@ def size(lowest: int, highest: int) -> Callable[[Any], int]:
 def _absolute_path(value: Any) -> str:
     path = as_text(value)
     if not path.startswith("/"):
-        raise ValueError(f"{show(path)} is not an absolute path")
+        raise ValueError(f"{show_value(path)} is not an absolute path")
     return path
 
 
@@ -212,7 +212,7 @@ def choice(*words: str) -> ValueType:
 
     def parse(value: Any) -> str:
         if not isinstance(value, str) or _plain(value) not in known:
-            raise ValueError(f"{show(value)} is not valid")
+            raise ValueError(f"{show_value(value)} is not valid")
         return known[_plain(value)]
 
     return ValueType(parse, ", ".join(words), {"type": "string", "enum": list(words)})
@@ -262,13 +262,13 @@ DURATION = ValueType(
     unit="ms",
 )
 SIZE = ValueType(
-    size(SIZE_BYTES_MIN, SIZE_BYTES_MAX),
+    size_parser(SIZE_BYTES_MIN, SIZE_BYTES_MAX),
     "bytes, or a number with K, M or G, such as 300M; at least 16M",
     {"type": "integer", "minimum": SIZE_BYTES_MIN, "maximum": SIZE_BYTES_MAX},
     unit="bytes",
 )
 SIZE_OR_ZERO = ValueType(
-    lambda value: size(0, SIZE_BYTES_MAX)(value) and SIZE.parse(value),
+    lambda value: size_parser(0, SIZE_BYTES_MAX)(value) and SIZE.parse(value),
     f"{SIZE.allowed}, or 0",
     {**SIZE.json_schema, "minimum": 0},
     unit="bytes",

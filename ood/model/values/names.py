@@ -10,7 +10,7 @@ from typing import Any
 
 from ood.errors import NotFoundError, Remedy
 from ood.model.values.hostnames import parse_host, parse_name, parse_url
-from ood.model.values.kinds import STRING, ValueType, as_text, list_of, show
+from ood.model.values.kinds import STRING, ValueType, as_text, list_of, show_value
 
 APP_NAME_LENGTH_MAX = 100
 """Maximum length of an app's name, which appears in length-limited socket paths."""
@@ -39,9 +39,9 @@ def parse_app_name(value: Any) -> str:
     except ValueError as error:
         _, _, within = str(error).partition("; ")
         more = f": {within}" if within else ""
-        raise ValueError(f"{show(text)} is not a valid app name{more}") from None
+        raise ValueError(f"{show_value(text)} is not a valid app name{more}") from None
     if len(name) > APP_NAME_LENGTH_MAX:
-        raise ValueError(f"{show(text)} is not a valid app name")
+        raise ValueError(f"{show_value(text)} is not a valid app name")
     return name
 
 
@@ -77,13 +77,13 @@ def parse_domain(value: Any) -> str:
     try:
         return star + parse_host(name)
     except ValueError as error:
-        raise ValueError(f"{show(text)} {error}") from None
+        raise ValueError(f"{show_value(text)} {error}") from None
 
 
 def _single_domain(value: Any) -> str:
     name = parse_domain(value)
     if name.startswith("*") or "." not in name or name.rpartition(".")[2].isdigit():
-        raise ValueError(f"{show(name)} is not a fully qualified domain name")
+        raise ValueError(f"{show_value(name)} is not a fully qualified domain name")
     return name
 
 
@@ -91,7 +91,7 @@ def _matching(pattern: re.Pattern[str], what: str) -> Callable[[Any], str]:
     def parse(value: Any) -> str:
         text = as_text(value)
         if not pattern.fullmatch(text):
-            raise ValueError(f"{show(text)} is not {what}")
+            raise ValueError(f"{show_value(text)} is not {what}")
         return text
 
     return parse

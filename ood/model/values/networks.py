@@ -42,7 +42,7 @@ _MASK = re.compile(r"(?:255|0)(?:\.\d{1,3}){3}")
 _STARS = re.compile(r"(\d{1,3}(?:\.\d{1,3}){0,2})(?:\.\*){1,3}")
 
 
-def is_among(address: str, networks: Iterable[str]) -> bool:
+def is_in_networks(address: str, networks: Iterable[str]) -> bool:
     return bool(address) and any(ip_address(address) in ip_network(text) for text in networks)
 
 

@@ -25,7 +25,7 @@ RANGE_LENGTH_MAX = 256
 """Maximum length of a range; real ones are about twenty characters."""
 MAJOR_MAX = 10**6
 """Larger than any real major version."""
-GUARDED_SINCE = 18
+PRELOAD_MAJOR_MIN = 18
 """The oldest major in which the guard works."""
 SUPPORTED_YEARS = 3
 """Years for which a release line of Node is supported."""
@@ -88,7 +88,7 @@ class NodeUpdate(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 @dataclass(frozen=True)
-class Range:
+class VersionRange:
     """A set of versions.
 
     :ivar intervals: half-open.
@@ -99,7 +99,7 @@ class Range:
     def __contains__(self, version: Version) -> bool:
         return any(low <= version < high for low, high in self.intervals)
 
-    def __and__(self, other: Range) -> Range:
+    def __and__(self, other: VersionRange) -> VersionRange:
         """Return the intersection."""
         pairs = ((one, two) for one in self.intervals for two in other.intervals)
         both = ((max(one[0], two[0]), min(one[1], two[1])) for one, two in pairs)
@@ -109,18 +109,20 @@ class Range:
                 joined[-1] = (joined[-1][0], max(high, joined[-1][1]))
             else:
                 joined.append((low, high))
-        return Range(tuple(joined))
+        return VersionRange(tuple(joined))
 
-    def widened(self) -> Range:
+    def widened(self) -> VersionRange:
         """Extend each interval to the end of its major version, because minor versions are
         compatible.
         """
-        return Range(tuple((low, max(high, (low[0] + 1, 0, 0))) for low, high in self.intervals))
+        return VersionRange(
+            tuple((low, max(high, (low[0] + 1, 0, 0))) for low, high in self.intervals)
+        )
 
-    def majors(self) -> Range:
+    def majors(self) -> VersionRange:
         """Extend each interval to whole major versions."""
         ends = ((high[0] + any(high[1:]), 0, 0) for _, high in self.intervals)
-        return Range(
+        return VersionRange(
             tuple(((low[0], 0, 0), end) for (low, _), end in zip(self.intervals, ends, strict=True))
         )
 
@@ -134,10 +136,10 @@ class Range:
             default=MAJOR_MAX,
         )
 
-    def and_newer(self) -> Range:
+    def and_newer(self) -> VersionRange:
         """Add all newer versions."""
         *older, newest = sorted(self.intervals)
-        return Range((*older, (newest[0], _UNBOUNDED)))
+        return VersionRange((*older, (newest[0], _UNBOUNDED)))
 
 
 def parse_version(text: str) -> Version | None:
@@ -165,41 +167,41 @@ def is_lts(major: int, today: date) -> bool:
     return (major % 2 == 0 or major >= 27) and today >= date(_first_year(major), 11, 1)
 
 
-def end_of(major: int) -> date:
+def end_of_life(major: int) -> date:
     """Return the day from which a line gets no security fixes."""
     if major % 2 and major < 27:  # it began in October
         return date(_first_year(major) + 1, 6, 1)
     return date(_first_year(major) + SUPPORTED_YEARS, 5, 1)
 
 
-def shortcoming(version: Version, safer: Version | None, today: date) -> str:
+def security_warning(version: Version, safer: Version | None, today: date) -> str:
     """Return why a version isn't safe for a site; empty if nothing is known.
 
     :param safer: the newest version of the same major, if upgrading brings security fixes.
     """
-    end = end_of(version[0])
+    end = end_of_life(version[0])
     if today >= end:
         return f"no security fixes since {end:%B %Y}"
     return "" if safer is None else f"has vulnerabilities that are fixed in {format_version(safer)}"
 
 
-def supported_lts(today: date) -> Range:
+def supported_lts(today: date) -> VersionRange:
     """Return all LTS lines that are still supported."""
     majors = (
         major
         for major in range(4, today.year - 2000 + 2)
-        if is_lts(major, today) and today < end_of(major)
+        if is_lts(major, today) and today < end_of_life(major)
     )
-    return Range(tuple(((major, 0, 0), (major + 1, 0, 0)) for major in majors))
+    return VersionRange(tuple(((major, 0, 0), (major + 1, 0, 0)) for major in majors))
 
 
-def best(wanted: Range, versions: Iterable[Version], today: date) -> Version | None:
+def best_version(wanted: VersionRange, versions: Iterable[Version], today: date) -> Version | None:
     """Return the newest version in ``wanted``, preferably an LTS version."""
     fitting = [version for version in versions if version in wanted]
     return max(fitting, key=lambda one: (is_lts(one[0], today), one), default=None)
 
 
-def proven(wanted: Range, today: date) -> list[int]:
+def preferred_lts_majors(wanted: VersionRange, today: date) -> list[int]:
     """Return the LTS lines in ``wanted`` that stay supported for a while, the oldest first.
 
     This is the preference order for a site that doesn't pin a version: each new line removes APIs
@@ -218,7 +220,7 @@ def proven(wanted: Range, today: date) -> list[int]:
 # -- ranges
 
 
-def parse_range(text: str, today: date) -> Range:
+def parse_range(text: str, today: date) -> VersionRange:
     """Parse an npm version range or an nvm alias.
 
     :raises ValueError: the text is neither.
@@ -230,10 +232,10 @@ def parse_range(text: str, today: date) -> Range:
     if word in {"lts", "lts/*", "lts-*", "--lts", "stable"}:
         return supported_lts(today)
     if word in {"node", "latest", "current"}:
-        return of_major(*_newest_major(today))
+        return range_of_majors(*_newest_major(today))
     if word.startswith(("lts/", "lts-")):
         return _of_lts(word[4:], today)
-    return Range(tuple(filter(None, (_interval(part) for part in text.split("||")))))
+    return VersionRange(tuple(filter(None, (_interval(part) for part in text.split("||")))))
 
 
 def _newest_major(today: date) -> Collection[int]:
@@ -242,18 +244,18 @@ def _newest_major(today: date) -> Collection[int]:
     return range(newest - 2, newest + 2)
 
 
-def of_major(*majors: int) -> Range:
+def range_of_majors(*majors: int) -> VersionRange:
     """Return the range that covers the given major versions."""
-    return Range(tuple(((major, 0, 0), (major + 1, 0, 0)) for major in majors))
+    return VersionRange(tuple(((major, 0, 0), (major + 1, 0, 0)) for major in majors))
 
 
-def _of_lts(name: str, today: date) -> Range:
+def _of_lts(name: str, today: date) -> VersionRange:
     """Return the range of ``lts/NAME``, or for ``lts/-1`` of the line before the newest."""
     if name in LTS_NAMES:
-        return of_major(4 + 2 * LTS_NAMES.index(name))
+        return range_of_majors(4 + 2 * LTS_NAMES.index(name))
     lines = supported_lts(today).intervals
     if re.fullmatch(r"-\d", name) and int(name[1:]) < len(lines):
-        return Range((lines[-1 - int(name[1:])],))
+        return VersionRange((lines[-1 - int(name[1:])],))
     raise ValueError(f"has an unknown LTS name: {name}; known: {', '.join(LTS_NAMES)}")
 
 
@@ -268,13 +270,13 @@ def _interval(text: str) -> tuple[Version, Version] | None:
     while position < len(text):
         match = _COMPARATOR.match(text, position)
         if match is None or match.end() == position:
-            raise ValueError(f"{kinds.show(text)} isn't a Node.js version")
+            raise ValueError(f"{kinds.show_value(text)} isn't a Node.js version")
         one_low, one_high = comparator_interval(match["sign"] or "", match["version"])
         low, high = max(low, one_low), min(high, one_high)
         position = match.end()
         rest = text[position:]
         if rest and not rest[0].isspace() and rest[0] not in "<>=~^":
-            raise ValueError(f"{kinds.show(text)} isn't a Node.js version")
+            raise ValueError(f"{kinds.show_value(text)} isn't a Node.js version")
         position += len(rest) - len(rest.lstrip())
     return (low, high) if low < high else None
 
@@ -325,7 +327,7 @@ def _node(value: Any) -> str:
         value = str(value)
     text: str = kinds.TEXT.parse(value).strip()
     if text != SYSTEM and not parse_range(text, date(2100, 1, 1)).intervals:
-        raise ValueError(f"{kinds.show(text)} matches no Node.js version")
+        raise ValueError(f"{kinds.show_value(text)} matches no Node.js version")
     return text
 
 

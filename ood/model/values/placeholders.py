@@ -18,7 +18,7 @@ INSTANCE = "{instance}"
 """The worker's number, for programs that read it from a variable of their own."""
 
 
-def fill(text: str, known: Mapping[str, str]) -> str:
+def fill_placeholders(text: str, known: Mapping[str, str]) -> str:
     for name, value in known.items():
         text = text.replace(name, value)
     return text
@@ -40,5 +40,8 @@ def with_databases(env: Mapping[str, str], known: Mapping[str, str]) -> dict[str
     """Substitute database credentials into ``env``, dropping variables that refer to a database the
     app doesn't have.
     """
-    filled = {name: fill(value, known) if "{" in value else value for name, value in env.items()}
+    filled = {
+        name: fill_placeholders(value, known) if "{" in value else value
+        for name, value in env.items()
+    }
     return {name: value for name, value in filled.items() if not DATABASE.search(value)}

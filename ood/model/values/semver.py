@@ -8,7 +8,7 @@ from functools import lru_cache
 
 from ood.model.values.node_versions import Version, comparator_interval
 
-Order = tuple[Version, bool, tuple[tuple[bool, int, str], ...]]
+SortKey = tuple[Version, bool, tuple[tuple[bool, int, str], ...]]
 """Sorts as versions do: the numbers, whether it is stable, and the parts of a pre-release."""
 
 TEXT_CHARACTERS_MAX = 1024
@@ -36,7 +36,7 @@ def is_version(text: str) -> bool:
 
 
 @lru_cache(PARSED_KEPT)
-def order(version: str) -> Order:
+def sort_key(version: str) -> SortKey:
     """Return the key by which a version sorts.
 
     :raises ValueError: it is no version.
@@ -50,12 +50,12 @@ def order(version: str) -> Order:
 
 
 def is_stable(version: str) -> bool:
-    return order(version)[1]
+    return sort_key(version)[1]
 
 
-def line(version: str) -> str:
+def release_line(version: str) -> str:
     """Return the part of a version that compatible ones share: ``15``, but ``0.21`` below 1."""
-    major, minor, _ = order(version)[0]
+    major, minor, _ = sort_key(version)[0]
     return str(major) if major else f"0.{minor}"
 
 
@@ -65,7 +65,7 @@ def satisfies(version: str, allowed: str) -> bool:
     :raises ValueError: ``allowed`` is no range.
     """
     return any(
-        all(_holds(order(version), sign, bound) for sign, bound in comparators)
+        all(_holds(sort_key(version), sign, bound) for sign, bound in comparators)
         for comparators in _alternatives(allowed)
     )
 
@@ -94,9 +94,9 @@ def _alternatives(allowed: str) -> tuple[tuple[tuple[str, str], ...], ...]:
     return tuple(alternatives)
 
 
-def _holds(version: Order, sign: str, bound: str) -> bool:
+def _holds(version: SortKey, sign: str, bound: str) -> bool:
     whole = is_version(bound)
     if whole and sign in _EXACT:
-        return bool(_EXACT[sign](version, order(bound)))
+        return bool(_EXACT[sign](version, sort_key(bound)))
     low, high = comparator_interval(sign, bound)
-    return low <= version[0] < high and (not whole or version >= order(bound))
+    return low <= version[0] < high and (not whole or version >= sort_key(bound))

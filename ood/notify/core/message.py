@@ -18,7 +18,7 @@ from ood.model.monitoring.problems import ENDED
 from ood.notify.core.coalesce import Notification
 from ood.notify.core.secrets import mask
 from ood.notify.core.selection import problem_of, shows_in_logs
-from ood.text.cutting import cut
+from ood.text.cutting import truncate
 
 CHAT_CHARACTERS_MAX = 1900
 """Longest text; Discord refuses more than 2000 characters."""
@@ -38,7 +38,7 @@ _MENTION = re.compile(r"(?<![^\W_])@(?=\w)")
 
 
 @dataclass(frozen=True)
-class Evidence:
+class AppDiagnostics:
     """What is known about an app.
 
     :ivar log: its last lines.
@@ -51,8 +51,8 @@ class Evidence:
     secrets: Collection[str] = ()
 
 
-def explained(
-    batch: Notification, evidence_of: Callable[[str], Evidence], only: Collection[str]
+def with_diagnostics(
+    batch: Notification, evidence_of: Callable[[str], AppDiagnostics], only: Collection[str]
 ) -> Notification:
     """Return a notification with its cause, command and logs, and without its apps' secrets.
 
@@ -65,7 +65,7 @@ def explained(
     secrets = {secret for evidence in found.values() for secret in evidence.secrets}
 
     def safe(text: str) -> str:
-        beginning = _printable(cut(text, MASKED_CHARACTERS_MAX))
+        beginning = _printable(truncate(text, MASKED_CHARACTERS_MAX))
         return _shortened(mask(beginning, secrets), LINE_CHARACTERS_MAX)
 
     cause, command, logs = "", event.data.get("command", ""), {}
@@ -139,19 +139,19 @@ def _summary(batch: Notification) -> str:
     return f"{text} (the latest of {batch.count} related events since {batch.since})"
 
 
-def sentence(batch: Notification, host: str) -> str:
+def chat_text(batch: Notification, host: str) -> str:
     """Format a notification for a chat, without logs."""
     command = f"\nRun: {batch.command}"[: CHAT_CHARACTERS_MAX // 2] if batch.command else ""
     return _shortened(f"[{host}] {_summary(batch)}", CHAT_CHARACTERS_MAX - len(command)) + command
 
 
-def subject(batch: Notification, host: str) -> str:
+def email_subject(batch: Notification, host: str) -> str:
     """Return what has happened and where: the first sentence."""
     first = (batch.summary or batch.event.text).partition("\n")[0].partition(". ")[0]
     return _shortened(f"[{host}] {_printable(first).removesuffix('.')}", SUBJECT_CHARACTERS_MAX)
 
 
-def letter(batch: Notification, host: str) -> str:
+def email_body(batch: Notification, host: str) -> str:
     """Return the text of an e-mail."""
     problem = problem_of(batch.event)
     facts = {"Server": host, "Time": _readable(batch.event.time)}
@@ -179,30 +179,30 @@ def without_mentions(text: str) -> str:
     return _MENTION.sub("@\N{ZERO WIDTH SPACE}", text)
 
 
-def fields(batch: Notification, host: str) -> dict[str, Any]:
+def event_fields(batch: Notification, host: str) -> dict[str, Any]:
     """Format a notification as machine-readable fields."""
     plain: dict[str, Any] = msgspec.to_builtins(batch.event)
     return {**plain, "count": batch.count, "since": batch.since or batch.event.time, "host": host}
 
 
-def chat(batch: Notification, host: str) -> dict[str, Any]:
+def webhook_body(batch: Notification, host: str) -> dict[str, Any]:
     """Return the body for chats, including the fields for programs.
 
     Slack and Mattermost read ``text`` (with & < > as control characters), Discord reads
     ``content``. An app's name or error can't trigger a mention.
     """
-    content = sentence(batch, host)
+    content = chat_text(batch, host)
     text = content.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     return {
         "text": without_mentions(text),
         "content": content,
         "allowed_mentions": {"parse": []},
-        "event": fields(batch, host),
+        "event": event_fields(batch, host),
     }
 
 
-def environment(batch: Notification, host: str) -> Mapping[str, str]:
+def program_environment(batch: Notification, host: str) -> Mapping[str, str]:
     """Return the environment variables for a command."""
-    plain = fields(batch, host)
+    plain = event_fields(batch, host)
     names = ("id", "time", "kind", "app", "text", "count", "host")
     return {f"OOD_EVENT_{name.upper()}": str(plain[name]).replace("\0", "") for name in names}

@@ -7,8 +7,8 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from urllib.parse import quote, quote_plus, unquote
 
-from ood.errors import without_logins
-from ood.text.cutting import CUT
+from ood.errors import mask_credentials
+from ood.text.cutting import TRUNCATION_MARK
 
 HIDDEN = "***"
 SECRET_CHARACTERS_MIN = 4
@@ -30,11 +30,13 @@ _LABELLED = re.compile(
     re.IGNORECASE,
 )
 """Secrets that ood doesn't know, such as those in a site's own files, if they have a label."""
-_CUT_LOGIN = re.compile(rf"(://[^:/@\s]{{0,200}}:)[^/@\s]{{1,200}}?(?={re.escape(CUT)})")
+_CUT_LOGIN = re.compile(
+    rf"(://[^:/@\s]{{0,200}}:)[^/@\s]{{1,200}}?(?={re.escape(TRUNCATION_MARK)})"
+)
 """The beginning of a password in a URL that was cut before its ``@``."""
 
 
-def secrets_of(variables: Iterable[tuple[str, str]], public: Collection[str] = ()) -> set[str]:
+def secrets_to_mask(variables: Iterable[tuple[str, str]], public: Collection[str] = ()) -> set[str]:
     """Return the texts to mask for a site's variables: all that aren't known to be harmless.
 
     :param public: values that are no secret, such as the site's names.
@@ -64,17 +66,19 @@ def mask(text: str, secrets: Iterable[str]) -> str:
     """
     for secret in sorted(secrets, key=len, reverse=True):
         text = _without_beginnings(text.replace(secret, HIDDEN), secret)
-    text = _CUT_LOGIN.sub(rf"\1{HIDDEN}", without_logins(text))
+    text = _CUT_LOGIN.sub(rf"\1{HIDDEN}", mask_credentials(text))
     return _LABELLED.sub(rf"\1{HIDDEN}", text)
 
 
 def _without_beginnings(text: str, secret: str) -> str:
     beginning = secret[:SECRET_CHARACTERS_MIN]
-    at = text.find(beginning) if CUT in text else -1
+    at = text.find(beginning) if TRUNCATION_MARK in text else -1
     while at >= 0:
-        end = text.rfind(CUT, at + len(beginning), at + len(secret) + len(CUT))
+        end = text.rfind(
+            TRUNCATION_MARK, at + len(beginning), at + len(secret) + len(TRUNCATION_MARK)
+        )
         while end >= 0 and not secret.startswith(text[at:end]):
-            end = text.rfind(CUT, at + len(beginning), end + len(CUT) - 1)
+            end = text.rfind(TRUNCATION_MARK, at + len(beginning), end + len(TRUNCATION_MARK) - 1)
         if end >= 0:
             text = text[:at] + HIDDEN + text[end:]
         at = text.find(beginning, at + 1)

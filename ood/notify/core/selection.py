@@ -18,7 +18,7 @@ HOLD_SECONDS = 60.0
 """Time for a problem to appear that explains a worker's death, before a person is told of it."""
 REPEAT_SECONDS = 86_400.0
 """A person hears once a day of an app's workers that die in the same way."""
-ECHO_SECONDS = 900.0
+DUPLICATE_SECONDS = 900.0
 """A problem that is announced this soon after a matching event is the same news."""
 CERTIFICATE_TROUBLES = ("failed", "refused", "ending", "expired")
 """Certificate outcomes that need attention; the others resolve themselves."""
@@ -42,38 +42,42 @@ def shows_in_logs(problem: Problem) -> bool:
     return PROBLEM_TOPICS.get(problem.kind, "errored") == "errored"
 
 
-def covers(target: NotifyTarget, event: Event) -> bool:
+def covers_event(target: NotifyTarget, event: Event) -> bool:
     """Whether an event is about the target's apps."""
     problem = problem_of(event)
     apps = problem.apps if problem else (event.app,)
     return not target.apps or event.kind == "outage" or not set(apps).isdisjoint(target.apps)
 
 
-def hears(target: NotifyTarget, problem: Problem) -> bool:
+def receives_problem(target: NotifyTarget, problem: Problem) -> bool:
     """Whether a target is told of a problem, or of the events that stand for it."""
     is_wanted = target.hears_problems or PROBLEM_TOPICS.get(problem.kind) in target.selected
     return is_wanted and (not target.apps or not set(problem.apps).isdisjoint(target.apps))
 
 
-def wants(target: NotifyTarget, event: Event, *, is_echo: bool = False) -> bool:
+def wants_event(target: NotifyTarget, event: Event, *, is_duplicate: bool = False) -> bool:
     """Return whether a target gets an event at once.
 
-    :param is_echo: see :class:`Echoes`.
+    :param is_duplicate: see :class:`DuplicateDetector`.
     """
     selected = target.selected
     if ALL in selected or event.kind in selected:
-        return covers(target, event)
+        return covers_event(target, event)
     if ATTENTION in selected:
         is_update = event.kind == "security" and "outcome" in event.data
         wanted = event.kind in {"problem", "outage"} or _is_deployment_news(event) or is_update
     else:
-        wanted = not selected and _is_default(event) and not is_echo
-    return wanted and covers(target, event)
+        wanted = not selected and _is_default(event) and not is_duplicate
+    return wanted and covers_event(target, event)
 
 
-def wants_held(target: NotifyTarget, death: Event) -> bool:
-    """Return whether a target gets a death that :class:`Deaths` has released."""
-    return ATTENTION in target.selected and covers(target, death) and not wants(target, death)
+def wants_delayed_death(target: NotifyTarget, death: Event) -> bool:
+    """Return whether a target gets a death that :class:`DelayedDeaths` has released."""
+    return (
+        ATTENTION in target.selected
+        and covers_event(target, death)
+        and not wants_event(target, death)
+    )
 
 
 def _is_deployment_news(event: Event) -> bool:
@@ -88,7 +92,7 @@ def _is_default(event: Event) -> bool:
     return event.kind in DEFAULT_EVENTS and not routine
 
 
-class Echoes:
+class DuplicateDetector:
     """Recognizes the announcements of problems that a default event has anticipated."""
 
     def __init__(self) -> None:
@@ -106,12 +110,12 @@ class Echoes:
         topic, outcome = PROBLEM_TOPICS.get(problem.kind, ""), event.data["outcome"]
         told = filter(None, (self._latest.get((topic, app)) for app in (*problem.apps, "")))
         return any(
-            outcome == ENDED if is_good else outcome == BEGAN and now - then < ECHO_SECONDS
+            outcome == ENDED if is_good else outcome == BEGAN and now - then < DUPLICATE_SECONDS
             for is_good, then in told
         )
 
 
-class Deaths:
+class DelayedDeaths:
     """Holds workers' deaths back, and drops those that a problem or a deployment explains.
 
     :param is_explained: whether a problem says why an app fails, even an unannounced one.

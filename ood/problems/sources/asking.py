@@ -7,13 +7,13 @@ from collections.abc import Callable, Sequence
 
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
-from ood.common.speed import watch_clock
+from ood.common.speed import monitoring_clock
 from ood.interfaces import Backend, BackendConnection
 from ood.model.document import App
 from ood.net.connect import connect_local
 from ood.problems.sources.looking import ANSWER_SECONDS
 from ood.procmon.app import NodeApp
-from ood.procmon.verification.visiting import LIMITED, Connect, Visitor
+from ood.procmon.verification.visiting import LIMITED, Connect, PageVisitor
 from ood.procmon.workers.worker import Worker
 from ood.traffic.traffic import Traffic
 
@@ -25,7 +25,7 @@ TIMEOUT_SECONDS = ANSWER_SECONDS - 1
 """Timeout of a request, which ends before the look does."""
 
 
-class Asker:
+class AppRequester:
     """:param program: returns an app that keeps workers running; None for all others."""
 
     def __init__(
@@ -37,7 +37,7 @@ class Asker:
     ) -> None:
         self._reactor = reactor
         self._clock = clock
-        self._now = watch_clock(clock).seconds
+        self._now = monitoring_clock(clock).seconds
         self._traffic = traffic
         self._program = program
         self._visits: dict[str, tuple[int, float]] = {}
@@ -67,7 +67,9 @@ class Asker:
 
     async def ask_worker(self, name: str, worker: Worker, path: str) -> int | None:
         """Return the status of a worker's response; None if there is none."""
-        return verdict(await self._visit(name, worker.app.settings, worker.endpoints.connect, path))
+        return effective_status(
+            await self._visit(name, worker.app.settings, worker.endpoints.connect, path)
+        )
 
     async def ask_port(self, name: str, app: App, path: str) -> list[int | None]:
         """Ask a site without workers; return each request's status. They count as a visitor's."""
@@ -79,11 +81,11 @@ class Asker:
         return await self._visit(name, app, connect, path)
 
     async def _visit(self, name: str, app: App, connect: Connect, path: str) -> list[int | None]:
-        visitor = Visitor(self._reactor, self._clock, name, app, connect)
+        visitor = PageVisitor(self._reactor, self._clock, name, app, connect)
         return [answer.status for answer in (await visitor.visit(path, TIMEOUT_SECONDS)).answers]
 
 
-def verdict(statuses: Sequence[int | None]) -> int | None:
+def effective_status(statuses: Sequence[int | None]) -> int | None:
     """Return the status that stands for a visit: a redirect does, unless its target fails."""
     last = statuses[-1]
     return last if last is None or last >= 500 or last == LIMITED else statuses[0]

@@ -23,16 +23,16 @@ from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.model.data.engines import PORTS
 from ood.model.logins import Login
-from ood.model.monitoring.problems import Relation, Trouble
-from ood.problems.probe import Probe
-from ood.problems.service import Problems
-from ood.problems.sources.core.greetings import GREETINGS, NeedsClientError
-from ood.problems.sources.core.words import needed_by
-from ood.problems.sources.dialing import SILENT, STOPPED, dial
-from ood.problems.sources.looking import Errands
-from ood.problems.sources.places import Place
+from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.problems.probe import PeriodicProbe
+from ood.problems.service import ProblemService
+from ood.problems.sources.core.greetings import HANDSHAKES, NeedsClientError
+from ood.problems.sources.core.words import needed_by_clause
+from ood.problems.sources.dialing import SILENT, STOPPED, ping_database
+from ood.problems.sources.looking import ConcurrentChecks
+from ood.problems.sources.places import WriteLocation
 from ood.system import processes
-from ood.system.listeners import Listener, find_listener
+from ood.system.listeners import ListeningProcess, find_listener
 
 KIND = "database"
 LOOK_SECONDS = 15.0
@@ -74,7 +74,7 @@ class _Server:
     apps: tuple[str, ...] = ()
     fault: str | None = None
     refusal: str = ""
-    listener: Listener | None = None
+    listener: ListeningProcess | None = None
     client_at: float | None = None
     disk_full_at: float = -math.inf
 
@@ -102,7 +102,7 @@ class _Server:
         return f"{self.title} on port {login.port}" if has_several else self.title
 
 
-class DatabaseServers(Probe):
+class DatabaseProbe(PeriodicProbe):
     """:param directory: where ood keeps the servers that it runs.
     :ivar is_disk_full: whether the disk of what has this title is full.
     """
@@ -115,19 +115,19 @@ class DatabaseServers(Probe):
         databases: Databases,
         *,
         directory: Path,
-        problems: Problems,
+        problems: ProblemService,
         in_thread: InThread,
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
-        self._dial = partial(dial, reactor, clock, in_thread)
+        self._ping = partial(ping_database, reactor, clock, in_thread)
         self._store, self._databases, self._directory = store, databases, directory
         self._problems, self._in_thread = problems, in_thread
         self._now = problems.clock.seconds
-        self._errands: Errands[_Key, str] = Errands(clock, self._background)
+        self._checks: ConcurrentChecks[_Key, str] = ConcurrentChecks(clock, self._background)
         self._servers: dict[_Key, _Server] = {}
         self.is_disk_full: Callable[[str], bool] = lambda _: False
 
-    def places(self) -> Iterator[Place]:
+    def write_locations(self) -> Iterator[WriteLocation]:
         """Yield the directories that the servers on this machine write to."""
         for server in self._servers.values():
             paths = [server.listener.directory] if server.listener else []
@@ -136,12 +136,14 @@ class DatabaseServers(Probe):
             elif not paths and server.package:
                 paths.append(server.package[1])
             for path in paths:
-                yield Place(path, server.subject, server.apps)
-                yield Place(f"{path}/pg_wal", server.subject, server.apps)  # it may be a link
+                yield WriteLocation(path, server.subject, server.apps)
+                yield WriteLocation(
+                    f"{path}/pg_wal", server.subject, server.apps
+                )  # it may be a link
 
     async def _survey(self) -> list[Trouble]:
         self._update_servers()
-        faults = await self._errands.run(
+        faults = await self._checks.run(
             {key: partial(self._check, server) for key, server in self._servers.items()}
         )
         for key, server in self._servers.items():
@@ -162,7 +164,7 @@ class DatabaseServers(Probe):
         """Whether a server fails, and not for a full disk, which is a problem of its own."""
         if not server.fault or self._now() - server.disk_full_at > RECOVERY_SECONDS:
             return bool(server.fault)
-        lasting = ((problem.kind, problem.subject) for problem in self._problems.lasting())
+        lasting = ((problem.kind, problem.subject) for problem in self._problems.unresolved())
         return (KIND, server.subject) in lasting
 
     def _update_servers(self) -> None:
@@ -186,11 +188,11 @@ class DatabaseServers(Probe):
         own = next((log.parent for log in logs if log.exists()), None)
         server = _Server(self._databases.engine(login.engine).title, login, own)
         # The site's password may only leave the machine in the way that its URL says.
-        is_guarded = login.engine != "postgres" and login.options and not server.is_local
+        may_need_tls = login.engine != "postgres" and login.options and not server.is_local
         is_socket = login.host.startswith(("/", "%")) or "host=" in login.options
         # Its URL may ask for TLS from the first byte on, or lead to several servers.
         needs_driver = login.engine == "mongodb" and login.external
-        if login.engine not in GREETINGS or is_guarded or is_socket or needs_driver:
+        if login.engine not in HANDSHAKES or may_need_tls or is_socket or needs_driver:
             server.client_at = -math.inf
         return server
 
@@ -198,7 +200,7 @@ class DatabaseServers(Probe):
         login = server.login
         if server.client_at is None:
             with suppress(NeedsClientError):
-                return await self._dial(login, GREETINGS[login.engine])
+                return await self._ping(login, HANDSHAKES[login.engine])
         elif self._now() - server.client_at < CLIENT_SECONDS and not (
             server.fault or server.refusal
         ):
@@ -217,11 +219,11 @@ def _trouble(server: _Server) -> Trouble:
     return Trouble(
         kind=KIND,
         subject=server.subject,
-        cause=f"{server.subject} {fault}{needed_by(server.apps)}",
+        cause=f"{server.subject} {fault}{needed_by_clause(server.apps)}",
         command=_command(server),
         apps=server.apps,
         after_seconds=LASTING_SECONDS,
-        relation=Relation.CAUSE,
+        relation=TroubleRelation.CAUSE,
     )
 
 
@@ -230,11 +232,11 @@ def _refusal(server: _Server) -> Trouble:
     return Trouble(
         kind=KIND,
         subject=f"{apps[0]} in {server.subject}",
-        cause=f"{server.subject} {server.refusal}{needed_by(apps)}",
+        cause=f"{server.subject} {server.refusal}{needed_by_clause(apps)}",
         command=_shell(server),
         apps=apps,
         after_seconds=LASTING_SECONDS,
-        relation=Relation.CAUSE,
+        relation=TroubleRelation.CAUSE,
     )
 
 

@@ -12,9 +12,9 @@ from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
 from ood.common.background import InThread
 from ood.model.logins import Login
-from ood.net.connect import connecting_socket, keep_alive
+from ood.net.connect import connecting_socket, enable_tcp_keepalive
 from ood.net.stream import Stream
-from ood.problems.sources.core.greetings import STRANGER, Greeting, NeedsClientError
+from ood.problems.sources.core.greetings import WRONG_PROGRAM, Handshake, NeedsClientError
 
 STOPPED, SILENT = "is stopped", "doesn't respond"
 PATIENCE_SECONDS = 300.0
@@ -29,8 +29,8 @@ class _Conversation(Stream):
     :ivar complaint: fires with the result of the greeting.
     """
 
-    def __init__(self, reactor: IReactorFDSet, sock: socket.socket, greeting: Greeting) -> None:
-        self._greeting = greeting
+    def __init__(self, reactor: IReactorFDSet, sock: socket.socket, handshake: Handshake) -> None:
+        self._handshake = handshake
         self._data = b""
         self.established: Deferred[None] = Deferred()
         self.complaint: Deferred[str] = Deferred()
@@ -38,16 +38,16 @@ class _Conversation(Stream):
 
     def connected(self) -> None:
         self.resume_reading()
-        self.write(next(self._greeting))
+        self.write(next(self._handshake))
         self.established.callback(None)
 
     def received(self, data: bytes) -> None:
         self._data += data
         if len(self._data) > ANSWER_BYTES_MAX:
-            self._conclude(STRANGER)
+            self._conclude(WRONG_PROGRAM)
             return
         try:
-            request = self._greeting.send(self._data)
+            request = self._handshake.send(self._data)
         except StopIteration as end:
             self.write(end.value.farewell)
             self._conclude(end.value.complaint)
@@ -74,12 +74,12 @@ class _Conversation(Stream):
             self.complaint.callback(complaint)
 
 
-async def dial(
+async def ping_database(
     reactor: IReactorFDSet,
     clock: IReactorTime,
     in_thread: InThread,
     login: Login,
-    greet: Callable[[Login], Greeting],
+    greet: Callable[[Login], Handshake],
 ) -> str:
     """Return what is wrong with a server, to follow its name; empty if it works.
 
@@ -94,7 +94,7 @@ async def dial(
         conversation = None
         try:
             sock = connecting_socket(family, address)
-            keep_alive(sock, int(PATIENCE_SECONDS) // 10)
+            enable_tcp_keepalive(sock, int(PATIENCE_SECONDS) // 10)
             conversation = _Conversation(reactor, sock, greet(login))
             await conversation.established.addTimeout(CONNECT_SECONDS, clock)
             complaint = await conversation.complaint.addTimeout(PATIENCE_SECONDS, clock)

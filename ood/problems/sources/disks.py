@@ -13,20 +13,33 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.atomic import SITES_BYTES_MAX, SITES_SHARE
+from ood.common.atomic import RESERVED_BYTES_MAX, RESERVED_SHARE
 from ood.common.background import InThread
-from ood.common.home import Home
-from ood.control.housekeeping.disk_cleanup import Freeing
+from ood.common.home import StateDirectory
+from ood.control.housekeeping.disk_cleanup import DiskCleanup
 from ood.errors import UnavailableError
 from ood.interfaces import IStore
-from ood.model.monitoring.problems import Relation, Trouble
+from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.model.monitoring.resources import DiskUsage
-from ood.problems.probe import Probe
-from ood.problems.service import Problems
-from ood.problems.sources.core.growth import Growth
-from ood.problems.sources.core.words import listed, needed_by, size
-from ood.problems.sources.looking import SHARED, Errands, held, shared_paths
-from ood.problems.sources.places import MOUNTS, OOD, SITES, Place, Volume, places_of, volumes_of
+from ood.problems.probe import PeriodicProbe
+from ood.problems.service import ProblemService
+from ood.problems.sources.core.growth import GrowthForecast
+from ood.problems.sources.core.words import format_size, join_names, needed_by_clause
+from ood.problems.sources.looking import (
+    SHARED_MACHINE,
+    ConcurrentChecks,
+    previous_troubles,
+    shared_machine_paths,
+)
+from ood.problems.sources.places import (
+    APPS,
+    MOUNTS,
+    OOD,
+    Volume,
+    WriteLocation,
+    volumes_of,
+    write_locations,
+)
 from ood.problems.wording import display_name
 from ood.text.durations import rough_duration
 
@@ -34,7 +47,7 @@ KIND = "disk"
 LOOK_SECONDS = 10.0
 LASTING_SECONDS = 25.0
 """Time for ood to free what it can, and for a temporary file to go."""
-PLACES_SECONDS = 600.0
+LOCATIONS_SECONDS = 600.0
 """Interval at which links are followed again, if neither settings nor mounts change."""
 FREEING_SECONDS = 120.0
 """Pause between attempts to free a disk."""
@@ -59,7 +72,7 @@ class _Resource(NamedTuple):
     du: tuple[str, ...]
 
 
-BYTES = _Resource("full", SITES_BYTES_MAX, 32 << 20, size, ("sudo", "du", "-xh"))
+BYTES = _Resource("full", RESERVED_BYTES_MAX, 32 << 20, format_size, ("sudo", "du", "-xh"))
 INODES = _Resource(
     "out of inodes", 50_000, 100, lambda count: f"{count:,.0f} inodes", (*BYTES.du, "--inodes")
 )
@@ -75,7 +88,7 @@ class _Level(NamedTuple):
         return self.free < min(self.resource.failing, self.total * FAILING_SHARE)
 
     def is_low(self, margin: float = 1.0) -> bool:
-        reserve = min(self.resource.reserve, self.total * SITES_SHARE)
+        reserve = min(self.resource.reserve, self.total * RESERVED_SHARE)
         return self.is_failing or self.free < reserve * margin
 
     def __str__(self) -> str:
@@ -96,7 +109,7 @@ class _Disk:
     """
 
     volume: Volume
-    growths: tuple[Growth, ...]
+    growths: tuple[GrowthForecast, ...]
     levels: tuple[_Level, ...] = ()
     at: float = 0.0
     was_calm: bool = False
@@ -104,34 +117,38 @@ class _Disk:
     freed: dict[float, list[str]] = field(default_factory=dict)
 
 
-class Disks(Probe):
-    """:param more_places: returns the places of database servers.
+class DiskProbe(PeriodicProbe):
+    """:param more_locations: returns the places of database servers.
     :param working: whether ood is deploying or backing up, which fills disks for a while.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
-        home: Home,
+        home: StateDirectory,
         store: IStore,
         *,
-        more_places: Callable[[], Iterable[Place]],
-        freeing: Freeing,
+        more_locations: Callable[[], Iterable[WriteLocation]],
+        cleanup: DiskCleanup,
         working: Callable[[], bool],
-        problems: Problems,
+        problems: ProblemService,
         in_thread: InThread,
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
-        self._home, self._store, self._more_places = home, store, more_places
-        self._freeing, self._working = freeing, working
+        self._home, self._store, self._more_locations = home, store, more_locations
+        self._cleanup, self._working = cleanup, working
         self._problems, self._in_thread = problems, in_thread
         self._now = problems.clock.seconds
-        self._finding: Errands[None, list[Volume]] = Errands(clock, self._background)
-        self._measuring: Errands[str, tuple[_Level, ...]] = Errands(clock, self._background)
+        self._finding: ConcurrentChecks[None, list[Volume]] = ConcurrentChecks(
+            clock, self._background
+        )
+        self._measuring: ConcurrentChecks[str, tuple[_Level, ...]] = ConcurrentChecks(
+            clock, self._background
+        )
         self._disks: dict[str, _Disk] = {}
         self._basis: object = None
         self._is_freeing = False
-        self._predicted = set(held(problems.lasting(), KIND, Relation.NONE))
+        self._predicted = set(previous_troubles(problems.unresolved(), KIND, TroubleRelation.NONE))
 
     def startService(self) -> None:
         super().startService()
@@ -141,7 +158,7 @@ class Disks(Probe):
         return tuple(
             DiskUsage(
                 path=path,
-                users=tuple(user for user in disk.volume.users if user != SHARED),
+                users=tuple(user for user in disk.volume.users if user != SHARED_MACHINE),
                 total_bytes=disk.levels[0].total,
                 free_bytes=disk.levels[0].free,
                 total_inodes=disk.levels[1].total,
@@ -152,12 +169,12 @@ class Disks(Probe):
         )
 
     def is_full(self, user: str) -> bool:
-        """Whether writes of a :attr:`Place.user` fail."""
+        """Whether writes of a :attr:`WriteLocation.user` fail."""
         disks = (disk for disk in self._watched() if user in disk.volume.users)
         return any(level.is_failing for disk in disks for level in disk.levels)
 
     def _watched(self) -> list[_Disk]:
-        return [disk for disk in self._disks.values() if SHARED not in disk.volume.users]
+        return [disk for disk in self._disks.values() if SHARED_MACHINE not in disk.volume.users]
 
     async def _survey(self) -> list[Trouble]:
         await self._find_disks()
@@ -167,13 +184,16 @@ class Disks(Probe):
         for path, levels in measured.items():
             if path in self._disks:
                 self._record(self._disks[path], levels)
-        known, troubles = held(self._problems.lasting(), KIND, Relation.NONE), []
+        known, troubles = (
+            previous_troubles(self._problems.unresolved(), KIND, TroubleRelation.NONE),
+            [],
+        )
         for disk in self._watched():
             path = disk.volume.path
             if path not in measured:
                 troubles.append(_trouble(disk, "doesn't respond", f"findmnt {quote(path)}"))
                 continue
-            if disk.volume.is_locked:
+            if disk.volume.is_read_only:
                 troubles.append(
                     _trouble(disk, "has become read-only", "sudo dmesg --level=err,crit")
                 )
@@ -184,19 +204,25 @@ class Disks(Probe):
         return troubles
 
     async def _find_disks(self) -> None:
-        document, more, mounts = self._store.document, [*self._more_places()], MOUNTS.read_bytes()
-        basis = (document, more, hash(mounts), self._now() // PLACES_SECONDS)
+        document, more, mounts = (
+            self._store.document,
+            [*self._more_locations()],
+            MOUNTS.read_bytes(),
+        )
+        basis = (document, more, hash(mounts), self._now() // LOCATIONS_SECONDS)
         if basis == self._basis:
             return
 
-        async def errand() -> list[Volume]:
-            own = (Place(path, OOD) for path in self._freeing.directories)
-            shared = (Place(path, SHARED, whole=False) for path in shared_paths())
-            places = chain(places_of(self._home, document), own, more, shared)
-            volumes: list[Volume] = await self._in_thread(volumes_of, places, mounts)
-            return [volume for volume in volumes if volume.users.keys() - {SHARED}]
+        async def check() -> list[Volume]:
+            own = (WriteLocation(path, OOD) for path in self._cleanup.directories)
+            shared = (
+                WriteLocation(path, SHARED_MACHINE, whole=False) for path in shared_machine_paths()
+            )
+            locations = chain(write_locations(self._home, document), own, more, shared)
+            volumes: list[Volume] = await self._in_thread(volumes_of, locations, mounts)
+            return [volume for volume in volumes if volume.users.keys() - {SHARED_MACHINE}]
 
-        volumes = (await self._finding.run({None: errand})).get(None)
+        volumes = (await self._finding.run({None: check})).get(None)
         if volumes is None and not self._disks:
             raise UnavailableError("a mount doesn't respond")
         if volumes is not None:
@@ -207,7 +233,9 @@ class Disks(Probe):
         disk = self._disks.get(volume.path)
         if disk is None:
             predicted = volume.path in self._predicted
-            disk = _Disk(volume, (Growth(predicted=predicted), Growth(predicted=predicted)))
+            disk = _Disk(
+                volume, (GrowthForecast(predicted=predicted), GrowthForecast(predicted=predicted))
+            )
         disk.volume = volume
         return disk
 
@@ -249,7 +277,9 @@ class Disks(Probe):
             return _is_tight(await self._measure(disk.volume.path))
 
         try:
-            if freed := await self._freeing.free(disk.volume.path, disk.volume.places, is_needed):
+            if freed := await self._cleanup.free(
+                disk.volume.path, disk.volume.locations, is_needed
+            ):
                 disk.freed[self._now()] = freed
         finally:
             self._is_freeing = False
@@ -267,11 +297,11 @@ def _trouble(
     disk: _Disk, state: str, command: str, *, fails: bool = True, seconds: float = LASTING_SECONDS
 ) -> Trouble:
     volume, apps = disk.volume, tuple(sorted(disk.volume.apps))
-    users = [display_name(user) if user == SITES else user for user in volume.users]
-    cause = f"The disk {volume.path}, used by {listed(users)}, {state}"
-    cause += needed_by(apps)
+    users = [display_name(user) if user == APPS else user for user in volume.users]
+    cause = f"The disk {volume.path}, used by {join_names(users)}, {state}"
+    cause += needed_by_clause(apps)
     if freed := [*dict.fromkeys(item for items in disk.freed.values() for item in items)]:
-        cause += f" ood has removed {listed(freed)}."
+        cause += f" ood has removed {join_names(freed)}."
     return Trouble(
         kind=KIND,
         subject=volume.path,
@@ -279,5 +309,5 @@ def _trouble(
         command=command,
         apps=apps,
         after_seconds=seconds,
-        relation=Relation.CAUSE if fails else Relation.NONE,
+        relation=TroubleRelation.CAUSE if fails else TroubleRelation.NONE,
     )

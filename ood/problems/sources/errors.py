@@ -10,24 +10,29 @@ from shlex import quote
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.control.verification.history import HomePages
+from ood.control.verification.history import HomePageHistory
 from ood.interfaces import IStore
 from ood.model.apps.types import STATIC
 from ood.model.document import App
-from ood.model.monitoring.problems import HOME_PAGE_DOWN, Relation, Trouble
+from ood.model.monitoring.problems import HOME_PAGE_DOWN, Trouble, TroubleRelation
 from ood.problems.apps import DEATHS_MIN
-from ood.problems.probe import Probe
-from ood.problems.service import Problems
-from ood.problems.sources.asking import Asker, verdict
-from ood.problems.sources.core.failures import SERVED_MIN, SHARE_MIN, Failures, Responses
-from ood.problems.sources.core.pages import Findings, Pages
-from ood.problems.sources.core.words import listed
-from ood.problems.sources.fatalities import Fatal, Fatalities
-from ood.problems.sources.looking import Errands, held
-from ood.procmon.core.crashreport import masked
+from ood.problems.probe import PeriodicProbe
+from ood.problems.service import ProblemService
+from ood.problems.sources.asking import AppRequester, effective_status
+from ood.problems.sources.core.failures import (
+    SERVED_MIN,
+    SHARE_MIN,
+    FailureDetector,
+    ResponseCounts,
+)
+from ood.problems.sources.core.pages import FailingPages, RepeatedFailures
+from ood.problems.sources.core.words import join_names
+from ood.problems.sources.fatalities import FatalRequestCounter, FatalRequests
+from ood.problems.sources.looking import ConcurrentChecks, previous_troubles
+from ood.procmon.core.crashreport import mask_path
 from ood.procmon.verification.visiting import LIMITED
-from ood.traffic.failures import is_scanned, is_unasked
-from ood.traffic.traffic import CLIENT_LEFT, HANDED, PAGE, PIPE, TCP, AppTraffic, Traffic
+from ood.traffic.failures import is_auto_requested, is_scanner_path
+from ood.traffic.traffic import CLIENT_LEFT, HANDOFF, PAGE, PIPE, TCP, AppRequestStats, Traffic
 
 KIND = "errors"
 LOOK_SECONDS = 10.0
@@ -44,11 +49,11 @@ MAYBE_A_BOT = (
     f"load any page {SERVED_MIN} times to clear this alert."
 )
 """Part of a cause: a bot's errors look like those of visitors who sign in or send a form."""
-OF_WORKERS = (HANDED, PIPE, TCP)
+OF_WORKERS = (HANDOFF, PIPE, TCP)
 """Only their responses show that a program works: redirects, files and the cache don't."""
 
 
-def responses(traffic: AppTraffic, app: App) -> Responses:
+def count_responses(traffic: AppRequestStats, app: App) -> ResponseCounts:
     """Return a site's responses since ood's start. Errors include ood's own pages."""
     served = refused = failed = 0
     for via, tally in traffic.tallies.items():
@@ -57,7 +62,7 @@ def responses(traffic: AppTraffic, app: App) -> Responses:
         refused += tally.classes[4]
         failed += tally.classes[5]
     scanned = traffic.failing.scanned
-    return Responses(served, refused + scanned, failed - scanned)
+    return ResponseCounts(served, refused + scanned, failed - scanned)
 
 
 def _behind(name: str, app: App) -> tuple[str, ...]:
@@ -77,7 +82,7 @@ class _Suspect:
     :ivar hanging: the latest page for which visitors gave up waiting; empty if there is none.
     """
 
-    failures: Failures
+    failures: FailureDetector
     others: set[tuple[str, str]] = field(default_factory=set)
     relieved: bool = False
     is_listed: bool = False
@@ -86,30 +91,35 @@ class _Suspect:
     hanging: str = ""
 
 
-class Errors(Probe):
+class HttpErrorProbe(PeriodicProbe):
     def __init__(
         self,
         clock: IReactorTime,
         store: IStore,
         traffic: Traffic,
-        asker: Asker,
-        problems: Problems,
+        requester: AppRequester,
+        problems: ProblemService,
         *,
-        fatalities: Fatalities,
-        home_pages: HomePages,
+        fatal_requests: FatalRequestCounter,
+        home_pages: HomePageHistory,
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
-        self._store, self._traffic, self._asker, self._problems = store, traffic, asker, problems
-        self._fatalities, self._home_pages = fatalities, home_pages
+        self._store, self._traffic, self._requester, self._problems = (
+            store,
+            traffic,
+            requester,
+            problems,
+        )
+        self._fatal_requests, self._home_pages = fatal_requests, home_pages
         self._now = problems.clock.seconds
-        self._errands: Errands[str, bool | None] = Errands(clock, self._background)
-        self._counted: dict[str, Responses] = {}
-        self._pages: dict[str, Pages] = {}
+        self._checks: ConcurrentChecks[str, bool | None] = ConcurrentChecks(clock, self._background)
+        self._counted: dict[str, ResponseCounts] = {}
+        self._pages: dict[str, FailingPages] = {}
         self._acquaint_at: dict[str, float] = {}
-        self._held = held(problems.lasting(), KIND, Relation.SYMPTOM)
+        self._held = previous_troubles(problems.unresolved(), KIND, TroubleRelation.SYMPTOM)
         self._suspects = {
             name: _Suspect(
-                Failures(self._now(), failing=True, home_fails=HOME_PAGE_DOWN in old.codes)
+                FailureDetector(self._now(), failing=True, home_fails=HOME_PAGE_DOWN in old.codes)
             )
             for name, old in self._held.items()
         }
@@ -124,7 +134,7 @@ class Errors(Probe):
             if suspect.relieved or suspect.failures.wants_home
         )
         asked = {name: partial(self._home_works, name) for name in names}
-        for name, works in (await self._errands.run(asked)).items():
+        for name, works in (await self._checks.run(asked)).items():
             suspect, has_worked = self._suspects.get(name), self._home_pages.has_worked(name)
             if works is not None and name in self._acquaint_at and self._acquaint_at[name] <= now:
                 self._acquaint_at[name] = math.inf
@@ -139,35 +149,37 @@ class Errors(Probe):
         document, before, suspects = self._store.document, self._counted, self._suspects
         acquaint_at, self._acquaint_at = self._acquaint_at, {}
         self._counted, self._suspects = {}, {}
-        fatal = self._fatalities.take()
-        for traffic in self._traffic.every():
+        fatal = self._fatal_requests.take()
+        for traffic in self._traffic.all_apps():
             name = traffic.app
             app = document.apps.get(name)
             if app is None or not (traffic.tallies or name in suspects or name in fatal):
                 continue
-            self._counted[name] = total = responses(traffic, app)
-            new, suspect = total.since(before.get(name, Responses())), suspects.get(name)
+            self._counted[name] = total = count_responses(traffic, app)
+            new, suspect = total.since(before.get(name, ResponseCounts())), suspects.get(name)
             has_worked = self._home_pages.has_worked(name)
             found, doubtful = self._follow_pages(now, traffic)
             if self._is_closed(name):
                 continue
             if total.served and not has_worked:
                 self._acquaint_at[name] = acquaint_at.get(name, now + ACQUAINT_SECONDS)
-            deaths, death = fatal.get(name, Fatal())
+            deaths, death = fatal.get(name, FatalRequests())
             hung = found.hung if has_worked else 0
             failed = max(new.failed, deaths) + hung  # ood may have sent a 502 for the deaths
             repeated = min(max(found.repeated, deaths) + hung, failed)
-            new = Responses(new.served, max(new.refused - hung, 0), failed, repeated)
-            is_doubted = has_worked and Responses(new.served, failed=doubtful).fail(SHARE_MIN)
-            if suspect is None and not (is_doubted or new.fail(SHARE_MIN)):
+            new = ResponseCounts(new.served, max(new.refused - hung, 0), failed, repeated)
+            is_doubted = has_worked and ResponseCounts(new.served, failed=doubtful).has_error_share(
+                SHARE_MIN
+            )
+            if suspect is None and not (is_doubted or new.has_error_share(SHARE_MIN)):
                 continue
-            suspect = suspect or _Suspect(Failures(now))
+            suspect = suspect or _Suspect(FailureDetector(now))
             if is_doubted:
                 suspect.failures.doubt()
             suspect.failures.add(now, new)
             suspect.deaths += deaths
             suspect.death = death or suspect.death
-            suspect.hanging = masked(found.page) if hung else suspect.hanging
+            suspect.hanging = mask_path(found.page) if hung else suspect.hanging
             self._relate(name, app, suspect)
             if not suspect.failures.is_over:
                 self._suspects[name] = suspect
@@ -178,7 +190,7 @@ class Errors(Probe):
             if name in document.apps and not pages.is_empty(now)
         }
 
-    def _follow_pages(self, now: float, traffic: AppTraffic) -> tuple[Findings, int]:
+    def _follow_pages(self, now: float, traffic: AppRequestStats) -> tuple[RepeatedFailures, int]:
         """Judge the paths since the last look; also return how many failures are doubtful.
 
         Those are requests that were given up, and errors for scanners' paths, which may be real
@@ -186,17 +198,17 @@ class Errors(Probe):
         """
         errors, given_up, slow, scanned = [], [], [], 0
         for path, status, count in traffic.notable.take():
-            if is_scanned(path):
+            if is_scanner_path(path):
                 scanned += count if status >= 500 else 0
             elif status >= 500:
                 errors.append((path, count))
             elif status != CLIENT_LEFT:
                 slow.append((path, count))
-            elif not is_unasked(path):
+            elif not is_auto_requested(path):
                 given_up.append((path, count))
         if not (errors or given_up or slow):
-            return Findings(), scanned
-        pages = self._pages.setdefault(traffic.app, Pages())
+            return RepeatedFailures(), scanned
+        pages = self._pages.setdefault(traffic.app, FailingPages())
         found = pages.add(now, errors=errors, given_up=given_up, slow=slow)
         return found, scanned + sum(count for _, count in given_up)
 
@@ -217,34 +229,36 @@ class Errors(Probe):
     def _is_closed(self, name: str) -> bool:
         """Whether the admin wants a site's visitors to get errors."""
         document = self._store.document
-        apps = (document.apps[app] for app in (name, *document.parts(name)))
+        apps = (document.apps[app] for app in (name, *document.components(name)))
         return not document.apps[name].running or any(app.maintenance for app in apps)
 
     async def _home_works(self, name: str) -> bool | None:
         """Request a site's home page; None if it can't be asked now."""
         app = self._store.document.apps.get(name)
-        if app is None or not app.is_site:
+        if app is None or not app.serves_http:
             return None
         if app.is_program:
             suspect = self._suspects.get(name)
             failing = suspect is not None and suspect.failures.failing
-            workers = self._asker.workers(name, failing=failing)
+            workers = self._requester.workers(name, failing=failing)
             if not workers:
                 return None
-            status = await self._asker.ask_worker(name, workers[0], "/")
+            status = await self._requester.ask_worker(name, workers[0], "/")
         else:
-            statuses = await self._asker.ask_port(name, app, "/")
+            statuses = await self._requester.ask_port(name, app, "/")
             for status in statuses:
                 self._discount(name, status)
-            status = verdict(statuses)
-        self._home_pages.note(name, status)
+            status = effective_status(statuses)
+        self._home_pages.record(name, status)
         return None if status == LIMITED else status is not None and status < 500
 
     def _discount(self, name: str, status: int | None) -> None:
         """Keep ood's own request from counting as a visitor's."""
         if status and name in self._counted:
             own = (status < 400, 400 <= status < 500, status >= 500, False)
-            self._counted[name] = Responses(*map(sum, zip(self._counted[name], own, strict=True)))
+            self._counted[name] = ResponseCounts(
+                *map(sum, zip(self._counted[name], own, strict=True))
+            )
 
     def _troubles(self) -> Iterator[Trouble]:
         for name, suspect in self._suspects.items():
@@ -269,7 +283,7 @@ class Errors(Probe):
             elif failed and not served and suspect.failures.home_works:
                 cause += MAYBE_A_BOT
             cause += HOME_FAILS if home_fails else ""
-            cause += f" Also check the log of {listed(behind)}." if behind else ""
+            cause += f" Also check the log of {join_names(behind)}." if behind else ""
             yield Trouble(
                 kind=KIND,
                 subject=name,
@@ -278,5 +292,5 @@ class Errors(Probe):
                 command=f"ood {'why' if suspect.death else 'log'} {quote(name)}",
                 apps=(name,),
                 behind=behind,
-                relation=Relation.SYMPTOM,
+                relation=TroubleRelation.SYMPTOM,
             )

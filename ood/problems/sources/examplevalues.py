@@ -24,7 +24,7 @@ class _Candidates(NamedTuple):
     variables: frozenset[tuple[str, str]]
 
 
-class UnsafeVariables(BackgroundService):
+class UnsafeVariableSource(BackgroundService):
     """Caches the result for each app until its release or variables change.
 
     :param leads: whether this machine reports for an app.

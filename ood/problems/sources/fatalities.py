@@ -6,40 +6,40 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from ood.model.monitoring.notify import Event
-from ood.model.monitoring.problems import sentence
+from ood.model.monitoring.problems import with_full_stop
 from ood.procmon.app import NodeApp
-from ood.traffic.failures import is_scanned
+from ood.traffic.failures import is_scanner_path
 
 
-class Fatal(NamedTuple):
+class FatalRequests(NamedTuple):
     """:ivar cause: a sentence about the latest of these deaths."""
 
     deaths: int = 0
     cause: str = ""
 
 
-class Fatalities:
+class FatalRequestCounter:
     """:param program: returns an app that keeps workers running; None for all others.
-    :param masked: returns a text without an app's secrets.
+    :param mask_secrets: returns a text without an app's secrets.
     """
 
     def __init__(
-        self, program: Callable[[str], NodeApp | None], masked: Callable[[str, str], str]
+        self, program: Callable[[str], NodeApp | None], mask_secrets: Callable[[str, str], str]
     ) -> None:
-        self._program, self._masked = program, masked
-        self._found: dict[str, Fatal] = {}
+        self._program, self._mask_secrets = program, mask_secrets
+        self._found: dict[str, FatalRequests] = {}
 
     def follow(self, event: Event) -> None:
         app = self._program(event.app) if event.kind == "death" else None
         if app is None or app.restarting:  # a restart reports its own failure
             return
         for death in app.deaths().deaths[:1]:
-            if any(not is_scanned(request.path) for request in death.requests):
-                cause = sentence(f"A worker crashed during a request: {death.summary}")
-                deaths = self._found.get(event.app, Fatal()).deaths + 1
-                self._found[event.app] = Fatal(deaths, self._masked(event.app, cause))
+            if any(not is_scanner_path(request.path) for request in death.requests):
+                cause = with_full_stop(f"A worker crashed during a request: {death.summary}")
+                deaths = self._found.get(event.app, FatalRequests()).deaths + 1
+                self._found[event.app] = FatalRequests(deaths, self._mask_secrets(event.app, cause))
 
-    def take(self) -> dict[str, Fatal]:
+    def take(self) -> dict[str, FatalRequests]:
         """Return the deaths since the last call, by app."""
         found, self._found = self._found, {}
         return found

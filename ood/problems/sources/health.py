@@ -9,11 +9,11 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.health import HEALTHY, describe_status, without_query
 from ood.interfaces import IStore
-from ood.model.monitoring.problems import Relation, Trouble
-from ood.problems.probe import Probe
-from ood.problems.service import Problems
-from ood.problems.sources.asking import Asker
-from ood.problems.sources.looking import Errands, held
+from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.problems.probe import PeriodicProbe
+from ood.problems.service import ProblemService
+from ood.problems.sources.asking import AppRequester
+from ood.problems.sources.looking import ConcurrentChecks, previous_troubles
 from ood.procmon.verification.visiting import LIMITED
 from ood.procmon.workers.worker import Worker
 
@@ -23,13 +23,15 @@ LASTING_SECONDS = 45.0
 """Three checks in a row have to fail."""
 
 
-class Health(Probe):
+class HealthPathProbe(PeriodicProbe):
     def __init__(
-        self, clock: IReactorTime, store: IStore, asker: Asker, problems: Problems
+        self, clock: IReactorTime, store: IStore, requester: AppRequester, problems: ProblemService
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
-        self._store, self._asker, self._problems = store, asker, problems
-        self._errands: Errands[Worker, int | None] = Errands(clock, self._background)
+        self._store, self._requester, self._problems = store, requester, problems
+        self._checks: ConcurrentChecks[Worker, int | None] = ConcurrentChecks(
+            clock, self._background
+        )
 
     async def _survey(self) -> list[Trouble]:
         """Ask each worker. A problem stays while its site can't be asked, as when it sleeps."""
@@ -38,11 +40,11 @@ class Health(Probe):
             for name, app in self._store.document.apps.items()
             if app.health_path is not None and app.is_program and app.running
         }
-        known = held(self._problems.lasting(), KIND, Relation.SYMPTOM)
-        workers = {name: self._asker.workers(name, failing=name in known) for name in paths}
-        statuses = await self._errands.run(
+        known = previous_troubles(self._problems.unresolved(), KIND, TroubleRelation.SYMPTOM)
+        workers = {name: self._requester.workers(name, failing=name in known) for name in paths}
+        statuses = await self._checks.run(
             {
-                worker: partial(self._asker.ask_worker, name, worker, path)
+                worker: partial(self._requester.ask_worker, name, worker, path)
                 for name, path in paths.items()
                 for worker in workers[name]
             }
@@ -69,5 +71,5 @@ def _trouble(name: str, path: str, failed: list[int | None], workers: int) -> Tr
         command=f"ood log {quote(name)}",
         apps=(name,),
         after_seconds=LASTING_SECONDS,
-        relation=Relation.SYMPTOM,
+        relation=TroubleRelation.SYMPTOM,
     )

@@ -11,20 +11,20 @@ from ood_launcher import reinstall_command
 from twisted.internet.interfaces import IReactorTime
 
 from ood.model.monitoring.problems import Trouble
-from ood.problems.probe import Probe
+from ood.problems.probe import PeriodicProbe
 
 LOOK_SECONDS = 30.0
 SYSTEM_PYTHON = Path("/usr/bin/python3")
 
 
-def interpreter_probe(clock: IReactorTime) -> Probe:
+def interpreter_probe(clock: IReactorTime) -> PeriodicProbe:
     async def look() -> list[Trouble]:
-        return troubles(Path(sys.executable), sys.version_info.minor, SYSTEM_PYTHON)
+        return interpreter_troubles(Path(sys.executable), sys.version_info.minor, SYSTEM_PYTHON)
 
-    return Probe(clock, LOOK_SECONDS, look)
+    return PeriodicProbe(clock, LOOK_SECONDS, look)
 
 
-def troubles(executable: Path, running: int, system: Path) -> list[Trouble]:
+def interpreter_troubles(executable: Path, running: int, system: Path) -> list[Trouble]:
     """:param executable: the path by which ood starts Python.
     :param running: the minor version of the running Python.
     :param system: the link to the system's default Python.

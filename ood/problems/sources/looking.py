@@ -9,28 +9,30 @@ from typing import Any, Generic, TypeVar
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.background import Background, in_slices
+from ood.common.background import Background, collect_in_slices
 from ood.common.clock import Condition
-from ood.model.monitoring.problems import Problem, Relation, Trouble
+from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation
 
 K = TypeVar("K")
 T = TypeVar("T")
 
 ANSWER_SECONDS = 10.0
 """Time after which a site, a server or a disk counts as not answering."""
-SHARED = "OOD_SHARED_MACHINE"
+SHARED_MACHINE = "OOD_SHARED_MACHINE"
 """Environment variable for tests, with paths as in ``PATH``. The state of their disks, and of the
 machine's memory and processors, is then not a problem: it depends on what else runs.
 """
 
-Errand = Callable[[], Coroutine[Deferred[Any], Any, T]]
+AsyncCheck = Callable[[], Coroutine[Deferred[Any], Any, T]]
 
 
-def shared_paths() -> list[str]:
-    return list(filter(None, os.environ.get(SHARED, "").split(":")))
+def shared_machine_paths() -> list[str]:
+    return list(filter(None, os.environ.get(SHARED_MACHINE, "").split(":")))
 
 
-def held(problems: Iterable[Problem], kind: str, relation: Relation) -> dict[str, Trouble]:
+def previous_troubles(
+    problems: Iterable[Problem], kind: str, relation: TroubleRelation
+) -> dict[str, Trouble]:
     """Return problems as troubles, by subject, for a source that can't judge them yet."""
     return {
         problem.subject: Trouble(
@@ -47,7 +49,7 @@ def held(problems: Iterable[Problem], kind: str, relation: Relation) -> dict[str
     }
 
 
-class Errands(Generic[K, T]):
+class ConcurrentChecks(Generic[K, T]):
     """Runs work side by side. Work that hangs goes on, and isn't begun a second time meanwhile."""
 
     def __init__(self, clock: IReactorTime, background: Background) -> None:
@@ -58,12 +60,12 @@ class Errands(Generic[K, T]):
         self._results: dict[K, T] = {}
         self._error: Exception | None = None
 
-    async def run(self, errands: Mapping[K, Errand[T]]) -> dict[K, T]:
+    async def run(self, checks: Mapping[K, AsyncCheck[T]]) -> dict[K, T]:
         """Return the results that arrive within :data:`ANSWER_SECONDS`."""
         self._results, self._error = {}, None
-        new = [key for key in errands if key not in self._running]
+        new = [key for key in checks if key not in self._running]
         self._running.update(new)
-        await in_slices(self._clock, (self._begin(key, errands[key]) for key in new))
+        await collect_in_slices(self._clock, (self._begin(key, checks[key]) for key in new))
         deadline = self._clock.seconds() + ANSWER_SECONDS
         await self._changes.until(lambda: self._running.isdisjoint(new), deadline)
         return self._outcome()
@@ -73,13 +75,13 @@ class Errands(Generic[K, T]):
             raise self._error
         return dict(self._results)
 
-    def _begin(self, key: K, errand: Errand[T]) -> bool:
-        self._background.run("looking for problems", self._work(key, errand))
+    def _begin(self, key: K, check: AsyncCheck[T]) -> bool:
+        self._background.run("looking for problems", self._work(key, check))
         return True
 
-    async def _work(self, key: K, errand: Errand[T]) -> None:
+    async def _work(self, key: K, check: AsyncCheck[T]) -> None:
         try:
-            result = await errand()
+            result = await check()
             self._results[key] = result
         except Exception as error:
             self._error = error

@@ -8,11 +8,11 @@ from ipaddress import ip_address
 from shlex import quote
 
 from ood.interfaces import IStore
-from ood.model.monitoring.problems import Relation, Trouble
-from ood.model.values.networks import CLOUDFLARE, is_among
-from ood.problems.service import Problems
-from ood.problems.sources.errors import responses
-from ood.problems.sources.looking import held
+from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.model.values.networks import CLOUDFLARE, is_in_networks
+from ood.problems.service import ProblemService
+from ood.problems.sources.errors import count_responses
+from ood.problems.sources.looking import previous_troubles
 from ood.traffic.traffic import Traffic
 
 KIND = "redirect-loop"
@@ -33,13 +33,15 @@ class _Loop:
     earlier: Trouble | None = None
 
 
-class RedirectLoops:
-    def __init__(self, store: IStore, traffic: Traffic, problems: Problems) -> None:
+class RedirectLoopSource:
+    def __init__(self, store: IStore, traffic: Traffic, problems: ProblemService) -> None:
         self._store, self._traffic = store, traffic
         self._now = problems.clock.seconds
         self._loops = {
             name: _Loop("", self._now(), earlier=trouble)
-            for name, trouble in held(problems.lasting(), KIND, Relation.NONE).items()
+            for name, trouble in previous_troubles(
+                problems.unresolved(), KIND, TroubleRelation.NONE
+            ).items()
         }
 
     def add(self, name: str, proxy: str) -> None:
@@ -61,13 +63,13 @@ class RedirectLoops:
 
     def _served(self, name: str) -> int:
         app = self._store.document.apps.get(name)
-        return 0 if app is None else responses(self._traffic.of(name), app).served
+        return 0 if app is None else count_responses(self._traffic.of(name), app).served
 
     def _lasts(self, name: str, loop: _Loop) -> bool:
         app = self._store.document.apps.get(name)
         if app is None or not app.running:
             return False
-        if app.https == "off" or is_among(loop.proxy, self._trusted):
+        if app.https == "off" or is_in_networks(loop.proxy, self._trusted):
             return False
         return self._now() - loop.at < CALM_SECONDS or self._served(name) <= loop.served
 
@@ -80,7 +82,7 @@ def _trouble(name: str, proxy: str, trusted: Sequence[str]) -> Trouble:
         )
         command = f"ood config -a {quote(name)} -s https off"
     else:
-        is_known = is_among(proxy, CLOUDFLARE)
+        is_known = is_in_networks(proxy, CLOUDFLARE)
         who = "Cloudflare" if is_known else f"A proxy or CDN at {proxy}"
         trust = "trust it" if is_known else "trust its addresses, but only if it is yours"
         fix = f"Configure it to connect over HTTPS (Cloudflare: SSL mode Full), or {trust}."

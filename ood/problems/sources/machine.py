@@ -9,18 +9,18 @@ from shlex import quote
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.model.death import OOM_KILL
-from ood.model.monitoring.problems import Relation, Trouble
-from ood.problems.probe import Probe
-from ood.problems.service import Problems
+from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.problems.probe import PeriodicProbe
+from ood.problems.service import ProblemService
 from ood.problems.sources import spinning
-from ood.problems.sources.core.words import size
-from ood.problems.sources.looking import shared_paths
+from ood.problems.sources.core.words import format_size
+from ood.problems.sources.looking import shared_machine_paths
 from ood.procmon.app import NodeApp
 from ood.system import machine
-from ood.system.memoryguard import MemoryGuard
-from ood.system.resources import Usage
+from ood.system.memoryguard import OomKiller
+from ood.system.resources import ResourceUsage
 
 MEMORY, OUT_OF_MEMORY, PROCESSOR = "memory", "out-of-memory", "processor"
 LOOK_SECONDS = 15.0
@@ -34,28 +34,28 @@ MARGIN = 1.5
 """Memory is sufficient again with this multiple of the minimum."""
 BUSY_SHARE, STILL_BUSY_SHARE = 0.85, 0.7
 """Shares of the processors at which requests begin to queue, and at which that is over."""
-SITES_SECONDS = 60.0
+APPS_SECONDS = 60.0
 """Time for which the sites themselves must keep the processors busy."""
 OTHERS_SECONDS = 900.0
 """The same for other programs: an upgrade of the system takes minutes."""
 
-Apps = Callable[[], Iterable[NodeApp]]
+ListApps = Callable[[], Iterable[NodeApp]]
 
 
-class Memory(Probe):
+class MemoryProbe(PeriodicProbe):
     """:param working: whether ood is deploying or backing up, which takes memory for a while."""
 
     def __init__(
         self,
         clock: IReactorTime,
-        apps: Apps,
-        problems: Problems,
+        apps: ListApps,
+        problems: ProblemService,
         working: Callable[[], bool],
-        guard: MemoryGuard,
+        oom_killer: OomKiller,
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
         self._apps, self._problems, self._working = apps, problems, working
-        self._guard = guard
+        self._oom_killer = oom_killer
 
     async def _survey(self) -> list[Trouble]:
         return [*self._shortage(), *filter(None, map(_killed, self._apps()))]
@@ -64,15 +64,15 @@ class Memory(Probe):
         lasts = _lasts(self._problems, MEMORY)
         free, total = machine.free_bytes(), machine.total_bytes()
         least = min(total * FREE_SHARE, FREE_BYTES_MAX) * (MARGIN if lasts else 1)
-        spare = min(free, machine.free_bytes_with_swap() - self._guard.reserve_bytes)
-        if spare >= least or shared_paths() or (self._working() and not lasts):
+        spare = min(free, machine.free_bytes_with_swap() - self._oom_killer.reserve_bytes)
+        if spare >= least or shared_machine_paths() or (self._working() and not lasts):
             return []
         used = {name: usage.memory_bytes for name, usage in _usage(self._apps())}
-        cause = f"The server is running out of memory: {size(free)} of {size(total)} are available."
+        cause = f"The server is running out of memory: {format_size(free)} of {format_size(total)} are available."
         command = "ps -eo rss,user,comm --sort=-rss | head"
         if sum(used.values()) > (total - free) / 2:
             largest = max(used, key=used.__getitem__)
-            cause += f" {largest} uses the most, {size(used[largest])}."
+            cause += f" {largest} uses the most, {format_size(used[largest])}."
             command = f"ood restart {quote(largest)}"
         return [
             Trouble(
@@ -82,14 +82,17 @@ class Memory(Probe):
                 command=command,
                 apps=tuple(sorted(used)),
                 after_seconds=MEMORY_SECONDS,
-                relation=Relation.CAUSE,
+                relation=TroubleRelation.CAUSE,
             )
         ]
 
 
 def _killed(app: NodeApp) -> Trouble | None:
     """Report a worker of the current release that was recently killed for its memory use."""
-    since, release = stamp(wall_time() - timedelta(seconds=KILLED_SECONDS)), app.settings.release
+    since, release = (
+        to_rfc3339(wall_time() - timedelta(seconds=KILLED_SECONDS)),
+        app.settings.release,
+    )
     for death in app.crashes.listed().deaths if app.settings.running else ():
         if death.cause == OOM_KILL and death.time > since and death.release == (release or ""):
             return Trouble(
@@ -102,13 +105,17 @@ def _killed(app: NodeApp) -> Trouble | None:
     return None
 
 
-class Processors(Probe):
+class CpuProbe(PeriodicProbe):
     """:param working: whether ood is deploying or backing up, which keeps processors busy.
     :ivar percent: the use of all processors since the previous look.
     """
 
     def __init__(
-        self, clock: IReactorTime, apps: Apps, problems: Problems, working: Callable[[], bool]
+        self,
+        clock: IReactorTime,
+        apps: ListApps,
+        problems: ProblemService,
+        working: Callable[[], bool],
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
         self._apps, self._problems, self._working = apps, problems, working
@@ -126,12 +133,14 @@ class Processors(Probe):
         used = {name: usage.cpu_percent / 100 for name, usage in _usage(self._apps())}
         if not lasts and _lasts(self._problems, spinning.KIND):
             return []  # it is the cause
-        if sum(used.values()) >= least * cores and (lasts or not spinning.spinning(self._apps)):
+        if sum(used.values()) >= least * cores and (
+            lasts or not spinning.stuck_worker_troubles(self._apps)
+        ):
             busiest = max(used, key=used.__getitem__)
-            part = min(used[busiest] / cores, 1)
-            cause = f"The apps are overloading the server's CPU; {busiest} uses {part:.0%}."
-            return [_busy(cause, f"ood status {quote(busiest)}", SITES_SECONDS)]
-        if share < least or shared_paths() or (self._working() and not lasts):
+            fraction = min(used[busiest] / cores, 1)
+            cause = f"The apps are overloading the server's CPU; {busiest} uses {fraction:.0%}."
+            return [_busy(cause, f"ood status {quote(busiest)}", APPS_SECONDS)]
+        if share < least or shared_machine_paths() or (self._working() and not lasts):
             return []
         cause = f"The server's CPU usage remains high, at {share:.0%}."
         return [_busy(cause, "top -b -n 1 | head -n 15", OTHERS_SECONDS)]
@@ -144,12 +153,12 @@ def _busy(cause: str, command: str, seconds: float) -> Trouble:
     )
 
 
-def _lasts(problems: Problems, kind: str) -> bool:
-    return any(problem.kind == kind for problem in problems.lasting())
+def _lasts(problems: ProblemService, kind: str) -> bool:
+    return any(problem.kind == kind for problem in problems.unresolved())
 
 
-def _usage(apps: Iterable[NodeApp]) -> Iterator[tuple[str, Usage]]:
+def _usage(apps: Iterable[NodeApp]) -> Iterator[tuple[str, ResourceUsage]]:
     for app in apps:
         if each := [app.context.resources.usage(worker.pid) for worker in app.workers]:
             percent = sum(usage.cpu_percent for usage in each)
-            yield app.name, Usage(percent, sum(usage.memory_bytes for usage in each))
+            yield app.name, ResourceUsage(percent, sum(usage.memory_bytes for usage in each))

@@ -10,22 +10,22 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 from ood.common.paths import default_backup_location
-from ood.data.core.external_data import is_system_path, is_within, path_in
-from ood.model.deployment.release import data_directory, placed
+from ood.data.core.external_data import is_system_path, is_within, path_in_value
+from ood.model.deployment.release import data_directory, resolve_app
 from ood.model.document import Document
 from ood.system.confinement.confiner import allowed_paths
 
 MOUNTS = Path("/proc/self/mountinfo")
-OOD, SITES, BACKUPS = "ood", "sites", "backups"
+OOD, APPS, BACKUPS = "ood", "sites", "backups"
 KERNEL = ("/proc", "/sys", "/dev", "/run")
 """Mounts below these hold nobody's data, unless a place is on one of them."""
 
 _ESCAPE = re.compile(r"\\([0-7]{3})")
 
 
-class Place(NamedTuple):
+class WriteLocation(NamedTuple):
     """A directory that is written to.
 
     :ivar user: who writes there, for people.
@@ -44,59 +44,59 @@ class Volume:
     """A file system that is written to.
 
     :ivar path: where it is mounted.
-    :ivar places: the paths that lead to it.
-    :ivar is_locked: whether it has turned read-only, as ext4 does after an error.
+    :ivar locations: the paths that lead to it.
+    :ivar is_read_only: whether it has turned read-only, as ext4 does after an error.
     """
 
     path: str
     users: dict[str, None] = field(default_factory=dict)
     apps: set[str] = field(default_factory=set)
-    places: set[str] = field(default_factory=set)
-    is_locked: bool = False
+    locations: set[str] = field(default_factory=set)
+    is_read_only: bool = False
 
 
-def places_of(home: Home, document: Document) -> Iterator[Place]:
+def write_locations(home: StateDirectory, document: Document) -> Iterator[WriteLocation]:
     """Yield the places of ood, its backups and the apps."""
     for directory in (home.path, home.logs, home.apps):
-        yield Place(str(directory), OOD)
+        yield WriteLocation(str(directory), OOD)
     backups = document.settings.backup_to or str(default_backup_location(home.path))
     if backups.startswith("/"):
-        yield Place(backups, BACKUPS)
+        yield WriteLocation(backups, BACKUPS)
     apps = str(home.apps)
     for name, stored in document.apps.items():
-        app = placed(apps, name, stored)
+        app = resolve_app(apps, name, stored)
         if not app.is_program:
             continue
-        named = (path for path in map(path_in, app.env.values()) if not is_system_path(path))
+        named = (path for path in map(path_in_value, app.env.values()) if not is_system_path(path))
         paths = (
             f"{apps}/{name}",
             data_directory(apps, name),
             *([app.cwd] if app.release is None else ()),
             *allowed_paths(apps, name, app, app.allow_write),
         )
-        yield from (Place(path, SITES, (name,)) for path in paths if path)
+        yield from (WriteLocation(path, APPS, (name,)) for path in paths if path)
         for path in () if app.confine else filter(None, (tempfile.gettempdir(), *named)):
-            yield Place(path, SITES, (name,), whole=False)
+            yield WriteLocation(path, APPS, (name,), whole=False)
 
 
-def volumes_of(places: Iterable[Place], mountinfo: bytes) -> list[Volume]:
-    """Return the writable file systems of ``places``. This blocks if one of them hangs."""
+def volumes_of(locations: Iterable[WriteLocation], mountinfo: bytes) -> list[Volume]:
+    """Return the writable file systems of ``locations``. This blocks if one of them hangs."""
     listed = list(_mounts(mountinfo))
     mounts = {point: device for point, device, _ in listed}  # a later one hides an earlier one
     locked = {device for _, device, is_read_only in listed if is_read_only}
     volumes: dict[str, Volume] = {}
-    for place in places:
-        real = os.path.realpath(place.path)
+    for location in locations:
+        real = os.path.realpath(location.path)
         points = [point for point in mounts if is_within(real, point)]
-        below = [point for point in mounts if place.whole and point.startswith(f"{real}/")]
+        below = [point for point in mounts if location.whole and point.startswith(f"{real}/")]
         below = [point for point in below if not any(is_within(point, top) for top in KERNEL)]
         for point in (max(points, key=len, default="/"), *below):
             if device := mounts.get(point, "root"):
-                volume = volumes.setdefault(device, Volume(point, is_locked=device in locked))
+                volume = volumes.setdefault(device, Volume(point, is_read_only=device in locked))
                 volume.path = min(volume.path, point, key=len)
-                volume.users[place.user] = None
-                volume.apps.update(place.apps)
-                volume.places.update(() if point in below else (place.path,))
+                volume.users[location.user] = None
+                volume.apps.update(location.apps)
+                volume.locations.update(() if point in below else (location.path,))
     return list(volumes.values())
 
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from shlex import quote
 
-from ood.model.monitoring.problems import Relation, Trouble
+from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.problems.sources.asking import is_blocked
-from ood.problems.sources.core.words import listed
+from ood.problems.sources.core.words import join_names
 from ood.procmon.app import NodeApp
 from ood.procmon.workers.worker import Worker
 
@@ -29,7 +29,7 @@ REQUESTS_PER_SECOND = 5.0
 """With more requests than these, a busy worker is merely loaded."""
 
 
-def spinning(apps: Callable[[], Iterable[NodeApp]]) -> list[Trouble]:
+def stuck_worker_troubles(apps: Callable[[], Iterable[NodeApp]]) -> list[Trouble]:
     return list(filter(None, map(_trouble, apps())))
 
 
@@ -41,18 +41,18 @@ def _trouble(app: NodeApp) -> Trouble | None:
     stuck = blocked or list(filter(_is_busy, online))
     if not stuck:
         return None
-    numbers = listed([str(worker.instance) for worker in stuck])
+    numbers = join_names([str(worker.instance) for worker in stuck])
     which = f"Worker {numbers} of {app.name} is stuck" if len(stuck) == 1 else ""
-    sign = "the event loop is blocked" if blocked else "high CPU usage with almost no requests"
+    symptom = "the event loop is blocked" if blocked else "high CPU usage with almost no requests"
     seconds = BLOCKED_SECONDS if blocked else BUSY_SECONDS
     return Trouble(
         kind=KIND,
         subject=app.name,
-        cause=f"{which or f'Workers {numbers} of {app.name} are stuck'}: {sign}.",
+        cause=f"{which or f'Workers {numbers} of {app.name} are stuck'}: {symptom}.",
         command=f"ood restart {quote(app.name)}",
         apps=(app.name,),
-        after_seconds=seconds if app.settings.is_site else BACKGROUND_SECONDS,
-        relation=Relation.CAUSE,
+        after_seconds=seconds if app.settings.serves_http else BACKGROUND_SECONDS,
+        relation=TroubleRelation.CAUSE,
     )
 
 

@@ -10,16 +10,16 @@ from shlex import quote
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.clock import stamp
+from ood.common.clock import to_rfc3339
 from ood.control.controller import Controller
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
-from ood.model.monitoring.problems import Trouble, sentence
+from ood.model.monitoring.problems import Trouble, with_full_stop
 from ood.model.remarks import UNREADY
-from ood.problems.probe import Probe
-from ood.problems.service import Problems
-from ood.problems.sources.errors import responses
-from ood.problems.sources.looking import Errands
+from ood.problems.probe import PeriodicProbe
+from ood.problems.service import ProblemService
+from ood.problems.sources.errors import count_responses
+from ood.problems.sources.looking import ConcurrentChecks
 from ood.traffic.traffic import Traffic
 
 LOOK_SECONDS = 60.0
@@ -27,12 +27,12 @@ LOOK_SECONDS = 60.0
 LEAD = " is not ready: "
 
 
-class Unready(Probe):
+class ReadinessProbe(PeriodicProbe):
     """Reports the verdicts of commands, and renews them.
 
     A site that was ready is only looked at after a visitor has got an error.
 
-    :param masked: returns a text without an app's secrets.
+    :param mask_secrets: returns a text without an app's secrets.
     """
 
     def __init__(
@@ -41,20 +41,22 @@ class Unready(Probe):
         store: IStore,
         traffic: Traffic,
         controller: Controller,
-        problems: Problems,
+        problems: ProblemService,
         *,
-        masked: Callable[[str, str], str],
+        mask_secrets: Callable[[str, str], str],
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
         self._store, self._traffic, self._problems = store, traffic, problems
-        self._verdicts, self._is_locked = controller.verdicts, controller.is_locked
-        self._masked = masked
-        self._errands: Errands[str, None] = Errands(clock, self._background)
+        self._readiness, self._is_locked = controller.readiness, controller.is_locked
+        self._mask_secrets = mask_secrets
+        self._checks: ConcurrentChecks[str, None] = ConcurrentChecks(clock, self._background)
         self._failed: dict[str, int] = {}
-        for problem in (problem for problem in problems.lasting() if problem.kind == UNREADY):
+        for problem in (problem for problem in problems.unresolved() if problem.kind == UNREADY):
             noticed = datetime.fromisoformat(problem.since.replace("Z", "+00:00"))
-            logged = stamp(noticed - timedelta(seconds=2 * LOOK_SECONDS))
-            self._verdicts.recall(problem.subject, problem.cause.partition(LEAD)[2], logged)
+            logged = to_rfc3339(noticed - timedelta(seconds=2 * LOOK_SECONDS))
+            self._readiness.restore_verdict(
+                problem.subject, problem.cause.partition(LEAD)[2], logged
+            )
 
     def __call__(self) -> tuple[Trouble, ...]:
         super().__call__()
@@ -64,10 +66,10 @@ class Unready(Probe):
                 kind=UNREADY,
                 subject=name,
                 apps=tuple(filter(None, (name, apps[name].part_of))),
-                cause=sentence(self._masked(name, name + LEAD + cause)),
+                cause=with_full_stop(self._mask_secrets(name, name + LEAD + cause)),
                 command=f"ood why {quote(name)}",
             )
-            for name, cause in self._verdicts.unready.items()
+            for name, cause in self._readiness.unready.items()
             if name in apps and apps[name].running and not self._has_problem(name, "crash")
         )
 
@@ -77,21 +79,21 @@ class Unready(Probe):
     async def _survey(self) -> list[Trouble]:
         apps, before = self._store.document.apps, self._failed
         self._failed = {
-            traffic.app: responses(traffic, apps[traffic.app]).failed
-            for traffic in self._traffic.every()
+            traffic.app: count_responses(traffic, apps[traffic.app]).failed
+            for traffic in self._traffic.all_apps()
             if traffic.app in apps
         }
         failing = (name for name, count in self._failed.items() if count > before.get(name, 0))
-        await self._errands.run(
+        await self._checks.run(
             {
-                name: partial(self._renew, name)
-                for name in (*self._verdicts.unready, *failing)
+                name: partial(self._recheck, name)
+                for name in (*self._readiness.unready, *failing)
                 if not (self._is_locked(name) or self._has_problem(name, "database"))
             }
         )
         return []
 
-    async def _renew(self, name: str) -> None:
+    async def _recheck(self, name: str) -> None:
         with suppress(NotFoundError):  # it was deleted meanwhile
-            if name in self._verdicts.unready or await self._verdicts.missed(name):
-                await self._verdicts.judge(name)
+            if name in self._readiness.unready or await self._readiness.logged_errors(name):
+                await self._readiness.check(name)

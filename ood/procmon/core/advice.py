@@ -17,7 +17,7 @@ from ood.model.data.engines import TITLES
 
 
 @dataclass(frozen=True)
-class SiteFacts:
+class AppFacts:
     """Facts about a site at the time of a worker's death.
 
     :ivar user: the app's user.
@@ -29,7 +29,7 @@ class SiteFacts:
     :ivar windows_file: a start script with Windows line endings; empty if there is none.
     :ivar denied_path: nearest existing parent of a path that the app can't access, if that is
         among its own files.
-    :ivar shared: the app's setting ``shared``.
+    :ivar persistent: the app's setting ``persistent``.
     :ivar missing_directory: missing directory that the app wanted to write to, relative to its own.
     :ivar silent: whether the program certainly opens no port; only checked while it runs.
     :ivar serves: whether it depends on a framework for servers.
@@ -43,7 +43,7 @@ class SiteFacts:
     :ivar other_node: another release line of Node that it could run on; empty if there is none.
     :ivar newer_node: value of the setting ``node`` for a newer version than the current one.
     :ivar released: whether it runs from a release.
-    :ivar sealed: whether root owns the code of that release.
+    :ivar read_only: whether root owns the code of that release.
     :ivar fixed_login: what its code fixes of a database's login, and the remedy; only determined
         after a database's error.
     :ivar extra_packages: the app's setting ``extraPackages``.
@@ -62,7 +62,7 @@ class SiteFacts:
     commands: tuple[str, ...] = ()
     windows_file: str = ""
     denied_path: str = ""
-    shared: tuple[str, ...] = ()
+    persistent: tuple[str, ...] = ()
     missing_directory: str = ""
     silent: bool = False
     handed: bool = True
@@ -76,7 +76,7 @@ class SiteFacts:
     other_node: str = ""
     newer_node: str = "lts"
     released: bool = False
-    sealed: bool = False
+    read_only: bool = False
     serves: bool = False
     fixed_login: tuple[str, str] | None = None
     extra_packages: tuple[str, ...] = ()
@@ -87,9 +87,9 @@ class SiteFacts:
     resolving_script: str = ""
 
 
-UNKNOWN_SITE = SiteFacts()
+NO_APP_FACTS = AppFacts()
 
-Advise = Callable[[SiteFacts, str], str]
+Advise = Callable[[AppFacts, str], str]
 """``advise(site, about)``: ``subject`` is the module, file or variable in the error."""
 
 TYPESCRIPT = (".ts", ".mts", ".cts", ".tsx", ".jsx")
@@ -108,34 +108,34 @@ REBUILD = " && ood deploy {app}"
 """Replaces ``RESTART`` for another Node, because native modules have to be reinstalled."""
 
 
-def newer_node(site: SiteFacts) -> str:
-    command = f"ood config -a {{app}} -s node {shlex.quote(site.newer_node)}"
-    return command + (REBUILD if site.released else RESTART)
+def newer_node_command(facts: AppFacts) -> str:
+    command = f"ood config -a {{app}} -s node {shlex.quote(facts.newer_node)}"
+    return command + (REBUILD if facts.released else RESTART)
 
 
-def requires_newer(site: SiteFacts, _: str) -> str:
+def advise_newer_node(facts: AppFacts, _: str) -> str:
     """Suggest a newer Node, regardless of the version that the site's files specify."""
-    return f"switch to a newer version: {newer_node(site)}"
+    return f"switch to a newer version: {newer_node_command(facts)}"
 
 
-def other_node(site: SiteFacts) -> str:
+def advise_other_node(facts: AppFacts) -> str:
     """Suggest another release line of Node, with native code rebuilt for it."""
-    if not site.other_node:
+    if not facts.other_node:
         return "update the app's native modules, and rebuild them: ood deploy {app}"
-    why = f" ({site.unavailable_node})" if site.unavailable_node else ""
+    why = f" ({facts.unavailable_node})" if facts.unavailable_node else ""
     return (
         f"the app may not support its current Node.js version{why}. To try another one: ood "
-        f"config -a {{app}} -s node {shlex.quote(site.other_node)}{REBUILD}"
+        f"config -a {{app}} -s node {shlex.quote(facts.other_node)}{REBUILD}"
     )
 
 
-def elsewhere(site: SiteFacts, port: str) -> str:
+def advise_on_wrong_port(facts: AppFacts, port: str) -> str:
     """Suggest listening on the expected port, or forwarding requests to the actual one."""
-    if site.port_variable:
-        quoted = shlex.quote(f"env.{site.port_variable}")
+    if facts.port_variable:
+        quoted = shlex.quote(f"env.{facts.port_variable}")
         command = f"ood config -a {{app}} -s {quoted} '{{port}}'{RESTART}"
         return (
-            f"the app reads its port from another environment variable, {site.port_variable}: "
+            f"the app reads its port from another environment variable, {facts.port_variable}: "
             f"{command}"
         )
     return (
@@ -145,12 +145,12 @@ def elsewhere(site: SiteFacts, port: str) -> str:
     )
 
 
-def silent(site: SiteFacts) -> str:
+def advise_on_no_port(facts: AppFacts) -> str:
     """Distinguish a worker from a server that is slow, or listens elsewhere."""
-    if site.silent:
+    if facts.silent:
         return f"the app's code opens no port, so run it as a background worker: {AS_WORKER}"
     slow = f"if it is just slow to start, give it more time: {MORE_TIME}"
-    if site.serves:
+    if facts.serves:
         return f"the app's last log lines may show what it is waiting for; {slow}"
     return (
         f"if the app doesn't need a port, run it as a background worker ({AS_WORKER}); otherwise "
@@ -158,165 +158,173 @@ def silent(site: SiteFacts) -> str:
     )
 
 
-def with_option(site: SiteFacts, option: str) -> str:
+def node_option_command(facts: AppFacts, option: str) -> str:
     """Return the command that adds a Node option to the app's settings."""
     name = option.partition("=")[0]
-    kept = [argument for argument in site.node_args if argument.partition("=")[0] != name]
+    kept = [argument for argument in facts.node_args if argument.partition("=")[0] != name]
     quoted = shlex.quote(shlex.join([*kept, option]))
     return f"ood config -a {{app}} -s nodeArgs {quoted}{RESTART}"
 
 
-def old_openssl(site: SiteFacts, _: str) -> str:
+def advise_legacy_openssl(facts: AppFacts, _: str) -> str:
     """Suggest enabling the algorithms that OpenSSL 3 disables."""
-    command = with_option(site, "--openssl-legacy-provider")
+    command = node_option_command(facts, "--openssl-legacy-provider")
     return f"a newer version of the app may not need it; until then: {command}"
 
 
-def larger_heap(site: SiteFacts, _: str) -> str:
+def advise_larger_heap(facts: AppFacts, _: str) -> str:
     """Suggest a larger V8 heap, within the machine's memory."""
     limits = [
-        argument for argument in site.node_args if argument.startswith("--max-old-space-size=")
+        argument for argument in facts.node_args if argument.startswith("--max-old-space-size=")
     ]
     given = limits[-1].partition("=")[2] if limits else ""
     wanted = max(2 * int(given), 1) if given.isdigit() else HEAP_USUAL_MB
-    most = int(site.memory_mb * HEAP_SHARE_MAX) or wanted
-    command = with_option(site, f"--max-old-space-size={min(wanted, most)}")
-    if site.memory_limit_mb and not given:  # the heap follows the limit
-        command = f"ood config -a {{app}} -s memoryLimit {2 * site.memory_limit_mb:d}M{RESTART}"
+    most = int(facts.memory_mb * HEAP_SHARE_MAX) or wanted
+    command = node_option_command(facts, f"--max-old-space-size={min(wanted, most)}")
+    if facts.memory_limit_mb and not given:  # the heap follows the limit
+        command = f"ood config -a {{app}} -s memoryLimit {2 * facts.memory_limit_mb:d}M{RESTART}"
     return (
         "if its memory use keeps growing, the app has a leak; if it really needs that much: "
         f"{command}"
     )
 
 
-def missing_module(site: SiteFacts, name: str) -> str:
+def advise_on_missing_module(facts: AppFacts, name: str) -> str:
     """Suggest how to install, build or locate a missing module."""
-    if site.script.endswith(TYPESCRIPT) and site.commands:
-        return typescript(site, name)
+    if facts.script.endswith(TYPESCRIPT) and facts.commands:
+        return advise_on_typescript(facts, name)
     if name.startswith((".", "/")):
-        if "build" in site.scripts:
+        if "build" in facts.scripts:
             return (
                 "if the file name is right (case matters), build the app: ood deploy {app} --build"
             )
         return "the file was not deployed: check its name (case matters) and its location in {cwd}"
     package = "/".join(name.split("/")[: 2 if name.startswith("@") else 1])
-    if not package or package in site.packages:
+    if not package or package in facts.packages:
         return "install the dependencies: ood deploy {app}"
-    if name.startswith(site.aliases) or not PACKAGE_NAME.fullmatch(package):
-        return _short_name(site)
+    if name.startswith(facts.aliases) or not PACKAGE_NAME.fullmatch(package):
+        return _short_name(facts)
     bug = "the package is not listed in the dependencies in package.json, which is a bug in the app"
-    if site.released:
-        quoted = shlex.quote(",".join(dict.fromkeys((*site.extra_packages, package))))
+    if facts.released:
+        quoted = shlex.quote(",".join(dict.fromkeys((*facts.extra_packages, package))))
         command = f"ood config -a {{app}} -s extraPackages {quoted}{REBUILD}"
         return f"{bug}; if it is on npm, install it in every release: {command}"
-    return f"{bug}; {change_package(site, 'add it', 'install', package)}"
+    return f"{bug}; {advise_package_change(facts, 'add it', 'install', package)}"
 
 
-def _short_name(site: SiteFacts) -> str:
+def _short_name(facts: AppFacts) -> str:
     cause = "this is not a package, but a path alias that only the app's build tools know"
-    if not site.resolving_script or not site.released:
+    if not facts.resolving_script or not facts.released:
         return (
             f"{cause}; the developer has to resolve it during the build, for example with tsc-alias"
         )
-    command = f"ood deploy {{app}} --script {shlex.quote(site.resolving_script)}"
+    command = f"ood deploy {{app}} --script {shlex.quote(facts.resolving_script)}"
     return f"{cause}. To run the source code with those tools: {command}"
 
 
-def change_package(site: SiteFacts, change: str, *arguments: str) -> str:
+def advise_package_change(facts: AppFacts, change: str, *arguments: str) -> str:
     """Suggest a change of package.json, which npm makes with ``arguments``.
 
     A release would lose it with the next update, so there it belongs into the sources.
     """
-    if site.released:
-        return in_sources(change)
+    if facts.released:
+        return advise_source_change(change)
     return f"{change}: ood run {{app}} -- npm {shlex.join(arguments)}{RESTART}"
 
 
-def in_sources(change: str) -> str:
+def advise_source_change(change: str) -> str:
     return f"{change} in the source code, then: ood deploy {{app}}"
 
 
-def line_ends(site: SiteFacts) -> str:
+def advise_on_line_endings(facts: AppFacts) -> str:
     """Suggest converting a start script, where the next update doesn't undo that."""
-    if site.released:
-        return in_sources(f"save {PurePath(site.windows_file).name} with Unix line endings (LF)")
-    return f"as root: sed -i 's/\\r$//' {shlex.quote(site.windows_file)}{RESTART}"
+    if facts.released:
+        return advise_source_change(
+            f"save {PurePath(facts.windows_file).name} with Unix line endings (LF)"
+        )
+    return f"as root: sed -i 's/\\r$//' {shlex.quote(facts.windows_file)}{RESTART}"
 
 
-def configuration(site: SiteFacts, _: str) -> str:
+def advise_on_missing_config(facts: AppFacts, _: str) -> str:
     """Suggest creating a configuration file, where the next update doesn't remove it."""
-    copy = "apps usually come with an example file: copy it to the right name and edit it"
-    return in_sources(copy) if site.released else f"{copy} in {{cwd}}, then: ood restart {{app}}"
+    remedy = "apps usually come with an example file: copy it to the right name and edit it"
+    return (
+        advise_source_change(remedy)
+        if facts.released
+        else f"{remedy} in {{cwd}}, then: ood restart {{app}}"
+    )
 
 
-def package_type(kind: str) -> Callable[[SiteFacts, str], str]:
+def package_type_advisor(kind: str) -> Callable[[AppFacts, str], str]:
     """Return advice to declare the kind of the app's modules."""
     change = f'set "type" to "{kind}" in package.json'
-    return lambda site, _: change_package(site, change, "pkg", "set", f"type={kind}")
+    return lambda facts, _: advise_package_change(facts, change, "pkg", "set", f"type={kind}")
 
 
-def typescript(site: SiteFacts, _: str) -> str:
+def advise_on_typescript(facts: AppFacts, _: str) -> str:
     """Suggest running TypeScript with the site's own tools."""
-    if site.commands:
-        command = f"ood config -a {{app}} -s interpreter {shlex.quote(site.commands[0])}{RESTART}"
-        return f"run the app with its bundled {site.commands[0]}: {command}"
-    if "build" in site.scripts:
+    if facts.commands:
+        command = f"ood config -a {{app}} -s interpreter {shlex.quote(facts.commands[0])}{RESTART}"
+        return f"run the app with its bundled {facts.commands[0]}: {command}"
+    if "build" in facts.scripts:
         return (
             "compile the app first, and run the resulting FILE, which is often in dist: ood "
             "deploy {app} --build --script FILE"
         )
-    return f"newer Node.js versions can run simple TypeScript: {newer_node(site)}"
+    return f"newer Node.js versions can run simple TypeScript: {newer_node_command(facts)}"
 
 
-def syntax(site: SiteFacts, subject: str) -> str:
+def advise_on_syntax_error(facts: AppFacts, subject: str) -> str:
     """Distinguish invalid syntax from syntax that this Node doesn't support yet."""
-    if site.script.endswith(TYPESCRIPT):
-        return typescript(site, subject)
+    if facts.script.endswith(TYPESCRIPT):
+        return advise_on_typescript(facts, subject)
     return (
         "if the error is real, fix it in the source code; otherwise try a newer Node.js version: "
-        f"{newer_node(site)}"
+        f"{newer_node_command(facts)}"
     )
 
 
-def permission_denied(site: SiteFacts, subject: str) -> str:
+def advise_on_permissions(facts: AppFacts, subject: str) -> str:
     """Suggest how to give the app's user access."""
-    if site.missing_directory and not site.denied_path:
-        return no_file(site, subject)
-    if site.sealed and site.denied_path:  # releases share these files, so they must stay root's
+    if facts.missing_directory and not facts.denied_path:
+        return advise_on_missing_file(facts, subject)
+    if (
+        facts.read_only and facts.denied_path
+    ):  # releases share these files, so they must stay root's
         return (
             "the app is sandboxed, and its code is read-only except for the paths in the shared "
             "setting"
         )
-    if subject.startswith("listen") or not site.denied_path:
+    if subject.startswith("listen") or not facts.denied_path:
         return (
             "check which user the app runs as, and that user's permissions: ood config -a {app} "
             "-g user"
         )
-    quoted = shlex.join((site.user, site.denied_path))
-    return f"the app runs as {site.user}; as root: chown -R {quoted}{RESTART}"
+    quoted = shlex.join((facts.user, facts.denied_path))
+    return f"the app runs as {facts.user}; as root: chown -R {quoted}{RESTART}"
 
 
-def no_file(site: SiteFacts, _: str) -> str:
+def advise_on_missing_file(facts: AppFacts, _: str) -> str:
     """Suggest creating a directory that is missing from the sources."""
-    if not site.missing_directory:
+    if not facts.missing_directory:
         return "paths are relative to {cwd}; is the file part of the release?"
-    path = PurePath(site.missing_directory)
+    path = PurePath(facts.missing_directory)
     is_inside = not path.is_absolute() and ".." not in path.parts
-    if site.released and is_inside and not any(map(path.is_relative_to, site.shared)):
-        quoted = shlex.quote(",".join((*site.shared, f"{path}/")))
+    if facts.released and is_inside and not any(map(path.is_relative_to, facts.persistent)):
+        quoted = shlex.quote(",".join((*facts.persistent, f"{path}/")))
         command = f"ood config -a {{app}} -s shared {quoted}{REBUILD}"
         return (
             "the file's directory doesn't exist either. To create it as a persistent directory: "
             f"{command}"
         )
-    quoted = shlex.join((site.user, site.missing_directory))
+    quoted = shlex.join((facts.user, facts.missing_directory))
     return (
         "the file's directory doesn't exist. If the app keeps data there, create it, as root: "
         f"{CD_TO_APP}install -d -o {quoted}{RESTART}"
     )
 
 
-def variable(_: SiteFacts, name: str) -> str:
+def advise_on_variable(_: AppFacts, name: str) -> str:
     quoted = shlex.quote(f"env.{name}")
     command = f"ood config -a {{app}} -s {quoted} VALUE{RESTART}"
     return f"the app's documentation or its developer can tell you the value. To set it: {command}"
@@ -326,11 +334,11 @@ VARIABLES_SHOWN = 8
 """Maximum number of variables to name."""
 
 
-def unset(site: SiteFacts) -> str:
+def advise_on_unset_variables(facts: AppFacts) -> str:
     """Name variables that may be missing; return an empty string if there are none."""
-    if not site.unset:
+    if not facts.unset:
         return ""
-    shown = site.unset[:VARIABLES_SHOWN]
+    shown = facts.unset[:VARIABLES_SHOWN]
     quoted = " ".join(f"-s {shlex.quote(f'env.{name}')} VALUE" for name in shown)
     return (
         f"environment variables that the app may need are not set: {', '.join(shown)}. The app's "
@@ -340,9 +348,9 @@ def unset(site: SiteFacts) -> str:
     )
 
 
-def missing_database(site: SiteFacts) -> tuple[str, str]:
+def explain_missing_database(facts: AppFacts) -> tuple[str, str]:
     """Return the explanation and the advice for a site without the database that it needs."""
-    engine = site.missing_database
+    engine = facts.missing_database
     return (
         f"it needs {TITLES[engine]}, but has no database",
         "to use an existing database, see: ood help databases. To create one: ood database add "
@@ -367,11 +375,11 @@ ENGINES = {"3306": "mariadb", "5432": "postgres", "6379": "redis", "27017": "mon
 """Databases that ood provides, by port."""
 
 
-def refused(site: SiteFacts, address: str) -> str:
+def advise_on_refused_connection(facts: AppFacts, address: str) -> str:
     """Name the service that refused the connection, for users who don't know the app."""
     port = address.rpartition(":")[2]
     service, package = SERVICES.get(port, ("", ""))
-    if port in site.database_ports:
+    if port in facts.database_ports:
         return "this is the app's database server. To see its state: ood database list"
     if not service:
         return (
@@ -398,11 +406,11 @@ def _new_database(engine: str) -> str:
     return f"check its database settings; for a new, empty database on this server: {command}"
 
 
-def mongodb_login(_site: SiteFacts, _subject: str) -> str:
+def advise_on_mongodb_login(_facts: AppFacts, _subject: str) -> str:
     return _new_database("mongodb")
 
 
-def postgres_login(_: SiteFacts, user: str) -> str:
+def advise_on_postgres_login(_: AppFacts, user: str) -> str:
     """Suggest creating the PostgreSQL user, or giving it the app's password."""
     quoted = shlex.quote(f'\\password "{user}"')
     return (
@@ -411,50 +419,50 @@ def postgres_login(_: SiteFacts, user: str) -> str:
     )
 
 
-def postgres_database(site: SiteFacts, database: str) -> str:
+def advise_on_postgres_database(facts: AppFacts, database: str) -> str:
     """Suggest creating the PostgreSQL database."""
-    if not site.database_user:
+    if not facts.database_user:
         return _new_database("postgres")
-    quoted = shlex.join((site.database_user, "--", database))
+    quoted = shlex.join((facts.database_user, "--", database))
     return f"create it: sudo -u postgres createdb -O {quoted}{RESTART}"
 
 
-def postgres_rights(site: SiteFacts, subject: str) -> str:
+def advise_on_postgres_privileges(facts: AppFacts, subject: str) -> str:
     """Suggest making the app's user the owner of its PostgreSQL database, or of one table."""
-    if not (site.database_user and site.database_name):
+    if not (facts.database_user and facts.database_name):
         return "make that user the owner of the database and its tables"
     kind, _, name = subject.partition(" ")
     if kind != "table":
-        kind, name = "database", site.database_name
-    change = f'ALTER {kind.upper()} "{name}" OWNER TO "{site.database_user}"'
-    quoted = shlex.join(("-d", site.database_name, "-c", change))
+        kind, name = "database", facts.database_name
+    change = f'ALTER {kind.upper()} "{name}" OWNER TO "{facts.database_user}"'
+    quoted = shlex.join(("-d", facts.database_name, "-c", change))
     return f"let that user own the {kind}: sudo -u postgres psql {quoted}{RESTART}"
 
 
-def mysql_login(site: SiteFacts, user: str) -> str:
+def advise_on_mysql_login(facts: AppFacts, user: str) -> str:
     """Suggest creating the MySQL or MariaDB user."""
-    if not site.database_name or user != site.database_user:
+    if not facts.database_name or user != facts.database_user:
         return _new_database("mariadb")
     who = f"'{user}'@'localhost'"
-    grant = f"GRANT ALL ON `{site.database_name}`.* TO {who}"
+    grant = f"GRANT ALL ON `{facts.database_name}`.* TO {who}"
     quoted = shlex.quote(f"CREATE USER IF NOT EXISTS {who} IDENTIFIED BY 'PASSWORD'; {grant}")
     return (
         f"check the password; to create the user, replace PASSWORD and run: sudo mysql -e {quoted}"
     )
 
 
-def mysql_database(_: SiteFacts, database: str) -> str:
+def advise_on_mysql_database(_: AppFacts, database: str) -> str:
     """Suggest creating the MySQL or MariaDB database."""
     create = f"CREATE DATABASE `{database.replace('`', '``')}`"
     return f"create it: sudo mysql -e {shlex.quote(create)}{RESTART}"
 
 
-def no_host(_: SiteFacts, host: str) -> str:
+def advise_on_unknown_host(_: AppFacts, host: str) -> str:
     check = "check the name, and whether DNS works on this server"
     return f"{check}: getent hosts {shlex.quote(host)}" if host else check
 
 
-def taken_port(_: SiteFacts, address: str) -> str:
+def advise_on_port_in_use(_: AppFacts, address: str) -> str:
     """Name the process that uses a port."""
     port = re.search(r"(\d+)$", address)
     which = f" 'sport = :{port[1]}'" if port else ""

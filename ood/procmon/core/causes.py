@@ -11,22 +11,22 @@ from shlex import quote
 from ood.model.death import OOM_KILL
 from ood.procmon.core.advice import (
     CD_TO_APP,
+    NO_APP_FACTS,
     REPEAT,
     RESTART,
-    UNKNOWN_SITE,
-    SiteFacts,
-    elsewhere,
-    larger_heap,
-    line_ends,
-    missing_database,
-    other_node,
-    silent,
-    unset,
+    AppFacts,
+    advise_larger_heap,
+    advise_on_line_endings,
+    advise_on_no_port,
+    advise_on_unset_variables,
+    advise_on_wrong_port,
+    advise_other_node,
+    explain_missing_database,
 )
-from ood.procmon.core.crashreport import Thrown
+from ood.procmon.core.crashreport import UncaughtException
 from ood.procmon.core.ending import Ending
 from ood.procmon.core.nodeerrors import ERRORS, NO_COLUMN, NO_SQLITE, NO_TABLE, STATUSES, KnownError
-from ood.text.cutting import cut
+from ood.text.cutting import truncate
 from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
 
@@ -85,7 +85,7 @@ class ExitFacts:
     :ivar thrown: the exception, if the guard has seen it.
     :ivar oom_killed: whether the kernel killed a process for lack of memory at that time.
     :ivar hung: whether its event loop was blocked.
-    :ivar site: the site that it ran.
+    :ivar app_facts: the site that it ran.
     :ivar refused: whether it ran a new release, which was removed with it.
     """
 
@@ -97,15 +97,15 @@ class ExitFacts:
     signal: str = ""
     err: Sequence[str] = ()
     log: Sequence[str] = ()
-    thrown: Thrown | None = None
+    thrown: UncaughtException | None = None
     oom_killed: bool = False
     hung: bool = False
-    site: SiteFacts = UNKNOWN_SITE
+    app_facts: AppFacts = NO_APP_FACTS
     refused: bool = False
 
 
 @dataclass(frozen=True)
-class Cause:
+class CrashCause:
     """The cause of a death.
 
     :ivar kind: a machine-readable identifier.
@@ -135,29 +135,29 @@ UNEXPLAINED = frozenset({"exception", "exit", "ended", "rejection", "database-lo
 """Kinds of causes that may be mere effects of a missing database."""
 
 
-def explain(facts: ExitFacts) -> Cause:
+def explain_exit(facts: ExitFacts) -> CrashCause:
     err, log = (tuple(map(without_colours, lines)) for lines in (facts.err, facts.log))
     facts = replace(facts, err=err, log=log)
     cause = (
         _by_ood(facts) or _heap(facts) or _line_ends(facts) or _by_signal(facts) or _by_exit(facts)
     )
-    cause = _for_lack_of_database(facts.site, cause) or cause
+    cause = _for_lack_of_database(facts.app_facts, cause) or cause
     values = {"app": facts.app, "cwd": facts.cwd}
-    cause = _by_fixed_login(facts.site, cause)
+    cause = _by_fixed_login(facts.app_facts, cause)
     advice = _for_sources(cause.advice) if facts.refused else cause.advice
     return replace(cause, advice=_filled(advice, values))
 
 
-def _for_lack_of_database(site: SiteFacts, cause: Cause) -> Cause | None:
+def _for_lack_of_database(app_facts: AppFacts, cause: CrashCause) -> CrashCause | None:
     """Return the missing database as the cause, in place of a variable or an unexplained exit."""
     if cause.kind == "variable":
-        is_cause = cause.subject in site.database_variables
+        is_cause = cause.subject in app_facts.database_variables
     else:
         is_cause = cause.kind in UNEXPLAINED
-    if not site.missing_database or not is_cause:
+    if not app_facts.missing_database or not is_cause:
         return None
-    text, advice = missing_database(site)
-    return Cause("no-database", text, advice, cause.error)
+    text, advice = explain_missing_database(app_facts)
+    return CrashCause("no-database", text, advice, cause.error)
 
 
 def _for_sources(advice: str) -> str:
@@ -180,41 +180,45 @@ OF_PAGES = OF_LOGINS | {
 """Kinds of errors that a running app may log when it fails to render a page."""
 
 
-def _by_fixed_login(site: SiteFacts, cause: Cause) -> Cause:
+def _by_fixed_login(app_facts: AppFacts, cause: CrashCause) -> CrashCause:
     """Blame a database's refusal on the login in the code, if there is one."""
-    if site.fixed_login is None or cause.kind not in OF_LOGINS:
+    if app_facts.fixed_login is None or cause.kind not in OF_LOGINS:
         return cause
-    text, remedy = site.fixed_login
-    return Cause("fixed-login", text, f"{remedy}, then: ood update {{app}}", cause.error)
+    text, remedy = app_facts.fixed_login
+    return CrashCause("fixed-login", text, f"{remedy}, then: ood update {{app}}", cause.error)
 
 
-def explain_page(
-    app: str, lines: Sequence[str], site: SiteFacts = UNKNOWN_SITE, cwd: str = "."
-) -> Cause | None:
+def explain_error_page(
+    app: str, lines: Sequence[str], app_facts: AppFacts = NO_APP_FACTS, cwd: str = "."
+) -> CrashCause | None:
     """Return the cause of an error page from the app's log; None if it is unknown."""
-    cause = _of_database(lines, site)
+    cause = _of_database(lines, app_facts)
     if cause is None:
         return None
-    cause = _by_fixed_login(site, cause)
+    cause = _by_fixed_login(app_facts, cause)
     return replace(cause, advice=_filled(cause.advice, {"app": app, "cwd": cwd}))
 
 
-def _of_database(lines: Sequence[str], site: SiteFacts) -> Cause | None:
-    text = "\n".join(without_colours(cut(line, LINE_LENGTH_MAX)) for line in reversed(lines))
+def _of_database(lines: Sequence[str], app_facts: AppFacts) -> CrashCause | None:
+    text = "\n".join(without_colours(truncate(line, LINE_LENGTH_MAX)) for line in reversed(lines))
     for known_error in ERRORS:
         if known_error.kind in OF_PAGES and known_error.pattern.search(text):
-            return _known_cause(known_error, known_error.subject(text), site)
+            return _known_cause(known_error, known_error.subject(text), app_facts)
     return None
 
 
-def _known_cause(known_error: KnownError, subject: str, site: SiteFacts, error: str = "") -> Cause:
+def _known_cause(
+    known_error: KnownError, subject: str, app_facts: AppFacts, error: str = ""
+) -> CrashCause:
     text = f"{known_error.text}: {subject}" if subject else known_error.text
-    return Cause(known_error.kind, text, known_error.advise(site, subject), error, subject)
+    return CrashCause(
+        known_error.kind, text, known_error.advise(app_facts, subject), error, subject
+    )
 
 
 def last_error(lines: Sequence[str]) -> str:
     """Return the last line of a log that is an exception or marked as an error; empty if none."""
-    plain = (without_colours(cut(line, ERROR_LENGTH_MAX)).strip() for line in reversed(lines))
+    plain = (without_colours(truncate(line, ERROR_LENGTH_MAX)).strip() for line in reversed(lines))
     return next((line for line in plain if LOGGED.fullmatch(line) or LEVEL.fullmatch(line)), "")
 
 
@@ -223,10 +227,10 @@ def _filled(text: str, values: dict[str, str]) -> str:
     return re.sub(rf"\{{({'|'.join(values)})\}}", lambda found: quote(values[found[1]]), text)
 
 
-def _by_ood(facts: ExitFacts) -> Cause | None:
+def _by_ood(facts: ExitFacts) -> CrashCause | None:
     """Return the cause if ood itself ended the worker."""
     if facts.hung:
-        return Cause(
+        return CrashCause(
             "hang",
             "its event loop was blocked by code that ran for too long",
             "check the stack for an endless loop, a regular expression that backtracks, or "
@@ -237,48 +241,51 @@ def _by_ood(facts: ExitFacts) -> Cause | None:
     if facts.ending is Ending.NOT_LISTENING:
         return _silent(facts)
     if facts.ending is Ending.NOT_READY:
-        return Cause(
+        return CrashCause(
             "unready",
             "waitReady is set, but the app never called process.send('ready')",
             "unless its code is changed to call it, turn waitReady off: "
             f"ood config -a {{app}} --unset waitReady{RESTART}",
         )
-    return Cause("start" if facts.ending is Ending.NOT_SPAWNED else "ood")
+    return CrashCause("start" if facts.ending is Ending.NOT_SPAWNED else "ood")
 
 
 _WATCHER = re.compile(r"[Ww]aiting for (?:file )?changes")
 """Tools such as nodemon keep running after their server has crashed."""
 
 
-def _silent(facts: ExitFacts) -> Cause:
+def _silent(facts: ExitFacts) -> CrashCause:
     if ports := [str(port) for port in facts.other_ports]:
         text = f"it listens on {', '.join(ports)}, not on the port in PORT"
-        return Cause(NO_PORT, text, elsewhere(facts.site, ports[0]))
+        return CrashCause(NO_PORT, text, advise_on_wrong_port(facts.app_facts, ports[0]))
     if any(map(_WATCHER.search, (*facts.err, *facts.log))):
         crash = _by_exit(replace(facts, code=1))
         if crash.error:
             return crash
     if waits := next(filter(None, map(WAITS.fullmatch, facts.err)), None):
         return _by_logged(facts, "", "", waits[1])
-    if facts.site.handed and any(LISTENS.search(line) for line in facts.log):
-        return Cause(
+    if facts.app_facts.handed and any(LISTENS.search(line) for line in facts.log):
+        return CrashCause(
             NO_PORT,
             "it opened a port other than PORT, as some programs do if PORT is already in use",
             f"give the app its own port: ood config -a {{app}} -s handoff never{RESTART}",
         )
     lines = (*facts.err, *facts.log)
-    return _of_database(lines, facts.site) or Cause(
-        NO_PORT, "it started, but didn't open a port", silent(facts.site), last_error(lines)
+    return _of_database(lines, facts.app_facts) or CrashCause(
+        NO_PORT,
+        "it started, but didn't open a port",
+        advise_on_no_port(facts.app_facts),
+        last_error(lines),
     )
 
 
-def _heap(facts: ExitFacts) -> Cause | None:
+def _heap(facts: ExitFacts) -> CrashCause | None:
     if not any(HEAP.search(line) for line in facts.err):
         return None
-    return Cause(
+    return CrashCause(
         "heap",
         "the JavaScript heap ran out of memory",
-        larger_heap(facts.site, ""),
+        advise_larger_heap(facts.app_facts, ""),
     )
 
 
@@ -286,18 +293,18 @@ NOT_STARTED = (126, 127)
 """Exit statuses of a shell or launcher that couldn't start its program."""
 
 
-def _line_ends(facts: ExitFacts) -> Cause | None:
+def _line_ends(facts: ExitFacts) -> CrashCause | None:
     """Look for a start script with Windows line ends: the carriage return becomes part of a
     name.
     """
-    file = facts.site.windows_file
+    file = facts.app_facts.windows_file
     thrown = facts.thrown.message if facts.thrown else ""
     if not file or not (facts.code in NOT_STARTED or "\r" in "\n".join((*facts.err, thrown))):
         return None
-    return Cause(
+    return CrashCause(
         "line-ends",
         f"{file} has Windows line endings, which don't work on Linux",
-        line_ends(facts.site),
+        advise_on_line_endings(facts.app_facts),
     )
 
 
@@ -314,34 +321,40 @@ def _native_module(lines: Sequence[str]) -> str:
     return next((match[1] for match in found if match is not None), "")
 
 
-def _by_signal(facts: ExitFacts) -> Cause | None:
+def _by_signal(facts: ExitFacts) -> CrashCause | None:
     match facts.signal:
         case "":
             return None
         case "SIGKILL" if facts.oom_killed:
-            return Cause(
+            return CrashCause(
                 OOM_KILL,
                 "the kernel killed it because memory was exhausted",
                 "give the server or the service more memory, run fewer workers, or have them "
                 "replaced before they use too much: ood config -a {app} -s maxMemoryRestart 300M",
             )
         case "SIGKILL":
-            return Cause("killed", "it was killed with SIGKILL, but not by ood", is_generic=True)
+            return CrashCause(
+                "killed", "it was killed with SIGKILL, but not by ood", is_generic=True
+            )
         case "SIGABRT" if module := _native_module(facts.err):
-            return Cause("native", f"native code crashed ({module})", other_node(facts.site))
+            return CrashCause(
+                "native", f"native code crashed ({module})", advise_other_node(facts.app_facts)
+            )
         case "SIGABRT":
-            return Cause(
+            return CrashCause(
                 "abort",
                 "it aborted, as V8 does when memory runs out, and native code when a check fails",
                 "see its last log lines; a native module may need rebuilding: ood deploy {app}",
             )
         case name if name in _NATIVE:
-            return Cause("native", f"native code crashed ({name})", other_node(facts.site))
+            return CrashCause(
+                "native", f"native code crashed ({name})", advise_other_node(facts.app_facts)
+            )
         case name:
-            return Cause("killed", f"it received {name}, but not from ood", is_generic=True)
+            return CrashCause("killed", f"it received {name}, but not from ood", is_generic=True)
 
 
-def _by_exit(facts: ExitFacts) -> Cause:
+def _by_exit(facts: ExitFacts) -> CrashCause:
     name, code, message, position = _thrown(facts)
     if name == "SyntaxError" and not position:
         position = _syntax_error_position(facts.err)
@@ -349,22 +362,26 @@ def _by_exit(facts: ExitFacts) -> Cause:
     known_error = _known_error(name, code, message, facts.err)
     if known_error is not None:
         subject = known_error.subject(message, "\n".join(facts.err))
-        return _known_cause(known_error, subject, facts.site, error)
+        return _known_cause(known_error, subject, facts.app_facts, error)
     if error:
-        return Cause("exception", "an uncaught exception", unset(facts.site), error)
+        return CrashCause(
+            "exception", "an uncaught exception", advise_on_unset_variables(facts.app_facts), error
+        )
     if any(HELP.match(line) for line in facts.log):
         return _usage(facts)
     if logged := _last_logged(facts):
         return _by_logged(facts, *logged)
     if facts.code is None:
         text = "ood was killed and restarted while it ran, so its exit status is unknown"
-        return Cause("unseen", text, is_generic=True)
+        return CrashCause("unseen", text, is_generic=True)
     status = STATUSES.get(facts.code)
     if status is None:
         text = "it exited with an error, which its log may explain"
-        generic = Cause("exit", text, unset(facts.site), is_generic=True)
+        generic = CrashCause(
+            "exit", text, advise_on_unset_variables(facts.app_facts), is_generic=True
+        )
         return _by_printed_variable(facts) or generic
-    return Cause(status.kind, status.text, status.advice)
+    return CrashCause(status.kind, status.text, status.advice)
 
 
 def _last_logged(facts: ExitFacts) -> tuple[str, str, str] | None:
@@ -381,12 +398,14 @@ def _last_logged(facts: ExitFacts) -> tuple[str, str, str] | None:
     return ("", "", lines[0]) if bare is not None and bare.kind in OF_LOGINS else None
 
 
-def _by_printed_variable(facts: ExitFacts) -> Cause | None:
+def _by_printed_variable(facts: ExitFacts) -> CrashCause | None:
     """Return the cause for an app that reports an unset variable on stdout, as AdonisJS does."""
     found = re.search(UNSET_VARIABLE, "\n".join(facts.log))
-    if found is None or (found[1] or found[2]) not in facts.site.unset:
+    if found is None or (found[1] or found[2]) not in facts.app_facts.unset:
         return None
-    return replace(_by_logged(facts, "", "", found[0]), advice=unset(facts.site))
+    return replace(
+        _by_logged(facts, "", "", found[0]), advice=advise_on_unset_variables(facts.app_facts)
+    )
 
 
 def _before_exit_message(lines: list[str]) -> list[str]:
@@ -394,7 +413,7 @@ def _before_exit_message(lines: list[str]) -> list[str]:
     return lines[: next((at for at, line in enumerate(lines) if EXITING.fullmatch(line)), None)]
 
 
-def _usage(facts: ExitFacts) -> Cause:
+def _usage(facts: ExitFacts) -> CrashCause:
     listed = next(filter(None, map(STARTS.match, facts.log)), None)
     if listed is not None:
         command = f"ood config -a {{app}} -s args {shlex.quote(listed[1])}{RESTART}"
@@ -404,20 +423,22 @@ def _usage(facts: ExitFacts) -> Cause:
             "choose the arguments from the usage message (ood log {app}), then: ood config -a "
             f"{{app}} -s args 'ARGUMENTS'{RESTART}"
         )
-    return Cause(
+    return CrashCause(
         "usage",
         "it printed a usage message and exited, so it needs arguments",
         advice,
     )
 
 
-def _by_logged(facts: ExitFacts, name: str, code: str, message: str) -> Cause:
+def _by_logged(facts: ExitFacts, name: str, code: str, message: str) -> CrashCause:
     """Return the cause for an app that logged an error and exited."""
     known_error = _known_error(name, code, message, ())
     if known_error is not None:
-        return _known_cause(known_error, known_error.subject(message), facts.site)
+        return _known_cause(known_error, known_error.subject(message), facts.app_facts)
     text = f"it exited after an error that it logged: {_one_line('', message, '')}"
-    return Cause("exit" if facts.code else "ended", text, unset(facts.site))
+    return CrashCause(
+        "exit" if facts.code else "ended", text, advise_on_unset_variables(facts.app_facts)
+    )
 
 
 def _known_error(name: str, code: str, message: str, err: Sequence[str]) -> KnownError | None:
@@ -469,5 +490,5 @@ def _syntax_error_position(lines: Sequence[str]) -> str:
 
 def _one_line(name: str, message: str, position: str) -> str:
     text = ": ".join(part for part in (name, " ".join(message.split())) if part)
-    text = cut(text, ERROR_LENGTH_MAX)
+    text = truncate(text, ERROR_LENGTH_MAX)
     return f"{text} at {position}" if text and position else text

@@ -30,10 +30,10 @@ _TOKEN = re.compile(r"(?=[^/]*\d)[A-Za-z0-9_.~%+=-]{20,}")
 _NUMBER = re.compile(r"\d+")
 
 Text = Annotated[str, Meta(max_length=4096)]
-Entry = tuple[Text, Text, Annotated[float, Meta(ge=0)]]
+RequestTuple = tuple[Text, Text, Annotated[float, Meta(ge=0)]]
 
 
-class Thrown(msgspec.Struct, frozen=True):
+class UncaughtException(msgspec.Struct, frozen=True):
     """An uncaught exception."""
 
     name: Text = ""
@@ -43,8 +43,8 @@ class Thrown(msgspec.Struct, frozen=True):
 
 
 class _ReportFile(msgspec.Struct, frozen=True):
-    error: Thrown | None = None
-    requests: Annotated[tuple[Entry, ...], Meta(max_length=REQUESTS_MAX)] = ()
+    error: UncaughtException | None = None
+    requests: Annotated[tuple[RequestTuple, ...], Meta(max_length=REQUESTS_MAX)] = ()
 
 
 @dataclass(frozen=True)
@@ -52,22 +52,22 @@ class CrashReport:
     """:ivar thrown: the exception that ended the process."""
 
     requests: tuple[RequestInFlight, ...] = ()
-    thrown: Thrown | None = field(default=None)
+    thrown: UncaughtException | None = field(default=None)
 
 
-NOTHING = CrashReport()
+EMPTY_REPORT = CrashReport()
 _decode = msgspec.json.Decoder(_ReportFile).decode  # noqa: TID251 - the guard's messages
 
 
-def parse(content: bytes) -> CrashReport:
+def parse_crash_report(content: bytes) -> CrashReport:
     """Parse the valid part of the file."""
     if not content.startswith(b"{"):
         return CrashReport(_slots(content))
     try:
         report = _decode(content)
     except msgspec.MsgspecError:
-        return NOTHING
-    return CrashReport(requests_of(report.requests), report.error)
+        return EMPTY_REPORT
+    return CrashReport(requests_in_flight(report.requests), report.error)
 
 
 def _slots(content: bytes) -> tuple[RequestInFlight, ...]:
@@ -76,19 +76,19 @@ def _slots(content: bytes) -> tuple[RequestInFlight, ...]:
         line, end, _ = content[start : start + SLOT_BYTES].partition(b"\n")
         method, space, path = line.decode("latin-1").partition(" ")
         if end and space and not line.startswith(b"\0"):
-            found.append(RequestInFlight(method=method, path=masked(path)))
+            found.append(RequestInFlight(method=method, path=mask_path(path)))
     return tuple(found[:REQUESTS_MAX])
 
 
-def requests_of(entries: Iterable[tuple[str, str, float]]) -> tuple[RequestInFlight, ...]:
+def requests_in_flight(entries: Iterable[tuple[str, str, float]]) -> tuple[RequestInFlight, ...]:
     """Convert the guard's requests: method, path and age."""
     return tuple(
-        RequestInFlight(method=method, path=masked(path), age_ms=round(age))
+        RequestInFlight(method=method, path=mask_path(path), age_ms=round(age))
         for method, path, age in entries
     )
 
 
-def masked(path: str) -> str:
+def mask_path(path: str) -> str:
     """Remove likely secrets from a path: the query, and long tokens."""
     plain, *_ = re.split(r"[?#]", path, maxsplit=1)
     return "/".join(ANYTHING if _TOKEN.fullmatch(part) else part for part in plain.split("/"))
@@ -120,7 +120,7 @@ def _common(sets: Sequence[set[str]]) -> tuple[int, list[str]]:
     return count, sorted(common)
 
 
-def pattern(deaths: Sequence[DeathReport]) -> str:
+def describe_common_request(deaths: Sequence[DeathReport]) -> str:
     """Return the request that was in flight at several consecutive deaths; empty if there is none.
 
     :param deaths: newest first.

@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from ood.model.death import RequestInFlight
-from ood.procmon.core.crashreport import requests_of
+from ood.procmon.core.crashreport import requests_in_flight
 
 LISTENING = re.compile(r"Debugger listening on ws://127\.0\.0\.1:(\d{1,5})/([0-9a-f-]{36})")
 """Node's message on stderr when its inspector opens."""
@@ -42,7 +42,7 @@ class DevtoolsError(Exception):
     """The peer isn't an inspector."""
 
 
-def listening(lines: Iterable[str]) -> tuple[int, str] | None:
+def find_inspector_address(lines: Iterable[str]) -> tuple[int, str] | None:
     """Return port and path of the last opened inspector."""
     found = [match for match in map(LISTENING.search, lines) if match is not None]
     return (int(found[-1][1]), found[-1][2]) if found else None
@@ -139,7 +139,7 @@ class InspectorSession:
                 self.finished = True
                 value = message.get("result", {}).get("result", {}).get("value")
                 if isinstance(value, str):
-                    self.requests = requests_of(_entries(value))
+                    self.requests = requests_in_flight(_entries(value))
             case _:
                 pass  # responses to the first two, and events
         return b""

@@ -55,7 +55,7 @@ class Hello(msgspec.Struct, frozen=True):
     way: Count | None = None
 
 
-class Listening(msgspec.Struct, frozen=True):
+class ServerListening(msgspec.Struct, frozen=True):
     """A server has started listening.
 
     :ivar http: whether it speaks HTTP/1.1.
@@ -72,31 +72,31 @@ class Listening(msgspec.Struct, frozen=True):
     head: Count = 16_384
 
 
-class Close(msgspec.Struct, frozen=True):
+class ServerClosed(msgspec.Struct, frozen=True):
     """A server was closed."""
 
     id: ServerId
 
 
-class Back(msgspec.Struct, frozen=True):
+class ReturnedConnection(msgspec.Struct, frozen=True):
     """A returned connection, with a descriptor."""
 
 
-class Taken(msgspec.Struct, frozen=True):
+class ConnectionCount(msgspec.Struct, frozen=True):
     """Number of connections received on this channel: the answer to :data:`COUNT`."""
 
     n: Count
 
 
-class Ready(msgspec.Struct, frozen=True):
+class AppReady(msgspec.Struct, frozen=True):
     """The app called ``process.send('ready')``."""
 
 
-Five = Annotated[list[Count], Meta(min_length=5, max_length=5)]
+StatusCounts = Annotated[list[Count], Meta(min_length=5, max_length=5)]
 Buckets = Annotated[list[Count], Meta(min_length=BUCKETS, max_length=BUCKETS)]
 
 
-class Meter(msgspec.Struct, frozen=True, rename="camel"):
+class RouteStats(msgspec.Struct, frozen=True, rename="camel"):
     """Statistics of the requests that arrived by one route.
 
     :ivar status: responses by the first digit of their status, from 1; upgrades count as 1.
@@ -105,14 +105,14 @@ class Meter(msgspec.Struct, frozen=True, rename="camel"):
     :ivar bytes: size of the responses, including their heads.
     """
 
-    status: Five = msgspec.field(default_factory=lambda: [0] * 5)
+    status: StatusCounts = msgspec.field(default_factory=lambda: [0] * 5)
     buckets: Buckets = msgspec.field(default_factory=lambda: [0] * BUCKETS)
     ms: Milliseconds = 0
     bytes: Count = 0
     in_flight: Count = 0
 
 
-class Stats(msgspec.Struct, frozen=True, rename="camel"):
+class ProcessStats(msgspec.Struct, frozen=True, rename="camel"):
     """Statistics since the process started.
 
     :ivar busy: share of the last second in which its event loop was busy; missing in older guards.
@@ -130,14 +130,14 @@ class Stats(msgspec.Struct, frozen=True, rename="camel"):
     s3: Count = 0
     s4: Count = 0
     s5: Count = 0
-    handed: Meter = Meter()
-    piped: Meter = Meter()
+    handed: RouteStats = RouteStats()
+    piped: RouteStats = RouteStats()
     sessions: tuple[Count, Count] = (0, 0)
     slow: Annotated[tuple[SlowRequest, ...], Meta(max_length=SLOW_REQUESTS_MAX)] = ()
     failed: Annotated[tuple[FailedRequests, ...], Meta(max_length=FAILED_MAX)] = ()
 
 
-class Line(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class AccessLogEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A finished request for the access log; see ``docs/internals/join-protocol.md``."""
 
     time: Annotated[float, Meta(ge=0, le=LAST_MOMENT_MS)]
@@ -154,20 +154,20 @@ class Line(msgspec.Struct, frozen=True, array_like=True, gc=False):
     request_id: str
 
 
-class Access(msgspec.Struct, frozen=True):
+class AccessLogBatch(msgspec.Struct, frozen=True):
     """Finished requests, and the number of those that couldn't be reported."""
 
-    lines: list[Line]
+    lines: list[AccessLogEntry]
     lost: Count = 0
 
 
-class Drained(msgspec.Struct, frozen=True):
+class DrainComplete(msgspec.Struct, frozen=True):
     """The drain is complete, except for ``left`` upgraded connections."""
 
     left: Count = 0
 
 
-class Work(msgspec.Struct, frozen=True):
+class ActivityReport(msgspec.Struct, frozen=True):
     """The answer to :data:`WORK`.
 
     :ivar idle: milliseconds since the process had a visitor.
@@ -178,11 +178,11 @@ class Work(msgspec.Struct, frozen=True):
     keeps: Annotated[tuple[Annotated[str, Meta(max_length=128)], ...], Meta(max_length=16)] = ()
 
 
-class Left(msgspec.Struct, frozen=True):
+class ReadyToStop(msgspec.Struct, frozen=True):
     """The process is ready for the stop signal."""
 
 
-class Unfit(msgspec.Struct, frozen=True):
+class PreloadUnsupported(msgspec.Struct, frozen=True):
     """The guard doesn't work with this Node (sent by a process without an IPC channel)."""
 
     why: Annotated[str, Meta(max_length=1024)] = ""
@@ -191,20 +191,20 @@ class Unfit(msgspec.Struct, frozen=True):
 _KINDS: Mapping[str, type[msgspec.Struct]] = {
     **handoffmessages.KINDS,
     "hello": Hello,
-    "listening": Listening,
-    "close": Close,
-    "back": Back,
-    "taken": Taken,
-    "ready": Ready,
-    "stats": Stats,
-    "drained": Drained,
-    "left": Left,
-    "work": Work,
-    "unfit": Unfit,
-    "access": Access,
+    "listening": ServerListening,
+    "close": ServerClosed,
+    "back": ReturnedConnection,
+    "taken": ConnectionCount,
+    "ready": AppReady,
+    "stats": ProcessStats,
+    "drained": DrainComplete,
+    "left": ReadyToStop,
+    "work": ActivityReport,
+    "unfit": PreloadUnsupported,
+    "access": AccessLogBatch,
 }
 
-_decode_access = msgspec.json.Decoder(Access).decode  # noqa: TID251 - the guard's messages
+_decode_access = msgspec.json.Decoder(AccessLogBatch).decode  # noqa: TID251 - the guard's messages
 _encode = msgspec.json.Encoder().encode
 
 
@@ -221,7 +221,7 @@ def decode(line: bytes) -> msgspec.Struct | None:
         raise InvalidMessageError(str(error)) from None
 
 
-class Hosts(msgspec.Struct, frozen=True, omit_defaults=True):
+class RoutingConfig(msgspec.Struct, frozen=True, omit_defaults=True):
     """Which requests are an app's own, and how it is stopped.
 
     :ivar own: its host names; may hold ``*.example.com``.
@@ -258,7 +258,7 @@ class Hosts(msgspec.Struct, frozen=True, omit_defaults=True):
     health: str = ""
 
 
-def encode_hosts(hosts: Hosts) -> bytes:
+def encode_hosts(hosts: RoutingConfig) -> bytes:
     """Return the message; if it would be too long, omit names, and let the process return more
     requests.
     """
@@ -271,7 +271,7 @@ def encode_hosts(hosts: Hosts) -> bytes:
     return _hosts_line(nothing)
 
 
-def _hosts_line(hosts: Hosts) -> bytes:
+def _hosts_line(hosts: RoutingConfig) -> bytes:
     return _encode({"ood": "hosts", **msgspec.to_builtins(hosts)}) + b"\n"
 
 
@@ -287,11 +287,11 @@ LEAVE = b'{"ood":"leave"}\n'
 """The stop signal comes next: send final messages."""
 
 
-def request_channel(number: int) -> bytes:
+def encode_channel_request(number: int) -> bytes:
     """Ask a process for an additional channel for connections."""
     return b'{"ood":"way","n":%d}\n' % number
 
 
-def give_back(share: float) -> bytes:
+def encode_return_request(share: float) -> bytes:
     """Ask a process to return connections that account for ``share`` of its requests."""
     return b'{"ood":"return","share":%.3f}\n' % share

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Sequence
 
-from ood.procmon.core.causes import LINE_LENGTH_MAX, Cause
+from ood.procmon.core.causes import LINE_LENGTH_MAX, CrashCause
 from ood.procmon.core.nodeerrors import NO_TABLE
 
 _TABLE = re.compile(
@@ -13,8 +13,8 @@ _TABLE = re.compile(
 )
 
 
-def is_still_missing(
-    columns: Collection[tuple[str, str]], cause: Cause, log: Sequence[str]
+def schema_still_lacks(
+    columns: Collection[tuple[str, str]], cause: CrashCause, log: Sequence[str]
 ) -> bool | None:
     """Return None if some table has such a column, and the log doesn't show which one was meant.
 

@@ -24,7 +24,7 @@ HANDLE_ACK = b'{"cmd":"NODE_HANDLE_ACK"}\n'
 _WORKER = re.compile(r"""\bcluster[\w.'")]*\.worker\.""")
 
 
-def misses_worker(err: Iterable[str]) -> bool:
+def needs_cluster_worker(err: Iterable[str]) -> bool:
     """Whether an app died because it is no worker of Node's cluster, as under PM2.
 
     :param err: its last lines; Node shows the source of the error.
@@ -34,7 +34,7 @@ def misses_worker(err: Iterable[str]) -> bool:
 
 
 @dataclass(frozen=True)
-class Query:
+class ListenQuery:
     """``server.listen()``: the worker asks for a listening handle."""
 
     seq: int
@@ -52,14 +52,14 @@ class Query:
 
 
 @dataclass(frozen=True)
-class Listening:
+class ServerListening:
     """A server is listening; Node repeats its query, with the actual port if it asked for 0."""
 
-    query: Query
+    query: ListenQuery
 
 
 @dataclass(frozen=True)
-class Close:
+class ServerClosed:
     """The server ``key`` was closed."""
 
     key: str
@@ -81,41 +81,51 @@ class Ack:
 
 
 @dataclass(frozen=True)
-class Received:
+class HandleAck:
     """The worker received or refused the next descriptor."""
 
     arrived: bool
 
 
 @dataclass(frozen=True)
-class Handle:
+class UnexpectedHandle:
     """A message with an unexpected descriptor."""
 
 
 @dataclass(frozen=True)
-class Unfit:
+class PreloadUnsupported:
     """The guard doesn't work with this Node."""
 
     why: str
 
 
 @dataclass(frozen=True)
-class User:
+class AppMessage:
     """A message from the app: ``process.send(value)``."""
 
     value: Any
 
 
-Message = Query | Listening | Close | ExitedAfterDisconnect | Ack | Received | Handle | Unfit | User
+Message = (
+    ListenQuery
+    | ServerListening
+    | ServerClosed
+    | ExitedAfterDisconnect
+    | Ack
+    | HandleAck
+    | UnexpectedHandle
+    | PreloadUnsupported
+    | AppMessage
+)
 
 
 def _integer(value: Any) -> int:
     return value if type(value) is int and -1 <= value < 1 << 53 else -1
 
 
-def _query(plain: dict[str, Any]) -> Query:
+def _query(plain: dict[str, Any]) -> ListenQuery:
     address, kind, fd = plain.get("address"), plain.get("addressType"), plain.get("fd")
-    return Query(
+    return ListenQuery(
         seq=_integer(plain.get("seq")),
         address=address if isinstance(address, str) and len(address) <= 256 else None,
         port=_integer(plain.get("port")),
@@ -133,9 +143,9 @@ def _cluster(plain: dict[str, Any]) -> Message | None:
     if act == "queryServer":
         return _query(plain)
     if act == "listening":
-        return Listening(_query(plain))
+        return ServerListening(_query(plain))
     if act == "close":
-        return Close(str(plain.get("key")))
+        return ServerClosed(str(plain.get("key")))
     if act == "exitedAfterDisconnect":
         return ExitedAfterDisconnect(_integer(plain.get("seq")))
     return None
@@ -152,15 +162,15 @@ def decode(line: bytes) -> Message | None:
         raise ValueError(str(error)) from None
     command = plain.get("cmd") if isinstance(plain, dict) else None
     if not isinstance(command, str) or not command.startswith("NODE_"):
-        return User(plain)
+        return AppMessage(plain)
     if command == "NODE_CLUSTER":
         return _cluster(plain)
     if command == "NODE_HANDLE":
-        return Handle()
+        return UnexpectedHandle()
     if command in ("NODE_HANDLE_ACK", "NODE_HANDLE_NACK"):
-        return Received(arrived=command == "NODE_HANDLE_ACK")
+        return HandleAck(arrived=command == "NODE_HANDLE_ACK")
     if command == "NODE_OOD" and plain.get("ood") == "unfit":
-        return Unfit(str(plain.get("why"))[:200])
+        return PreloadUnsupported(str(plain.get("why"))[:200])
     return None
 
 
@@ -172,12 +182,12 @@ def _with_handle(kind: str, message: dict[str, Any]) -> bytes:
     return _line({"cmd": "NODE_HANDLE", "type": kind, "msg": message})
 
 
-def _reply(query: Query, seq: int, data: Any) -> dict[str, Any]:
+def _reply(query: ListenQuery, seq: int, data: Any) -> dict[str, Any]:
     head = {"cmd": "NODE_CLUSTER", "errno": 0, "key": query.key}
     return {**head, "ack": query.seq, "data": data, "seq": seq}
 
 
-def listen_reply(query: Query, seq: int, data: Any) -> bytes:
+def listen_reply(query: ListenQuery, seq: int, data: Any) -> bytes:
     """Answer a TCP server: connections will be handed over one by one."""
     address = query.address or "::"
     family = "IPv6" if ":" in address else "IPv4"
@@ -185,28 +195,28 @@ def listen_reply(query: Query, seq: int, data: Any) -> bytes:
     return _line({**_reply(query, seq, data), "sockname": sockname})
 
 
-def shared_reply(query: Query, seq: int, data: Any) -> bytes:
+def shared_handle_reply(query: ListenQuery, seq: int, data: Any) -> bytes:
     """Answer with a real handle, whose descriptor is sent along."""
     kind = "dgram.Native" if isinstance(query.address_type, str) else "net.Native"
     return _with_handle(kind, _reply(query, seq, data))
 
 
-def error_reply(query: Query, seq: int, errno: int) -> bytes:
+def error_reply(query: ListenQuery, seq: int, errno: int) -> bytes:
     """Answer that the server can't listen; ``errno`` is positive, as in Python."""
     return _line({**_reply(query, seq, None), "errno": -errno})
 
 
-def acknowledge(seq: int) -> bytes:
+def encode_ack(seq: int) -> bytes:
     """Return an empty acknowledgement."""
     return _line({"cmd": "NODE_CLUSTER", "ack": seq})
 
 
-def new_connection(key: str, seq: int) -> bytes:
+def encode_new_connection(key: str, seq: int) -> bytes:
     """Announce a connection for the server ``key``, whose descriptor is sent along."""
     message = {"cmd": "NODE_CLUSTER", "act": "newconn", "key": key, "seq": seq}
     return _with_handle("net.Native", message)
 
 
-def disconnect(seq: int) -> bytes:
+def encode_disconnect(seq: int) -> bytes:
     """Ask the worker to close its servers and exit."""
     return _line({"cmd": "NODE_CLUSTER", "act": "disconnect", "seq": seq})

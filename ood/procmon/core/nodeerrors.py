@@ -9,28 +9,28 @@ from dataclasses import dataclass
 from ood.procmon.core.advice import (
     RESTART,
     Advise,
-    SiteFacts,
-    configuration,
-    missing_module,
-    mongodb_login,
-    mysql_database,
-    mysql_login,
-    no_file,
-    no_host,
-    old_openssl,
-    package_type,
-    permission_denied,
-    postgres_database,
-    postgres_login,
-    postgres_rights,
-    refused,
-    requires_newer,
-    syntax,
-    taken_port,
-    typescript,
-    variable,
+    AppFacts,
+    advise_legacy_openssl,
+    advise_newer_node,
+    advise_on_missing_config,
+    advise_on_missing_file,
+    advise_on_missing_module,
+    advise_on_mongodb_login,
+    advise_on_mysql_database,
+    advise_on_mysql_login,
+    advise_on_permissions,
+    advise_on_port_in_use,
+    advise_on_postgres_database,
+    advise_on_postgres_login,
+    advise_on_postgres_privileges,
+    advise_on_refused_connection,
+    advise_on_syntax_error,
+    advise_on_typescript,
+    advise_on_unknown_host,
+    advise_on_variable,
+    package_type_advisor,
 )
-from ood.procmon.core.servicekeys import service_keys
+from ood.procmon.core.servicekeys import advise_on_service_keys
 from ood.text.phrases import NO_DATABASE_TLS, SELF_SIGNED, UNSET_VARIABLE
 
 MONGODB_REFUSES = (
@@ -77,8 +77,8 @@ class KnownError:
         groups = (group for match in matches for group in match.groups() if group)
         return next(groups, "")
 
-    def advise(self, site: SiteFacts, subject: str) -> str:
-        return self.advice if isinstance(self.advice, str) else self.advice(site, subject)
+    def advise(self, facts: AppFacts, subject: str) -> str:
+        return self.advice if isinstance(self.advice, str) else self.advice(facts, subject)
 
 
 def _error(
@@ -92,7 +92,7 @@ ERRORS: tuple[KnownError, ...] = (
         "address-in-use",
         r"address already in use (\S+)|EADDRINUSE",
         "the port is in use",
-        taken_port,
+        advise_on_port_in_use,
     ),
     _error(
         "no-address",
@@ -114,21 +114,21 @@ ERRORS: tuple[KnownError, ...] = (
         r"password authentication failed for user \"([^\"\n]+)\""
         r"|role \"([^\"\n]+)\" does not exist",
         "PostgreSQL rejected the credentials",
-        postgres_login,
+        advise_on_postgres_login,
         anywhere=True,
     ),
     _error(
         "database-login",
         r"Access denied for user '([^'\n]+)'@",
         "the database rejected the credentials",
-        mysql_login,
+        advise_on_mysql_login,
         anywhere=True,
     ),
     _error(
         "database-login",
         MONGODB_REFUSES,
         "its MongoDB URL is wrong",
-        mongodb_login,
+        advise_on_mongodb_login,
         anywhere=True,
     ),
     _error(
@@ -144,27 +144,27 @@ ERRORS: tuple[KnownError, ...] = (
         r"\w*Strategy requires an? (?:client|consumer)\w+ option|Neither apiKey nor config\.auth"
         r"|Missing API key\. Pass it",
         "it has no API key for an external service, such as Google sign-in",
-        service_keys,
+        advise_on_service_keys,
     ),
     _error(
         "no-database",
         r"database \"([^\"\n]+)\" does not exist",
         "the database doesn't exist",
-        postgres_database,
+        advise_on_postgres_database,
         anywhere=True,
     ),
     _error(
         "no-database",
         r"Unknown database '([^'\n]+)'",
         "the database doesn't exist",
-        mysql_database,
+        advise_on_mysql_database,
         anywhere=True,
     ),
     _error(
         "database-rights",
         r"permission denied for (schema \w+|table \w+)|must be owner of (\w+ \w+)",
         "its database user lacks permission",
-        postgres_rights,
+        advise_on_postgres_privileges,
         anywhere=True,
     ),
     _error(
@@ -221,14 +221,14 @@ ERRORS: tuple[KnownError, ...] = (
         r"(?i)(?:missing|no|(?:unable to|can(?:no|')t|could(?: not|n't)) (?:read|find|load|open))"
         r" (?:the |a |your )?config(?:uration)? file\b",
         "its configuration file is missing",
-        configuration,
+        advise_on_missing_config,
         anywhere=True,
     ),
     _error(
         NO_SQLITE,
         SQLITE_UNOPENED,
         "it can't open the file of its SQLite database",
-        no_file,
+        advise_on_missing_file,
         anywhere=True,
     ),
     _error(
@@ -255,7 +255,7 @@ ERRORS: tuple[KnownError, ...] = (
         r"|\w+\.(?:toSorted|toReversed|toSpliced|findLast|isSubsetOf)) is not a function)"
         r"|(requires Node(?:\.js)? version \S+)|(Node(?:\.js)? version \S+ is required)",
         "it requires a newer Node.js version",
-        requires_newer,
+        advise_newer_node,
         anywhere=True,
     ),
     _error(
@@ -263,7 +263,7 @@ ERRORS: tuple[KnownError, ...] = (
         r"Cannot find module '([^']+)'|Cannot find package '([^']+)'"
         r"|MODULE_NOT_FOUND",
         "a file or package that it loads is missing",
-        missing_module,
+        advise_on_missing_module,
     ),
     _error(
         "native-module",
@@ -275,25 +275,25 @@ ERRORS: tuple[KnownError, ...] = (
         "module-kind",
         r"Cannot use import statement|SyntaxError\W+Unexpected token 'export'",
         "its files are ES modules, but package.json says otherwise",
-        package_type("module"),
+        package_type_advisor("module"),
     ),
     _error(
         "module-kind",
         r"(?:require|module|exports|__dirname|__filename) is not defined in ES module",
         "its files are CommonJS, but package.json says otherwise",
-        package_type("commonjs"),
+        package_type_advisor("commonjs"),
     ),
     _error(
         "module-kind",
         r"ERR_REQUIRE_ESM",
         "it loads an ES module with require(), which requires a newer Node.js version",
-        requires_newer,
+        advise_newer_node,
     ),
     _error(
         "file-kind",
         r"ERR_UNKNOWN_FILE_EXTENSION|ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX",
         "Node.js can't run this type of file",
-        typescript,
+        advise_on_typescript,
     ),
     _error(
         "json",
@@ -305,32 +305,32 @@ ERRORS: tuple[KnownError, ...] = (
         "syntax",
         r"^SyntaxError",
         "its source code has a syntax error, or needs a newer Node.js version",
-        syntax,
+        advise_on_syntax_error,
     ),
     _error(
         "not-allowed",
         r"EACCES|EPERM",
         "permission denied",
-        permission_denied,
+        advise_on_permissions,
     ),
     _error(
         "no-file",
         r"ENOENT: [^,]*, \w+ '([^']+)'|ENOENT",
         "a file doesn't exist",
-        no_file,
+        advise_on_missing_file,
     ),
     _error(
         "refused",
         # The last phrases are those of ioredis and MongoDB's drivers.
         r"ECONNREFUSED (\S+)|ECONNREFUSED|\bConnection is closed\.$|ServerSelectionError$",
         "a service that it needs refuses connections",
-        refused,
+        advise_on_refused_connection,
     ),
     _error(
         "no-host",
         r"(?:ENOTFOUND|EAI_AGAIN) (\S+)|ENOTFOUND|EAI_AGAIN",
         "a host name could not be resolved",
-        no_host,
+        advise_on_unknown_host,
     ),
     _error(
         "disk-full",
@@ -354,7 +354,7 @@ ERRORS: tuple[KnownError, ...] = (
         "openssl",
         r"ERR_OSSL_EVP_UNSUPPORTED",
         "it uses a cipher or hash that OpenSSL 3 has disabled",
-        old_openssl,
+        advise_legacy_openssl,
     ),
     _error(
         "variable",
@@ -363,7 +363,7 @@ ERRORS: tuple[KnownError, ...] = (
         r"|\b([A-Z][A-Z0-9_]{2,}) env(?:ironment)? var"
         rf"|{UNSET_VARIABLE}",
         "it requires an environment variable that is not set",
-        variable,
+        advise_on_variable,
         anywhere=True,
     ),
     _error(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 
 
-class CutLines:
+class LineTruncator:
     """Splits output into lines and truncates long ones.
 
     :param limit_bytes: maximum length of a line.
@@ -78,7 +78,7 @@ class TokenBucket:
         return not self._spent
 
 
-class Overflow:
+class OverflowBuffer:
     """Counts lines dropped in a flood, and keeps the flood's tail, which may explain a death.
 
     :param kept_bytes: size of the end to keep, plus up to one chunk.

@@ -42,7 +42,7 @@ BUSY_MIN = 0.5
 """Event loop utilization below which a process has spare capacity."""
 
 
-class Load(NamedTuple):
+class ProcessLoad(NamedTuple):
     """Load of a process.
 
     :ivar requests: requests per second.
@@ -55,7 +55,7 @@ class Load(NamedTuple):
     busy: float = 0.0
 
 
-class Move(NamedTuple):
+class ConnectionMove(NamedTuple):
     """Move connections from one process to another, both by index.
 
     :ivar share: the fraction of the donor's requests that the connections account for.
@@ -66,7 +66,7 @@ class Move(NamedTuple):
     share: float
 
 
-def moves(loads: Sequence[Load], seconds: int = 1) -> list[Move]:
+def plan_moves(loads: Sequence[ProcessLoad], seconds: int = 1) -> list[ConnectionMove]:
     """Pair the most loaded process with the least loaded, and so on; each pair becomes even.
 
     :param loads: averages over ``seconds``.
@@ -74,7 +74,7 @@ def moves(loads: Sequence[Load], seconds: int = 1) -> list[Move]:
     order = sorted(range(len(loads)), key=lambda index: loads[index].requests)
     threshold = UNEVEN * sum(load.requests for load in loads) / max(len(loads), 1)
 
-    def differ(more: Load, less: Load) -> bool:
+    def differ(more: ProcessLoad, less: ProcessLoad) -> bool:
         noise = NOISE * math.sqrt((more.requests + less.requests) / seconds)
         return more.requests - less.requests > max(threshold, noise)
 
@@ -88,33 +88,33 @@ def moves(loads: Sequence[Load], seconds: int = 1) -> list[Move]:
         if target is not None and differ(most, loads[target]):
             order.remove(target)
             share = (most.requests - loads[target].requests) / 2 / most.requests
-            found.append(Move(source, target, share))
+            found.append(ConnectionMove(source, target, share))
     return found
 
 
-def _may_take(target: Load, source: Load) -> bool:
+def _may_take(target: ProcessLoad, source: ProcessLoad) -> bool:
     return target.in_flight <= max(LIGHTER * source.in_flight, IN_FLIGHT_MIN) and (
         target.busy <= max(LIGHTER * source.busy, BUSY_MIN)
     )
 
 
-def _average(loads: Sequence[Load]) -> Load:
+def _average(loads: Sequence[ProcessLoad]) -> ProcessLoad:
     count = len(loads)
     requests, in_flight, busy = map(sum, zip(*loads, strict=True))
-    return Load(requests / count, in_flight / count, busy / count)
+    return ProcessLoad(requests / count, in_flight / count, busy / count)
 
 
-class Rebalance:
+class RebalancePolicy:
     """Watches the load of a fixed set of processes."""
 
     def __init__(self) -> None:
-        self._samples: deque[Sequence[Load]] = deque(maxlen=SAMPLES_MAX)
+        self._samples: deque[Sequence[ProcessLoad]] = deque(maxlen=SAMPLES_MAX)
         self._warmup = WARMUP_SAMPLES
         self._uneven = 0
         self._pause = UNEVEN_SAMPLES
         self._difference = math.inf
 
-    def observe(self, loads: Sequence[Load]) -> list[Move]:
+    def observe(self, loads: Sequence[ProcessLoad]) -> list[ConnectionMove]:
         """Record the ``loads`` of the last second; return the moves to make now."""
         if self._warmup:
             self._warmup -= 1
@@ -129,7 +129,7 @@ class Rebalance:
         self._moved(loads)
         return found
 
-    def _moves(self) -> list[Move]:
+    def _moves(self) -> list[ConnectionMove]:
         """Return the moves for the combined recent samples."""
         recent = [*self._samples][-UNEVEN_SAMPLES:]
         requests = sum(load.requests for loads in recent for load in loads)
@@ -137,9 +137,9 @@ class Rebalance:
             return []
         if requests < FEW_REQUESTS:
             recent = [*self._samples]
-        return moves([_average(samples) for samples in zip(*recent, strict=True)], len(recent))
+        return plan_moves([_average(samples) for samples in zip(*recent, strict=True)], len(recent))
 
-    def _moved(self, loads: Sequence[Load]) -> None:
+    def _moved(self, loads: Sequence[ProcessLoad]) -> None:
         """Reset the samples, and back off while moves have no effect."""
         requests = [load.requests for load in loads]
         difference = (max(requests) - min(requests)) / max(sum(requests), 1)

@@ -34,7 +34,7 @@ def is_clean_stop(
 
 
 @dataclass(frozen=True)
-class Limits:
+class RestartLimits:
     """:ivar min_uptime: seconds; a shorter uptime is an early death.
     :ivar max_restarts: consecutive early deaths after which the worker is ``errored``.
     :ivar first_delay: seconds of the first pause; it doubles.
@@ -60,7 +60,7 @@ class RestartHistory:
 
 
 @dataclass(frozen=True)
-class Exit:
+class WorkerExit:
     """:ivar started: time of the worker's start, on the monotonic clock.
     :ivar was_online: whether it ever answered.
     """
@@ -70,7 +70,7 @@ class Exit:
 
 
 @dataclass(frozen=True)
-class Decision:
+class RestartDecision:
     """:ivar history: replaces the previous history.
     :ivar delay: seconds to wait; None means: leave it stopped.
     :ivar state: the worker's state until then.
@@ -81,28 +81,28 @@ class Decision:
     state: str
 
 
-def decide(
-    history: RestartHistory, death: Exit, now: float, limits: Limits, jitter: float
-) -> Decision:
+def decide_restart(
+    history: RestartHistory, death: WorkerExit, now: float, limits: RestartLimits, jitter: float
+) -> RestartDecision:
     """Decide about a death at ``now``; ``jitter`` is random, from 0 to 1."""
     if not limits.autorestart:
-        return Decision(history, None, "stopped")
+        return RestartDecision(history, None, "stopped")
     uptime = now - death.started
     if death.was_online and uptime >= limits.min_uptime:
         short_runs = history.short_runs + 1 if uptime < LOOP_SECONDS else 0
         if short_runs >= limits.max_restarts:
             delay = max(DELAY_MAX_SECONDS, limits.min_delay)
-            return Decision(
+            return RestartDecision(
                 RestartHistory(early_deaths=short_runs, short_runs=short_runs), delay, "errored"
             )
         state = "waiting-restart" if limits.min_delay else "launching"
-        return Decision(RestartHistory(short_runs=short_runs), limits.min_delay, state)
+        return RestartDecision(RestartHistory(short_runs=short_runs), limits.min_delay, state)
     early_deaths = history.early_deaths + 1
     doubled = max(limits.first_delay, DELAY_MIN_SECONDS) * 2.0 ** min(early_deaths - 1, 30)
     varied = min(doubled, DELAY_MAX_SECONDS) * (1 - JITTER + 2 * JITTER * jitter)
     if early_deaths >= limits.max_restarts:
-        return Decision(
+        return RestartDecision(
             RestartHistory(early_deaths), max(DELAY_MAX_SECONDS, limits.min_delay), "errored"
         )
     delay = max(min(varied, DELAY_MAX_SECONDS), limits.min_delay)
-    return Decision(RestartHistory(early_deaths), delay, "waiting-restart")
+    return RestartDecision(RestartHistory(early_deaths), delay, "waiting-restart")

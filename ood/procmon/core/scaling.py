@@ -65,7 +65,7 @@ class AppLoad(NamedTuple):
         return not self.waiting and self.utilization * self.workers <= HALF * rest
 
 
-class Change(NamedTuple):
+class ScalingDecision(NamedTuple):
     """A new number of workers."""
 
     name: str
@@ -73,14 +73,16 @@ class Change(NamedTuple):
     reason: str
 
 
-class Scaling:
+class ScalingPolicy:
     """Watches the load of all apps, which share processors and memory."""
 
     def __init__(self) -> None:
         self._full: dict[str, int] = {}
         self._calm: dict[str, int] = {}
 
-    def observe(self, loads: Sequence[AppLoad], cores: int, free_bytes: int) -> list[Change]:
+    def observe(
+        self, loads: Sequence[AppLoad], cores: int, free_bytes: int
+    ) -> list[ScalingDecision]:
         """Record the ``loads`` of the last second; return the changes to make now.
 
         :param loads: the loads of all apps; an app that can't be scaled has equal limits.
@@ -102,7 +104,9 @@ class Scaling:
     def _wants(self, load: AppLoad) -> bool:
         return load.workers < load.most and self._full.get(load.name, 0) >= FULL_SAMPLES
 
-    def _scale_up(self, loads: Sequence[AppLoad], cores: int, room: int) -> Iterator[Change]:
+    def _scale_up(
+        self, loads: Sequence[AppLoad], cores: int, room: int
+    ) -> Iterator[ScalingDecision]:
         """Allocate free resources to overloaded apps, busiest first, at most doubling each."""
         unused = cores - sum(load.busy for load in loads)
         wanting = [load for load in loads if self._wants(load)]
@@ -116,13 +120,15 @@ class Scaling:
             if more > 0:
                 unused -= more
                 room -= more * load.worker_bytes
-                yield Change(load.name, load.workers + more, _reason(load))
+                yield ScalingDecision(load.name, load.workers + more, _reason(load))
 
-    def _scale_down(self, loads: Sequence[AppLoad], starved: Collection[str]) -> Iterator[Change]:
+    def _scale_down(
+        self, loads: Sequence[AppLoad], starved: Collection[str]
+    ) -> Iterator[ScalingDecision]:
         enough = SCARCE_SAMPLES if starved else CALM_SAMPLES
         for load in loads:
             if load.workers > max(load.least, 1) and self._calm.get(load.name, 0) >= enough:
-                yield Change(load.name, load.workers - 1, _reason(load))
+                yield ScalingDecision(load.name, load.workers - 1, _reason(load))
 
 
 def _reason(load: AppLoad) -> str:

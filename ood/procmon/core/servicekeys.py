@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 
-from ood.procmon.core.advice import RESTART, SiteFacts, unset
+from ood.procmon.core.advice import RESTART, AppFacts, advise_on_unset_variables
 
 _SERVICE_KEY = re.compile(
     r"(?!.*(?:WEBHOOK|JWT|SESSION))(?=.*(?:ID|KEY|SECRET)\Z)\w*?(?:CLIENT|CONSUMER|OAUTH|GOOGLE"
@@ -14,11 +14,11 @@ _SERVICE_KEY = re.compile(
 """Variables that a site shows to a service; none that lets anybody into the site itself."""
 
 
-def service_keys(site: SiteFacts, _: str) -> str:
+def advise_on_service_keys(facts: AppFacts, _: str) -> str:
     """Suggest starting without the services whose libraries insist on a key."""
-    names = [name for name in site.unset if _SERVICE_KEY.match(name)]
+    names = [name for name in facts.unset if _SERVICE_KEY.match(name)]
     if not names:
-        return unset(site) or "the app's README may say where to set the key"
+        return advise_on_unset_variables(facts) or "the app's README may say where to set the key"
     quoted = " ".join(f"-s {shlex.quote(f'env.{name}')} unused" for name in names)
     return (
         'use that service\'s keys in place of "unused", or run this as it is to start the app '

@@ -20,7 +20,7 @@ PAUSE_SECONDS_MAX = 60.0
 NAMES_KEPT = 3
 """Changed files to name in a message; the others are counted."""
 
-DEFAULTS = (
+DEFAULT_IGNORED = (
     "node_modules",
     "bower_components",
     "__pycache__",
@@ -36,7 +36,7 @@ ignored as well, except .env, .env.local and the like.
 """
 
 
-class Ignored:
+class IgnoredPaths:
     """Ignored paths.
 
     :param globs: the user's patterns, relative to ``cwd``.
@@ -44,7 +44,7 @@ class Ignored:
 
     def __init__(self, globs: Iterable[str]) -> None:
         self._own = Globs(globs)
-        self._defaults = Globs(DEFAULTS)
+        self._defaults = Globs(DEFAULT_IGNORED)
 
     def covers(self, path: str, root: str) -> bool:
         """Whether ``path`` is ignored; both paths are relative to ``cwd``.
@@ -62,7 +62,7 @@ def _hidden(name: str) -> bool:
 
 
 @dataclass
-class Debounce:
+class RestartDebouncer:
     """Collects changes until the restart.
 
     :ivar in_a_row: consecutive restarts with short pauses.

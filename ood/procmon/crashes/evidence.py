@@ -15,14 +15,20 @@ from twisted.internet.interfaces import IReactorTime
 from ood.detect.facts import Facts
 from ood.model.death import RequestInFlight
 from ood.model.document import App
-from ood.procmon.core.crashreport import FILE_BYTES_MAX, NOTHING, CrashReport, parse, requests_of
+from ood.procmon.core.crashreport import (
+    EMPTY_REPORT,
+    FILE_BYTES_MAX,
+    CrashReport,
+    parse_crash_report,
+    requests_in_flight,
+)
 from ood.procmon.crashes.record import CrashFacts
-from ood.procmon.crashes.site import site_facts
-from ood.procmon.crashes.stacks import Stacks
-from ood.procmon.crashes.tail import Tail
+from ood.procmon.crashes.site import collect_app_facts
+from ood.procmon.crashes.stacks import StackInspector
+from ood.procmon.crashes.tail import OutputTail
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.system.command import NodeRuntime
-from ood.system.machine import OomKills
+from ood.system.machine import KernelOomCounter
 
 FRESH_SECONDS = 5.0
 """Maximum time between a process's death and its worker's for the first to count as the cause."""
@@ -36,21 +42,21 @@ RISE_MIN = 1.02
 """Smallest ratio of two samples that counts as a rise."""
 
 
-def take_report(directory: Path, pid: int) -> CrashReport:
+def take_crash_report(directory: Path, pid: int) -> CrashReport:
     """Return and remove the crash report of process ``pid``."""
-    content = take_file(directory / f"last-{pid}")
-    return parse(content) if content else NOTHING
+    content = take_worker_file(directory / f"last-{pid}")
+    return parse_crash_report(content) if content else EMPTY_REPORT
 
 
-def take_file(path: Path) -> bytes:
+def take_worker_file(path: Path) -> bytes:
     """Return and remove a file that a worker has left; empty if there is none."""
-    content = read_file(path, FILE_BYTES_MAX)
+    content = read_worker_file(path, FILE_BYTES_MAX)
     with suppress(OSError):
         path.unlink()
     return content
 
 
-def read_file(path: Path, bytes_max: int, offset: int = 0) -> bytes:
+def read_worker_file(path: Path, bytes_max: int, offset: int = 0) -> bytes:
     """Return part of a file that a worker writes; empty if there is none.
 
     The directory belongs to the app's user: only a regular file of the same user is read.
@@ -71,7 +77,7 @@ def read_file(path: Path, bytes_max: int, offset: int = 0) -> bytes:
         return b""
 
 
-def memory(joined: Iterable[JoinedEndpoint]) -> float:
+def reported_memory(joined: Iterable[JoinedEndpoint]) -> float:
     """Return the reported memory of processes; several threads report the same."""
     return sum({endpoint.pid: endpoint.stats.rss for endpoint in joined}.values())
 
@@ -89,9 +95,9 @@ class CrashEvidence:
     def __init__(
         self,
         clock: IReactorTime,
-        oom: OomKills,
+        oom: KernelOomCounter,
         directory: Path,
-        tail: Tail,
+        tail: OutputTail,
         runtime: NodeRuntime,
     ) -> None:
         self._clock = clock
@@ -99,8 +105,8 @@ class CrashEvidence:
         self._directory = directory
         self._tail = tail
         self._runtime = runtime
-        self.growth = Growth()
-        self._report = NOTHING
+        self.growth = MemoryGrowth()
+        self._report = EMPTY_REPORT
         self._report_at = 0.0
         self._pids: set[int] = set()
         self.hung = False
@@ -116,25 +122,25 @@ class CrashEvidence:
         if joined.stats.rss > self.growth.last:  # else it was one of several processes
             self.sample_memory(joined.stats.rss)
         self._pids.add(joined.pid)
-        report = take_report(self._directory, joined.pid)
+        report = take_crash_report(self._directory, joined.pid)
         self._keep_report(CrashReport(report.requests or _slow(joined), report.thrown))
 
     def _keep_report(self, report: CrashReport) -> None:
-        if report != NOTHING:
+        if report != EMPTY_REPORT:
             self._report, self._report_at = report, self._clock.seconds()
 
     def last_lines(self) -> tuple[str, ...]:
         return self._tail.last()
 
-    async def capture_stack(self, joined: Sequence[JoinedEndpoint], stacks: Stacks) -> None:
+    async def capture_stack(self, joined: Sequence[JoinedEndpoint], stacks: StackInspector) -> None:
         """Determine the stack of the process that has been silent for longest."""
         if not joined:
             return
         stuck = max(joined, key=lambda process: process.silent_seconds())
-        snapshot = await stacks.capture(stuck.pid, lambda: self._tail.err)
-        self.stack, self.requests = snapshot.stack, snapshot.requests
+        capture = await stacks.capture(stuck.pid, lambda: self._tail.err)
+        self.stack, self.requests = capture.stack, capture.requests
 
-    def evidence(
+    def collect(
         self,
         app: App,
         joined: Iterable[JoinedEndpoint],
@@ -152,9 +158,9 @@ class CrashEvidence:
         for endpoint in joined:
             self.gone(endpoint)
         for pid in self._pids:  # one that left may still have been running
-            self._keep_report(take_report(self._directory, pid))
+            self._keep_report(take_crash_report(self._directory, pid))
         recent = self._clock.seconds() - self._report_at <= FRESH_SECONDS
-        report = self._report if recent else NOTHING
+        report = self._report if recent else EMPTY_REPORT
         return CrashFacts(
             release=app.release or "",
             cwd=app.cwd,
@@ -162,12 +168,12 @@ class CrashEvidence:
             memory_growth=self.growth.per_minute(),
             requests=self.requests or report.requests,
             thrown=report.thrown,
-            oom_killed=self._oom.rose(),
+            oom_killed=self._oom.has_risen(),
             hung=self.hung,
             stack=self.stack,
             err=tuple(self._tail.err),
             log=self._tail.last(),
-            site=site_facts(
+            app_facts=collect_app_facts(
                 app,
                 (
                     *self._tail.err,
@@ -185,10 +191,12 @@ class CrashEvidence:
 def _slow(joined: JoinedEndpoint) -> tuple[RequestInFlight, ...]:
     """Return the slow requests in the process's last message."""
     since = joined.silent_seconds() * 1000
-    return requests_of((method, path, age + since) for method, path, age in joined.stats.slow)
+    return requests_in_flight(
+        (method, path, age + since) for method, path, age in joined.stats.slow
+    )
 
 
-class Growth:
+class MemoryGrowth:
     """Memory of one worker over the last minutes."""
 
     def __init__(self) -> None:

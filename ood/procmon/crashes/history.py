@@ -7,27 +7,27 @@ from shlex import quote
 
 from msgspec import structs
 
-from ood.common.clock import stamp
+from ood.common.clock import to_rfc3339
 from ood.common.recordfile import RecordList
 from ood.model.death import OOM_KILL, DeathList, DeathReport
 from ood.procmon.core.advice import REPEAT, RESTART
-from ood.procmon.core.causes import Cause, ExitFacts, explain
-from ood.procmon.core.crashreport import pattern
-from ood.procmon.crashes.record import Death, signal_name
-from ood.system.confinement.messages import SIGNS
+from ood.procmon.core.causes import CrashCause, ExitFacts, explain_exit
+from ood.procmon.core.crashreport import describe_common_request
+from ood.procmon.crashes.record import WorkerDeath, signal_name
+from ood.system.confinement.messages import DENIAL_MARKERS
 from ood.system.process import NOT_STARTED
 
 DEATHS_KEPT = 20
 """Deaths to keep for ``ood why``."""
 
 
-def cause_of(app: str, death: Death, current: str = "") -> Cause:
+def explain_death(app: str, death: WorkerDeath, current: str = "") -> CrashCause:
     """Explain a death.
 
     :param current: the app's release; a worker of a newer one belonged to a deployment.
     """
     if death.out_of_memory is not None:
-        return Cause(OOM_KILL, death.out_of_memory.text, death.out_of_memory.advice)
+        return CrashCause(OOM_KILL, death.out_of_memory.text, death.out_of_memory.advice)
     evidence = death.evidence
     facts = ExitFacts(
         app=app,
@@ -41,18 +41,18 @@ def cause_of(app: str, death: Death, current: str = "") -> Cause:
         thrown=evidence.thrown,
         oom_killed=evidence.oom_killed,
         hung=evidence.hung,
-        site=evidence.site,
+        app_facts=evidence.app_facts,
         refused=evidence.release > current,
     )
-    cause, refusal = explain(facts), death.refusal
-    if refusal is None or not (SIGNS.search(cause.error) or death.code == NOT_STARTED):
+    cause, refusal = explain_exit(facts), death.refusal
+    if refusal is None or not (DENIAL_MARKERS.search(cause.error) or death.code == NOT_STARTED):
         return cause
     advice = (
         refusal.advice.replace(RESTART.format(app=quote(app)), REPEAT)
         if facts.refused
         else refusal.advice
     )
-    return Cause("confined", refusal.explanation, advice, cause.error)
+    return CrashCause("confined", refusal.explanation, advice, cause.error)
 
 
 class CrashHistory:
@@ -63,15 +63,15 @@ class CrashHistory:
         self._kept = RecordList(path, DeathReport, DEATHS_KEPT)
         self.forget = self._kept.forget
 
-    def append(self, death: Death, current: str = "") -> DeathReport:
+    def append(self, death: WorkerDeath, current: str = "") -> DeathReport:
         """Store a death; return its report.
 
         :param current: the app's release.
         """
         evidence = death.evidence
-        cause = cause_of(self._app, death, current)
+        cause = explain_death(self._app, death, current)
         report = DeathReport(
-            time=stamp(death.time),
+            time=to_rfc3339(death.time),
             instance=death.instance,
             pid=death.pid,
             reason=death.reason,
@@ -92,14 +92,14 @@ class CrashHistory:
         self._kept.append(report)
         return report
 
-    def blame_overlap(self, death: Death) -> None:
+    def blame_overlap(self, death: WorkerDeath) -> None:
         """Correct the report of a worker whose successor has started without the old worker."""
         text = "it can't run beside the old worker"
         advice = "nothing; ood now stops the old worker first (overlap false)"
         self._kept.amend(
             lambda report: (
                 structs.replace(report, cause="overlap", explanation=text, advice=advice)
-                if (report.pid, report.time) == (death.pid, stamp(death.time))
+                if (report.pid, report.time) == (death.pid, to_rfc3339(death.time))
                 else report
             )
         )
@@ -107,4 +107,4 @@ class CrashHistory:
     def listed(self) -> DeathList:
         """Return the deaths, newest first, and what they have in common."""
         newest = self._kept.newest_first()
-        return DeathList(deaths=newest, pattern=pattern(newest))
+        return DeathList(deaths=newest, pattern=describe_common_request(newest))

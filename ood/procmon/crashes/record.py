@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from ood.errors import Remedy
-from ood.model.death import OutOfMemory, Refusal, RequestInFlight
-from ood.procmon.core.advice import UNKNOWN_SITE, SiteFacts
-from ood.procmon.core.crashreport import Thrown
+from ood.model.death import OutOfMemory, RequestInFlight, SandboxDenial
+from ood.procmon.core.advice import NO_APP_FACTS, AppFacts
+from ood.procmon.core.crashreport import UncaughtException
 from ood.procmon.core.ending import Ending
 
 
@@ -28,7 +28,7 @@ class CrashFacts:
     :ivar stack: its stack when it hung.
     :ivar err: its last lines on stderr.
     :ivar log: its last lines.
-    :ivar site: the site that it ran.
+    :ivar app_facts: the site that it ran.
     """
 
     release: str = ""
@@ -36,20 +36,20 @@ class CrashFacts:
     memory_bytes: int = 0
     memory_growth: float | None = None
     requests: tuple[RequestInFlight, ...] = ()
-    thrown: Thrown | None = None
+    thrown: UncaughtException | None = None
     oom_killed: bool = False
     hung: bool = False
     stack: tuple[str, ...] = ()
     err: tuple[str, ...] = ()
     log: tuple[str, ...] = ()
-    site: SiteFacts = UNKNOWN_SITE
+    app_facts: AppFacts = NO_APP_FACTS
 
 
 NO_EVIDENCE = CrashFacts()
 
 
 @dataclass(frozen=True)
-class Death:
+class WorkerDeath:
     """An unexpected end of a worker.
 
     :ivar reason: human-readable exit status or signal, or why ood ended the worker.
@@ -71,7 +71,7 @@ class Death:
     code: int | None = None
     signal: int | None = None
     evidence: CrashFacts = NO_EVIDENCE
-    refusal: Refusal | None = None
+    refusal: SandboxDenial | None = None
     out_of_memory: OutOfMemory | None = None
     spawn_failure: tuple[str, tuple[Remedy, ...]] | None = None
     ending: Ending = Ending.EXITED

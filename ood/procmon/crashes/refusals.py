@@ -10,11 +10,11 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.recordfile import RecordList
 from ood.errors import OodError
-from ood.model.death import Refusal
+from ood.model.death import SandboxDenial
 from ood.model.document import App
 from ood.system.confinement import messages
-from ood.system.confinement.confiner import Confiner
-from ood.system.confinement.messages import Attempt
+from ood.system.confinement.confiner import Sandboxer
+from ood.system.confinement.messages import FailedAttempt
 
 REFUSALS_KEPT = 20
 """Refusals to keep for ``ood why``."""
@@ -26,22 +26,22 @@ LINES_MAX = 50
 """Suspicious lines to read from one piece of output, so that a flood can't delay the service."""
 
 
-class Refusals:
+class SandboxRefusals:
     """:param report: called with each new refusal."""
 
     def __init__(
         self,
         name: str,
         path: Path,
-        confiner: Confiner,
+        sandboxer: Sandboxer,
         clock: IReactorTime,
-        report: Callable[[Refusal], None],
+        report: Callable[[SandboxDenial], None],
     ) -> None:
         self._name = name
-        self._confiner = confiner
+        self._sandboxer = sandboxer
         self._clock = clock
         self._report = report
-        self._kept = RecordList(path, Refusal, REFUSALS_KEPT)
+        self._kept = RecordList(path, SandboxDenial, REFUSALS_KEPT)
         self.forget = self._kept.forget
         self._since = clock.seconds()
         self._seen: dict[str, set[str]] = {}
@@ -49,7 +49,7 @@ class Refusals:
 
     def watch(self, settings: App, lines: Sequence[str]) -> None:
         """Report the refusals in the output of a worker that runs with ``settings``."""
-        if not settings.confine or not messages.SIGNS.search("\n".join(lines)):
+        if not settings.confine or not messages.DENIAL_MARKERS.search("\n".join(lines)):
             return
         if self._clock.seconds() - self._since >= PERIOD_SECONDS:
             self._since, self._seen, self._reported = self._clock.seconds(), {}, set()
@@ -59,35 +59,35 @@ class Refusals:
                 self._kept.append(refusal)
                 self._report(refusal)
 
-    def last_in(self, settings: App, lines: Sequence[str]) -> Refusal | None:
+    def last_in(self, settings: App, lines: Sequence[str]) -> SandboxDenial | None:
         """Return the last refusal in a dead worker's output."""
         attempts = [*_attempts(lines[::-1])] if settings.confine else []
         return next(iter(self._examined(settings, attempts)), None)
 
-    def listed(self) -> tuple[Refusal, ...]:
+    def listed(self) -> tuple[SandboxDenial, ...]:
         """Return each refusal once, newest first."""
-        newest: dict[tuple[str, str], Refusal] = {}
+        newest: dict[tuple[str, str], SandboxDenial] = {}
         for refusal in self._kept.newest_first():
             newest.setdefault((refusal.action, refusal.target), refusal)
         return tuple(newest.values())
 
-    def _is_new(self, attempt: Attempt) -> bool:
+    def _is_new(self, attempt: FailedAttempt) -> bool:
         seen = self._seen.setdefault(attempt.action, set())
         if attempt.target in seen or len(seen) >= ATTEMPTS_MAX:
             return False
         seen.add(attempt.target)
         return True
 
-    def _examined(self, settings: App, attempts: Sequence[Attempt]) -> list[Refusal]:
+    def _examined(self, settings: App, attempts: Sequence[FailedAttempt]) -> list[SandboxDenial]:
         if not attempts:
             return []
         try:
-            examiner = self._confiner.examiner(self._name, settings)
+            examiner = self._sandboxer.examiner(self._name, settings)
         except OodError:  # its user is gone
             return []
         return [*filter(None, map(examiner.refusal, attempts))]
 
 
-def _attempts(lines: Iterable[str]) -> Iterable[Attempt]:
-    suspicious = islice(filter(messages.SIGNS.search, lines), LINES_MAX)
-    return (attempt for line in suspicious for attempt in messages.attempts(line))
+def _attempts(lines: Iterable[str]) -> Iterable[FailedAttempt]:
+    suspicious = islice(filter(messages.DENIAL_MARKERS.search, lines), LINES_MAX)
+    return (attempt for line in suspicious for attempt in messages.failed_attempts(line))

@@ -11,19 +11,19 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.common.clock import wall_time
-from ood.detect.databases.advice import is_required, unmet
-from ood.detect.databases.diagnosis import fixed_login, refused_login
-from ood.detect.databases.facts import Access, DatabaseFacts
+from ood.detect.databases.advice import is_required, unmet_needs
+from ood.detect.databases.diagnosis import diagnose_fixed_login, diagnose_refused_login
+from ood.detect.databases.facts import DatabaseAccess, DatabaseFacts
 from ood.detect.facts import Facts
 from ood.errors import OodError
 from ood.model.data.persistent_files import CODE
 from ood.model.document import App
 from ood.model.values.node_versions import Version, supported_lts
 from ood.model.values.placeholders import DATABASE, database_port
-from ood.procmon.core.advice import SiteFacts
+from ood.procmon.core.advice import AppFacts
 from ood.procmon.core.nodeerrors import MONGODB_REFUSES, SQLITE_UNOPENED
-from ood.system.accounts import find, name_of
-from ood.system.command import OWN_PROGRAMS, package
+from ood.system.accounts import find_account, name_of
+from ood.system.command import OWN_PROGRAMS, read_manifest
 from ood.system.machine import total_bytes
 
 TYPESCRIPT_RUNNERS = ("tsx", "ts-node")
@@ -59,7 +59,7 @@ _CREATES = re.compile(r"EACCES[^'\n]*, mkdir '(/[^'\n]+)'")
 _DENIED = re.compile(r"(?:EACCES|EPERM)[^'\n]*'(/[^'\n]+)'")
 
 
-def site_facts(
+def collect_app_facts(
     app: App,
     output: Iterable[str],
     facts: Facts,
@@ -67,14 +67,14 @@ def site_facts(
     node: Version | None = None,
     running: bool = False,
     logins: Mapping[str, str] | None = None,
-) -> SiteFacts:
+) -> AppFacts:
     """:param output: the worker's last output.
     :param facts: those of its source code.
     :param node: its version of Node, if known.
     :param running: whether it was alive, and ood ended it.
     :param logins: the values of its databases' placeholders.
     """
-    plain = package(app.cwd)
+    plain = read_manifest(app.cwd)
     dependencies = [plain.get(key) for key in ("dependencies", "optionalDependencies")]
     scripts = plain.get("scripts")
     scripts = scripts if isinstance(scripts, dict) else {}
@@ -84,7 +84,7 @@ def site_facts(
     engine, variables = _missing_database(app, facts, () if running else (*unset, *output))
     unavailable = app.node_choice.lacking if app.node_choice is not None else ""
     ports = _database_ports(app, logins or {})
-    return SiteFacts(
+    return AppFacts(
         handed=app.handoff != "never",
         user=name_of(app.user, app.group),
         script=app.script or "",
@@ -96,7 +96,7 @@ def site_facts(
         commands=tuple(name for name in TYPESCRIPT_RUNNERS if userfiles.is_file(programs / name)),
         windows_file=next(_windows_files(app, scripts), ""),
         denied_path=_denied_path("\n".join(output), app),
-        shared=app.shared,
+        persistent=app.shared,
         missing_directory=_missing_directory("\n".join(output), app, facts),
         silent=running and bool(facts.runtime.worker),
         serves=running and facts.runtime.is_server,
@@ -110,7 +110,7 @@ def site_facts(
         other_node=_other_node(node, unavailable),
         newer_node=_newer_node(node),
         released=app.release is not None,
-        sealed=app.release is not None and app.confine,
+        read_only=app.release is not None and app.confine,
         fixed_login=_login_in_code(facts.databases, output, ports),
         extra_packages=app.extra_packages,
         database_user=_database_part(app, "user", _DATABASE_USER),
@@ -137,7 +137,7 @@ def _login_in_code(
     if not elsewhere and not _REFUSED_LOGIN.search(text):
         return None
     found = (
-        fixed_login(facts, engine, port) or refused_login(facts, engine, text)
+        diagnose_fixed_login(facts, engine, port) or diagnose_refused_login(facts, engine, text)
         for engine, port in ports.items()
     )
     return next(filter(None, found), None)
@@ -150,9 +150,9 @@ def _database_part(app: App, part: str, variable: re.Pattern[str]) -> str:
     return next(filter(_SQL_NAME.fullmatch, (*(url[part] for url in urls), *values)), "")
 
 
-def _lacking(app: App, facts: Facts) -> Iterator[tuple[str, Access]]:
+def _lacking(app: App, facts: Facts) -> Iterator[tuple[str, DatabaseAccess]]:
     """Yield the engines that the app needs, and to which none of its variables leads."""
-    for need in unmet(facts, app.env, ()):
+    for need in unmet_needs(facts, app.env, ()):
         if is_required(facts.databases, need, ()):
             yield need.engine, facts.databases.access(need.engine)
 
@@ -197,10 +197,10 @@ def _newer_node(node: Version | None) -> str:
     return str(min((line for line in lines if line > node[0]), default=node[0] + 1))
 
 
-def _rights(app: App) -> AbstractContextManager[None]:
+def _as_app_user(app: App) -> AbstractContextManager[None]:
     """Act as the app's user, because the app controls the paths named in its output."""
     try:
-        return userfiles.acting_as(find(app.user, app.group).identity)
+        return userfiles.acting_as(find_account(app.user, app.group).identity)
     except OodError:
         return nullcontext()
 
@@ -214,8 +214,11 @@ def _denied_path(output: str, app: App) -> str:
     denied = _DENIED.search(output)
     if denied is None:
         return ""
-    with suppress(OodError, OSError, ValueError), _rights(app):
-        path, uid = Path(os.path.realpath(denied[1])), find(app.user, app.group).identity.uid
+    with suppress(OodError, OSError, ValueError), _as_app_user(app):
+        path, uid = (
+            Path(os.path.realpath(denied[1])),
+            find_account(app.user, app.group).identity.uid,
+        )
         existing = [parent for parent in (path, *path.parents) if os.path.exists(parent)]
         is_owned = uid != 0 and any(parent.stat().st_uid == uid for parent in existing)
         if is_owned or existing[0].is_relative_to(os.path.realpath(app.cwd)):
@@ -231,12 +234,12 @@ def _missing_directory(output: str, app: App, facts: Facts) -> str:
         directory = os.path.dirname(written[1])
     elif re.search(SQLITE_UNOPENED, output):
         named = facts.runtime.sqlite_directories
-        with _rights(app):
+        with _as_app_user(app):
             return next((path for path in named if not os.path.isdir(Path(app.cwd, path))), "")
     else:
         return ""
     cwd = Path(app.cwd)
-    with _rights(app):
+    with _as_app_user(app):
         if os.path.lexists(directory):
             return ""
     release = cwd.parents[len(Path(app.directory).parts) - 1] if app.directory else cwd

@@ -21,7 +21,7 @@ from twisted.python.failure import Failure
 
 from ood.common.clock import Condition
 from ood.model.death import RequestInFlight
-from ood.procmon.core.devtools import DevtoolsError, InspectorSession, listening
+from ood.procmon.core.devtools import DevtoolsError, InspectorSession, find_inspector_address
 from ood.system import processes
 
 TIMEOUT_SECONDS = 2.0
@@ -32,7 +32,7 @@ LOOPBACK = "127.0.0.1"
 
 
 @dataclass(frozen=True)
-class Snapshot:
+class StackCapture:
     """:ivar stack: innermost call first.
     :ivar requests: the requests in flight.
     """
@@ -65,7 +65,7 @@ class _Connection(Protocol):
             self.finished.callback(None)
 
 
-class Stacks:
+class StackInspector:
     """:param reactor: connects to inspectors."""
 
     log = Logger()
@@ -74,27 +74,27 @@ class Stacks:
         self._reactor = reactor
         self._clock = clock
 
-    async def capture(self, pid: int, err: Callable[[], Iterable[str]]) -> Snapshot:
+    async def capture(self, pid: int, err: Callable[[], Iterable[str]]) -> StackCapture:
         """Return the stack of the Node process ``pid``; empty if it can't be determined.
 
         :param err: returns the last lines of its stderr, to which more will be added.
         """
         if processes.status_field(pid, "State") in ("T", "t"):
-            return Snapshot(("(stopped by a signal such as SIGSTOP)",))
+            return StackCapture(("(stopped by a signal such as SIGSTOP)",))
         process = processes.read(pid)
-        if process is None or not processes.catches(pid, signal.SIGUSR1):
-            return Snapshot()
+        if process is None or not processes.catches_signal(pid, signal.SIGUSR1):
+            return StackCapture()
         deadline = self._clock.seconds() + TIMEOUT_SECONDS
-        before = listening(err())
+        before = find_inspector_address(err())
         processes.send_signal([process], signal.SIGUSR1)
         opened = Condition(self._clock)
-        await opened.until(lambda: listening(err()) != before, deadline, POLL_SECONDS)
-        address = listening(err())
+        await opened.until(lambda: find_inspector_address(err()) != before, deadline, POLL_SECONDS)
+        address = find_inspector_address(err())
         if address is None:
-            return Snapshot()
+            return StackCapture()
         session = InspectorSession(*address)
         await self._query(session, address[0])
-        return Snapshot(session.stack, session.requests)
+        return StackCapture(session.stack, session.requests)
 
     async def _query(self, session: InspectorSession, port: int) -> None:
         connection = _Connection(session)

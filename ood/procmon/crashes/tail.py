@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import deque
 
-from ood.text.cutting import cut
+from ood.text.cutting import truncate
 
 TAIL_LINES = 20
 """Lines to keep of each worker."""
@@ -25,7 +25,7 @@ _CONTINUES = re.compile(r"\s|[\]})]|$|Node\.js v")
 Line = tuple[int, str]
 
 
-class Tail:
+class OutputTail:
     """The last lines of a worker."""
 
     def __init__(self) -> None:
@@ -44,7 +44,7 @@ class Tail:
     def add(self, stream: str, texts: list[str]) -> None:
         texts = texts[-DUMP_LINES_MAX:]
         lines = [
-            (number, cut(text, TAIL_LINE_LENGTH))
+            (number, truncate(text, TAIL_LINE_LENGTH))
             for number, text in enumerate(texts, self._count + 1)
         ]
         self._count += len(lines)

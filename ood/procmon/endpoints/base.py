@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from ood.common.clock import Throttle
 from ood.interfaces import Backend, BackendConnection
 from ood.model.document import App
-from ood.net.handoff import REST_SECONDS, Entry, Handoffs
+from ood.net.handoff import REST_SECONDS, HandoffTracker, PendingHandoff
 from ood.procmon.endpoints.servers import ListeningServers
 
 LOG_INTERVAL_SECONDS = 60.0
@@ -30,7 +30,7 @@ class EndpointOwner(Protocol):
     def endpoint_lost(self, endpoint: HandoffEndpoint) -> None:
         """The process at the other end is gone."""
 
-    def refused(self, endpoint: HandoffEndpoint, entry: Entry) -> None:
+    def refused(self, endpoint: HandoffEndpoint, entry: PendingHandoff) -> None:
         """The process refused a connection, without reading from it."""
 
     def connection_returned(self, sock: socket.socket, recipient: Backend | None) -> None:
@@ -39,7 +39,7 @@ class EndpointOwner(Protocol):
     def ready(self) -> None:
         """The app reported that it is ready."""
 
-    def guard_failed(self, why: str) -> None:
+    def preload_failed(self, why: str) -> None:
         """The guard doesn't work in this Node."""
 
     def misbehaved(self, why: str) -> None:
@@ -107,7 +107,7 @@ class HandoffEndpoint(Endpoint):
         owner: EndpointOwner,
         port: int,
         clock: IReactorTime,
-        handoffs: Handoffs,
+        handoffs: HandoffTracker,
     ) -> None:
         self.backend = backend
         self.owner = owner
@@ -134,7 +134,7 @@ class HandoffEndpoint(Endpoint):
     def give_to(self, port: int, sock: socket.socket) -> bool:
         """Hand ``sock`` to the server that listens on ``port``."""
 
-    def refused(self, entry: Entry, *, full: bool) -> None:
+    def refused(self, entry: PendingHandoff, *, full: bool) -> None:
         """Handle a connection that the process refused, so that another process gets it."""
         if full:
             self.descriptor_dropped()

@@ -24,7 +24,7 @@ BACKLOG = 511
 Give = Callable[[int, socket.socket], bool]
 
 
-def listen(port: int, address: str = LOOPBACK) -> socket.socket:
+def listen_tcp(port: int, address: str = LOOPBACK) -> socket.socket:
     sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
     try:
         sock.setblocking(False)
@@ -41,11 +41,11 @@ def listen(port: int, address: str = LOOPBACK) -> socket.socket:
 
 def _listen_everywhere(port: int) -> socket.socket:
     try:
-        return listen(port, EVERYWHERE)
+        return listen_tcp(port, EVERYWHERE)
     except OSError as error:
         if error.errno not in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL):
             raise
-        return listen(port, EVERYWHERE_V4)
+        return listen_tcp(port, EVERYWHERE_V4)
 
 
 class ExtraPorts:
@@ -93,7 +93,7 @@ class ExtraPorts:
                 )
             if len(self._open) >= EXTRA_PORTS_MAX:
                 raise OSError(0, f"an app can have at most {EXTRA_PORTS_MAX} additional ports")
-            sock = _listen_everywhere(port) if public else listen(port)
+            sock = _listen_everywhere(port) if public else listen_tcp(port)
             accepted = partial(self._accepted, port)
             self._open[port] = Acceptor(self._reactor, self._clock, sock, accepted)
         except OSError as error:

@@ -11,7 +11,7 @@ import msgspec
 from ood.health import CHECKS
 from ood.interfaces import ReservedRequests
 from ood.model.document import Document
-from ood.procmon.core.join import Hosts
+from ood.procmon.core.join import RoutingConfig
 from ood.traffic.records import OFF
 from ood.traffic.traffic import access_format
 
@@ -40,8 +40,8 @@ class HostsByApp:
         self._public = tuple(
             port for port in document.settings.ports(root=os.geteuid() == 0) if port
         )
-        self._one_site = (
-            sum(app.is_site and not app.clone_of for app in document.apps.values()) == 1
+        self._one_http_app = (
+            sum(app.serves_http and not app.clone_of for app in document.apps.values()) == 1
         )
         self._hosts = [
             (host, name) for name, app in document.apps.items() for host in app.hosts(name)
@@ -55,14 +55,14 @@ class HostsByApp:
                 if domain in wildcards:
                     self._below[domain].add(entry)
 
-    def of(self, name: str) -> Hosts:
+    def of(self, name: str) -> RoutingConfig:
         """Return the hosts for the processes of the app ``name``."""
         document, app = self._document, self._document.apps[name]
         redirected = app.redirected_hosts
         own = tuple(host for host in app.hosts(name) if host not in redirected)
-        default = app.default or (self._one_site and not app.clone_of)
+        default = app.default or (self._one_http_app and not app.clone_of)
         reserved = self._reserved(name)
-        return Hosts(
+        return RoutingConfig(
             own=own,
             foreign=(*redirected, *self._foreign(name, own, default=default)),
             default=default,
@@ -97,7 +97,7 @@ def _returns_every(document: Document, name: str) -> bool:
     """
     app = document.apps[name]
     if not app.running:
-        sites = (app, *document.enclosing(name))
-        ended = [msgspec.structs.replace(site, maintenance=None) for site in sites]
-        return bool(ended[0].proxied_because()) or any(site.is_guarded for site in ended[1:])
+        family = (app, *document.ancestors(name))
+        ended = [msgspec.structs.replace(each, maintenance=None) for each in family]
+        return bool(ended[0].proxied_because()) or any(each.restricts_access for each in ended[1:])
     return bool(document.proxied_because(name))

@@ -9,17 +9,17 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from ood.interfaces import Backend, BackendConnection
-from ood.net.closing import HeldSocket, close_held
+from ood.net.closing import UntrustedSocket, close_in_background
 from ood.net.fdchannel import FdChannel
 from ood.net.handoff import UNACKNOWLEDGED, HandoffChannel
-from ood.net.handoffmessages import InvalidMessageError, check
+from ood.net.handoffmessages import InvalidMessageError, check_protocol
 from ood.net.messagecost import MessageCost
 from ood.procmon.core import join
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
 from ood.procmon.endpoints.requeststats import ProcessRequestStats
-from ood.procmon.endpoints.servers import is_local
+from ood.procmon.endpoints.servers import is_loopback_host
 from ood.procmon.upgrade import UNKNOWN, ListeningServer, SavedEndpoint
-from ood.traffic.traffic import AppTraffic
+from ood.traffic.traffic import AppRequestStats
 
 RATE_STALE_SECONDS = 2.5
 """Requests per second count as 0 after this time without a report."""
@@ -52,21 +52,21 @@ class JoinedEndpoint(HandoffEndpoint):
         channel: FdChannel,
         pid: int,
         clock: IReactorTime,
-        traffic: AppTraffic,
+        traffic: AppRequestStats,
         cost: MessageCost | None = None,
     ) -> None:
         handoffs = HandoffChannel(channel, clock, self, cost)
         super().__init__(backend, owner, port, clock, handoffs)
         self._send = handoffs.send
         self.pid = pid
-        self.stats = join.Stats()
+        self.stats = join.ProcessStats()
         self.request_stats = ProcessRequestStats(backend, traffic)
         self._rate = 0.0
         self._stats_at = clock.seconds()
         self._drained = self._left = False
         self._has_reported = False
         self.long_lived = 0
-        self.work: join.Work | None = None
+        self.work: join.ActivityReport | None = None
         self._requested_channels: dict[int, ChannelCallback] = {}
         self._recipient: Backend | None = None
         self._counting = self._maybe_truncated = self._uncounted = False
@@ -86,7 +86,7 @@ class JoinedEndpoint(HandoffEndpoint):
         sock = None if self._counting else self.handoffs.connect()
         return None if sock is None else BackendConnection(sock, self.backend, pipe=True)
 
-    def send_hosts(self, hosts: join.Hosts) -> None:
+    def send_hosts(self, hosts: join.RoutingConfig) -> None:
         """Send the process its hosts and paths."""
         self._send(join.encode_hosts(hosts))
 
@@ -105,7 +105,7 @@ class JoinedEndpoint(HandoffEndpoint):
         :param number: unique among all sockets into this app's processes.
         :param callback: called with the socket, unless the process ends first.
         """
-        if self._send(join.request_channel(number)):
+        if self._send(join.encode_channel_request(number)):
             self._requested_channels[number] = callback
 
     def channel_opened(self, number: int, channel: FdChannel) -> bool:
@@ -123,7 +123,7 @@ class JoinedEndpoint(HandoffEndpoint):
     def shed_load(self, share: float, recipient: Backend) -> None:
         """Move connections that account for ``share`` of the requests to ``recipient``."""
         self._recipient = recipient
-        self._send(join.give_back(share))
+        self._send(join.encode_return_request(share))
 
     def leave(self) -> None:
         """Announce the stop signal."""
@@ -191,7 +191,7 @@ class JoinedEndpoint(HandoffEndpoint):
     def saved_for_crash(self) -> SavedEndpoint:
         """Return the record for the next ood in case this one is killed."""
         return SavedEndpoint(
-            self.handoffs.fileno(), self.pid, b"", UNKNOWN, tuple(self.servers), join.Stats()
+            self.handoffs.fileno(), self.pid, b"", UNKNOWN, tuple(self.servers), join.ProcessStats()
         )
 
     def _request_count(self) -> None:
@@ -237,46 +237,46 @@ class JoinedEndpoint(HandoffEndpoint):
 
     def _dispatch(self, message: msgspec.Struct | None) -> None:
         match message:
-            case join.Back():
+            case join.ReturnedConnection():
                 self._connection_returned()
-            case join.Stats():
+            case join.ProcessStats():
                 self._stats_received(message)
-            case join.Listening():
+            case join.ServerListening():
                 self._listening(message)
-            case join.Access():
+            case join.AccessLogBatch():
                 self.request_stats.write(message, self._clock.seconds())
-            case join.Close(id=server):
+            case join.ServerClosed(id=server):
                 self.servers.remove(server)
                 self._servers_changed()
-            case join.Drained(left=left):
+            case join.DrainComplete(left=left):
                 self._drained = True
                 self.long_lived = left
                 self.owner.endpoint_changed()
-            case join.Left():
+            case join.ReadyToStop():
                 self._left = True
                 self.owner.endpoint_changed()
-            case join.Work():
+            case join.ActivityReport():
                 self.work = message
-            case join.Taken(n=number):
+            case join.ConnectionCount(n=number):
                 self._counted(number)
-            case join.Ready():
+            case join.AppReady():
                 self.owner.ready()
-            case join.Unfit(why=why):
-                self.owner.guard_failed(why)
+            case join.PreloadUnsupported(why=why):
+                self.owner.preload_failed(why)
             case _:
                 pass
 
     def _connection_returned(self) -> None:
-        check(bool(self.handoffs.descriptors), "back without a descriptor")
+        check_protocol(bool(self.handoffs.descriptors), "back without a descriptor")
         descriptor = self.handoffs.descriptors.pop(0)
         try:
-            sock = HeldSocket(fileno=descriptor)
+            sock = UntrustedSocket(fileno=descriptor)
         except OSError:
-            close_held((descriptor,))
+            close_in_background((descriptor,))
             raise InvalidMessageError("a returned descriptor is not a socket") from None
         self.owner.connection_returned(sock, self._recipient)
 
-    def _listening(self, message: join.Listening) -> None:
+    def _listening(self, message: join.ServerListening) -> None:
         plain = message.http and not message.tls
         http2 = message.http2 and not message.tls
         self.servers.add(
@@ -287,7 +287,7 @@ class JoinedEndpoint(HandoffEndpoint):
                 http2,
                 head_bytes=message.head,
                 http=message.http or message.http2,
-                public=not is_local(message.host),
+                public=not is_loopback_host(message.host),
             )
         )
         self._servers_changed()
@@ -296,10 +296,10 @@ class JoinedEndpoint(HandoffEndpoint):
         main = self.servers.main
         if main is not None:
             self.backend.http2, self.backend.head_bytes = main.http2, main.head_bytes
-        self.handoffs.aim(None if main is None else int(main.name))
+        self.handoffs.select_server(None if main is None else int(main.name))
         self.owner.endpoint_changed()
 
-    def _stats_received(self, stats: join.Stats) -> None:
+    def _stats_received(self, stats: join.ProcessStats) -> None:
         now = self._clock.seconds()
         if self._uncounted:  # the previous ood has counted earlier ones
             self._uncounted = False

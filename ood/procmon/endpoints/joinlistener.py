@@ -16,12 +16,12 @@ from typing import Protocol
 import msgspec
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
-from ood.common.atomic import remedy
+from ood.common.atomic import write_error_remedy
 from ood.common.clock import Throttle
-from ood.common.lines import Lines, TooLongError
+from ood.common.lines import LineSplitter, TooLongError
 from ood.errors import WorkerError
 from ood.net.accept import Acceptor
-from ood.net.closing import close_held, held
+from ood.net.closing import as_untrusted, close_in_background
 from ood.net.fdchannel import FdChannel
 from ood.net.handoffmessages import MESSAGE_BYTES_MAX, InvalidMessageError
 from ood.procmon.core import join
@@ -42,7 +42,7 @@ REFUSAL_SECONDS = 10.0
 _CREDENTIALS = struct.Struct("iII")
 
 
-def directory_name(app: str, uid: int) -> str:
+def socket_directory_name(app: str, uid: int) -> str:
     """Return the name of an app's socket directory, whose length is limited."""
     name = app
     if len(name) > NAME_LENGTH_MAX:
@@ -51,14 +51,14 @@ def directory_name(app: str, uid: int) -> str:
     return f"{name}.{uid}"
 
 
-def peer(sock: socket.socket) -> tuple[int, int]:
+def peer_credentials(sock: socket.socket) -> tuple[int, int]:
     """Return process id and user id of the process at the other end."""
     raw = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
     pid, uid, _ = _CREDENTIALS.unpack(raw)
     return pid, uid
 
 
-def listen(path: Path) -> socket.socket:
+def listen_unix(path: Path) -> socket.socket:
     sock = socket.socket(socket.AF_UNIX)
     sock.setblocking(False)
     try:
@@ -156,7 +156,7 @@ class JoinListener:
         except OSError as error:
             self.close()
             reason = f"can't create the sockets in {self._directory}: {error.strerror}"
-            hint = remedy(error, "make the state directory writable")
+            hint = write_error_remedy(error, "make the state directory writable")
             raise WorkerError(reason, hint) from None
 
     def _create(self) -> None:
@@ -186,7 +186,7 @@ class JoinListener:
 
     def _bind(self, path: Path) -> socket.socket:
         _clear(path)
-        sock = listen(path)
+        sock = listen_unix(path)
         path.chmod(0o600)
         if self._account.other:
             os.chown(path, self._account.uid, self._account.gid)
@@ -210,9 +210,9 @@ class JoinListener:
             self._directory.rmdir()
 
     def _join_accepted(self, sock: socket.socket) -> None:
-        pid, uid = peer(sock)
+        pid, uid = peer_credentials(sock)
         if uid != self._account.uid or len(self._handshakes) >= JOINING_MAX:
-            held(sock).close()
+            as_untrusted(sock).close()
             return
         channel = FdChannel(
             self._reactor, self._clock, sock, lambda _data, _fds: None, lambda: None
@@ -229,10 +229,10 @@ class JoinListener:
         channel.start()
 
     def _back_accepted(self, sock: socket.socket) -> None:
-        pid, uid = peer(sock)
+        pid, uid = peer_credentials(sock)
         sock.setblocking(False)
         if uid != self._account.uid or not self._handler.misrouted_requests(sock, pid):
-            held(sock).close()
+            as_untrusted(sock).close()
 
 
 class _Handshake:
@@ -253,7 +253,7 @@ class _Handshake:
         self._handler = handler
         self._on_done = on_done
         self._refusals = refusals
-        self._lines = Lines(MESSAGE_BYTES_MAX)
+        self._lines = LineSplitter(MESSAGE_BYTES_MAX)
         self._timer = clock.callLater(HELLO_SECONDS, self.close)
         channel.received = self._received
         channel.lost = self._ended
@@ -261,7 +261,7 @@ class _Handshake:
     def _received(self, data: bytes, descriptors: list[int]) -> None:
         head, newline, rest = data.partition(b"\n")
         if not rest:  # otherwise the descriptors belong to the next message
-            close_held(descriptors)
+            close_in_background(descriptors)
             descriptors = []
         try:
             lines = self._lines.feed(head + newline)
@@ -269,7 +269,7 @@ class _Handshake:
                 return
             message = join.decode(lines[0])
         except (InvalidMessageError, TooLongError):
-            close_held(descriptors)
+            close_in_background(descriptors)
             self.close()
             return
         self._ended()
@@ -279,12 +279,12 @@ class _Handshake:
         self, message: msgspec.Struct | None, rest: bytes, descriptors: list[int]
     ) -> None:
         if not isinstance(message, join.Hello):
-            close_held(descriptors)
+            close_in_background(descriptors)
             self._channel.close()
             return
         refusal = self._handler.admit(self._channel, message, self._pid)
         if refusal:
-            close_held(descriptors)
+            close_in_background(descriptors)
             self._channel.close()
             missed = self._refusals.missed
             if self._refusals.allows():

@@ -11,14 +11,14 @@ from typing import Any
 
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
-from ood.common.lines import Lines
+from ood.common.lines import LineSplitter
 from ood.interfaces import Backend, BackendConnection
-from ood.net.closing import close_held
+from ood.net.closing import close_in_background
 from ood.net.connect import LOOPBACK
 from ood.net.fdchannel import FdChannel
-from ood.net.handoff import TRIES_MAX, Handoffs
+from ood.net.handoff import TRIES_MAX, HandoffTracker
 from ood.net.listen import FIRST_UNPRIVILEGED_PORT
-from ood.net.messagecost import MessageCost, metered
+from ood.net.messagecost import MessageCost, with_cost_limit
 from ood.procmon.core import node_ipc
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
 from ood.procmon.upgrade import ListeningServer
@@ -47,14 +47,14 @@ class IpcChannel(FdChannel):
         lost: Callable[[], None],
         misbehaved: Callable[[str], None],
     ) -> None:
-        taken = metered(self._data_received, MessageCost(), clock, misbehaved)
+        taken = with_cost_limit(self._data_received, MessageCost(), clock, misbehaved)
         super().__init__(reactor, clock, socket.socket(fileno=descriptor), taken, lost)
         self._message = message
-        self._lines = Lines(node_ipc.MESSAGE_BYTES_MAX)
+        self._lines = LineSplitter(node_ipc.MESSAGE_BYTES_MAX)
         self.start()
 
     def _data_received(self, data: bytes, descriptors: list[int]) -> None:
-        close_held(descriptors)  # none are expected
+        close_in_background(descriptors)  # none are expected
         for line in self._lines.feed_pieces(data):
             if not self.open:
                 return
@@ -62,7 +62,7 @@ class IpcChannel(FdChannel):
                 message = node_ipc.decode(line)
             except ValueError:
                 continue  # apps may send anything; ood only looks for a few messages
-            if isinstance(message, node_ipc.Handle):
+            if isinstance(message, node_ipc.UnexpectedHandle):
                 self.send(node_ipc.HANDLE_ACK)
             elif message is not None:
                 self._message(message)
@@ -79,13 +79,13 @@ class SharedServers:
         self._sockets: dict[str, socket.socket] = {}
         self._data: dict[str, Any] = {}
 
-    def data(self, query: node_ipc.Query) -> Any:
+    def data(self, query: node_ipc.ListenQuery) -> Any:
         """Return the first worker's data for this server, as Node's primary does."""
         if len(self._data) >= KEYS_MAX:
             return self._data.get(query.key, query.data)
         return self._data.setdefault(query.key, query.data)
 
-    def handle(self, query: node_ipc.Query) -> socket.socket:
+    def handle(self, query: node_ipc.ListenQuery) -> socket.socket:
         """Return a real socket for UDP, or for TCP on a random port.
 
         :raises OSError: that failed; ``errno`` is passed to the worker.
@@ -95,7 +95,7 @@ class SharedServers:
             sock = self._sockets[query.key] = self._bind(query)
         return sock
 
-    def _bind(self, query: node_ipc.Query) -> socket.socket:
+    def _bind(self, query: node_ipc.ListenQuery) -> socket.socket:
         if 0 < query.port < FIRST_UNPRIVILEGED_PORT and not self._privileged():
             raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
         if len(self._sockets) >= KEYS_MAX:
@@ -150,11 +150,11 @@ class ClusterEndpoint(HandoffEndpoint):
         shared: SharedServers,
         clock: IReactorTime,
     ) -> None:
-        super().__init__(backend, owner, port, clock, Handoffs())
+        super().__init__(backend, owner, port, clock, HandoffTracker())
         self._send = send
         self._shared = shared
         self._seq = 0
-        self._in_transit: deque[int | node_ipc.Query] = deque()
+        self._in_transit: deque[int | node_ipc.ListenQuery] = deque()
         self._queried: dict[tuple[str | None, int | str, int], str] = {}
 
     def _next(self) -> int:
@@ -173,7 +173,7 @@ class ClusterEndpoint(HandoffEndpoint):
 
     def _give(self, key: str, sock: socket.socket, tries: int) -> bool:
         seq = self._next()
-        if not self._send(node_ipc.new_connection(key, seq), sock.fileno()):
+        if not self._send(node_ipc.encode_new_connection(key, seq), sock.fileno()):
             return False
         self._in_transit.append(seq)
         self.handoffs.add(seq, (sock, None, tries))
@@ -191,7 +191,7 @@ class ClusterEndpoint(HandoffEndpoint):
 
     def leave(self) -> None:
         """Ask the worker to close its servers, finish open requests and exit."""
-        self._send(node_ipc.disconnect(self._next()), -1)
+        self._send(node_ipc.encode_disconnect(self._next()), -1)
 
     @property
     def drained(self) -> bool:
@@ -208,21 +208,21 @@ class ClusterEndpoint(HandoffEndpoint):
     def received(self, message: node_ipc.Message) -> None:
         """Process a message from the channel."""
         match message:
-            case node_ipc.Query():
+            case node_ipc.ListenQuery():
                 self._answer(message)
-            case node_ipc.Listening(query=query):
+            case node_ipc.ServerListening(query=query):
                 self._listening(query)
-            case node_ipc.Close(key=key):
+            case node_ipc.ServerClosed(key=key):
                 self.servers.remove(key)
                 self.owner.endpoint_changed()
             case node_ipc.ExitedAfterDisconnect(seq=seq):
-                self._send(node_ipc.acknowledge(seq), -1)
+                self._send(node_ipc.encode_ack(seq), -1)
             case node_ipc.Ack(seq=seq, accepted=True):
                 self.handoffs.settle((seq,))
                 self.owner.endpoint_changed()
             case node_ipc.Ack(seq=seq):
                 self._rejected(seq)
-            case node_ipc.Received(arrived=arrived):
+            case node_ipc.HandleAck(arrived=arrived):
                 self._received_descriptor(arrived)
             case _:
                 pass
@@ -232,7 +232,7 @@ class ClusterEndpoint(HandoffEndpoint):
         if entry is not None:
             self.refused(entry, full=full)
 
-    def _answer(self, query: node_ipc.Query) -> None:
+    def _answer(self, query: node_ipc.ListenQuery) -> None:
         data = self._shared.data(query)
         if query.address_type in (4, 6) and query.port > 0:
             if len(self._queried) < KEYS_MAX:
@@ -249,7 +249,7 @@ class ClusterEndpoint(HandoffEndpoint):
             number = getattr(error, "errno", None) or errno.EINVAL
             self._send(node_ipc.error_reply(query, self._next(), number), -1)
             return
-        if self._send(node_ipc.shared_reply(query, self._next(), data), sock.fileno()):
+        if self._send(node_ipc.shared_handle_reply(query, self._next(), data), sock.fileno()):
             self._in_transit.append(query)
 
     def _received_descriptor(self, arrived: bool) -> None:
@@ -262,7 +262,7 @@ class ClusterEndpoint(HandoffEndpoint):
         else:
             self._send(node_ipc.error_reply(sent, self._next(), errno.EMFILE), -1)
 
-    def _listening(self, message: node_ipc.Query) -> None:
+    def _listening(self, message: node_ipc.ListenQuery) -> None:
         key = self._queried.get((message.address, message.address_type, message.index))
         if key is not None and self.servers.add(ListeningServer(key, message.port)):
             self.owner.endpoint_changed()

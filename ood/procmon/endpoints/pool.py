@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from operator import attrgetter
 
-from ood.common.waiting import AVAILABLE_SECONDS, Obstacle
+from ood.common.waiting import AVAILABLE_SECONDS, UnavailableReason
 from ood.interfaces import BackendConnection
-from ood.net.handoff import TRIES_MAX, Entry
+from ood.net.handoff import TRIES_MAX, PendingHandoff
 from ood.procmon.endpoints.base import Endpoint, HandoffEndpoint
 
 _load = attrgetter("handoffs.load")
@@ -27,7 +27,7 @@ class EndpointPool:
 
     def __init__(
         self,
-        obstacle: Callable[[], Obstacle | None] = lambda: None,
+        obstacle: Callable[[], UnavailableReason | None] = lambda: None,
         changed: Callable[[], None] = lambda: None,
     ) -> None:
         self.obstacle = obstacle
@@ -101,7 +101,7 @@ class EndpointPool:
         ]
         return any(endpoint.give_to(port, sock) for endpoint in sorted(having, key=_load))
 
-    def refused(self, endpoint: HandoffEndpoint, entry: Entry) -> None:
+    def refused(self, endpoint: HandoffEndpoint, entry: PendingHandoff) -> None:
         """Hand a connection that ``endpoint`` refused to another process."""
         sock, _, tries = entry
         others = sorted((other for other in self.sockets if other is not endpoint), key=_load)

@@ -9,8 +9,8 @@ from ipaddress import ip_address
 
 from ood.errors import WorkerError
 from ood.interfaces import Backend, BackendConnection
-from ood.net.connect import accepts, connect_local
-from ood.net.interfaces import addresses
+from ood.net.connect import connect_local, is_listening
+from ood.net.interfaces import machine_addresses
 from ood.net.socketowners import listening_user
 from ood.procmon.endpoints.base import Endpoint
 
@@ -36,7 +36,7 @@ def free_port(taken: frozenset[int], rng: random.Random) -> int:
                 sock.bind(("", port))
             except OSError:
                 continue
-        if not accepts(port):  # on IPv6
+        if not is_listening(port):  # on IPv6
             return port
     raise WorkerError(
         f"no free port between {FREE_PORT_FIRST} and {FREE_PORT_LAST}",
@@ -66,7 +66,7 @@ class PortEndpoint(Endpoint):
     @property
     def exposed(self) -> bool:
         """Whether its port is open on an address other than loopback, as the kernel reports."""
-        for address in ("0.0.0.0", "::", *addresses()):  # noqa: S104 - nothing is bound to it
+        for address in ("0.0.0.0", "::", *machine_addresses()):  # noqa: S104 - nothing is bound to it
             parsed = ip_address(address)
             family = socket.AF_INET if parsed.version == 4 else socket.AF_INET6
             with suppress(OSError):  # the kernel has no IPv6, or the address has a zone

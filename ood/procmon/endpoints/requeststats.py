@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from ood.interfaces import Backend
 from ood.procmon.core import join
 from ood.traffic.records import RequestRecord
-from ood.traffic.traffic import HANDED, AppTraffic, RequestCounts
+from ood.traffic.traffic import HANDOFF, AppRequestStats, RequestCounts
 
 LINES_PER_SECOND_MAX = 50_000
 """Maximum log rate of one process: no Node process answers more requests a second, and invented
@@ -23,37 +23,37 @@ class ProcessRequestStats:
     :ivar tally: all requests that it has answered.
     """
 
-    def __init__(self, backend: Backend, traffic: AppTraffic) -> None:
+    def __init__(self, backend: Backend, traffic: AppRequestStats) -> None:
         self._backend = backend
         self._traffic = traffic
-        self._last = join.Stats()
+        self._last = join.ProcessStats()
         self._second = 0.0
         self._lines = 0
         self.tally = RequestCounts()
 
-    def resume(self, stats: join.Stats) -> None:
+    def resume(self, stats: join.ProcessStats) -> None:
         """Start with the counts that an earlier ood had recorded."""
         self._last = stats
-        self._traffic.tally(HANDED).in_flight += stats.handed.in_flight
+        self._traffic.tally(HANDOFF).in_flight += stats.handed.in_flight
 
-    def count(self, stats: join.Stats, now: float) -> None:
+    def count(self, stats: join.ProcessStats, now: float) -> None:
         """Add the increase since the previous report."""
         last, self._last = self._last, stats
-        handed = self._traffic.tally(HANDED)
+        handed = self._traffic.tally(HANDOFF)
         _add(handed, stats.handed, last.handed, now)
         _add(self.tally, stats.handed, last.handed, now)
         _add(self.tally, stats.piped, last.piped, now)
         handed.in_flight += stats.handed.in_flight - last.handed.in_flight
         for path, status, times in stats.failed:
             target = path.encode("latin-1", "replace")
-            self._traffic.note(target, status, min(times, COUNTS_MAX))
+            self._traffic.count_notable(target, status, min(times, COUNTS_MAX))
 
     def end(self) -> None:
         """Remove the requests that were in flight when the process ended."""
-        self._traffic.tally(HANDED).in_flight -= self._last.handed.in_flight
-        self._last = join.Stats()
+        self._traffic.tally(HANDOFF).in_flight -= self._last.handed.in_flight
+        self._last = join.ProcessStats()
 
-    def write(self, access: join.Access, now: float) -> None:
+    def write(self, access: join.AccessLogBatch, now: float) -> None:
         """Log requests, up to a limit."""
         if now - self._second >= 1:
             self._second, self._lines = now, 0
@@ -64,9 +64,9 @@ class ProcessRequestStats:
             traffic.write(self._record(line))
         lost = access.lost + len(access.lines) - len(written)
         if lost:
-            traffic.lose(lost)
+            traffic.count_lost_lines(lost)
 
-    def _record(self, line: join.Line) -> RequestRecord:
+    def _record(self, line: join.AccessLogEntry) -> RequestRecord:
         return RequestRecord(
             time=line.time / 1000,
             client=line.client,
@@ -80,13 +80,13 @@ class ProcessRequestStats:
             agent=line.agent,
             host=line.host,
             app=self._backend.app,
-            via=HANDED,
+            via=HANDOFF,
             worker=self._backend.instance,
             request_id=line.request_id,
         )
 
 
-def _add(tally: RequestCounts, new: join.Meter, old: join.Meter, now: float) -> None:
+def _add(tally: RequestCounts, new: join.RouteStats, old: join.RouteStats, now: float) -> None:
     """Add the difference between ``new`` and ``old`` to ``tally``; the values may be invalid."""
     buckets = _increases(new.buckets, old.buckets)
     classes = _increases(new.status, old.status)

@@ -10,7 +10,7 @@ SERVERS_MAX = 64
 """Maximum number of servers of one process: the protocol's ids end there."""
 
 
-def is_local(host: str | None) -> bool:
+def is_loopback_host(host: str | None) -> bool:
     """Whether a server on ``host`` is reachable only from this machine."""
     return host is not None and (host in {"localhost", "::1"} or host.startswith("127."))
 

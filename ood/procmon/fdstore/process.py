@@ -24,10 +24,10 @@ from twisted.internet.defer import Deferred, DeferredList
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.main import installReactor
 
-from ood.common.cgroups import worker_group
+from ood.common.cgroups import worker_cgroup
 from ood.common.clock import MonotonicClock
-from ood.common.descriptors import content_of, file_with
-from ood.procmon.core.outputlines import Overflow
+from ood.common.descriptors import create_memfd, read_memfd
+from ood.procmon.core.outputlines import OverflowBuffer
 from ood.procmon.fdstore import messages as m
 from ood.procmon.upgrade import SavedWorker
 from ood.system import processes
@@ -50,7 +50,7 @@ class _Output:
 
     def __init__(self, pipe: int) -> None:
         self.pipe = pipe
-        self._read = Overflow(SPOOL_BYTES_MAX)
+        self._read = OverflowBuffer(SPOOL_BYTES_MAX)
 
     def read(self) -> bool:
         """Read available data; return False at the end."""
@@ -86,7 +86,7 @@ class _Entry:
             os.close(one)
 
 
-class StoreProcess:
+class FdStoreProcess:
     """Keeps descriptors, but doesn't parse their descriptions, because edges are forked from this
     process.
     """
@@ -189,7 +189,7 @@ class StoreProcess:
 
 def _send_entry(service: socket.socket, name: str, entry: _Entry) -> None:
     read = [one.written() for one in entry.outputs]
-    files = [file_with(data) for _, data in read]
+    files = [create_memfd(data) for _, data in read]
     omitted = tuple(count for count, _ in read)
     try:
         message = m.Kept(name, len(files), omitted)
@@ -207,7 +207,7 @@ def _start_terminator(contents: Sequence[int]) -> int:
 
     :param contents: files that describe them.
     """
-    workers = [msgspec.msgpack.decode(content_of(one), type=SavedWorker) for one in contents]
+    workers = [msgspec.msgpack.decode(read_memfd(one), type=SavedWorker) for one in contents]
     ended, ending = os.pipe()
     if os.fork() == 0:
         try:
@@ -235,7 +235,7 @@ def _end(workers: Sequence[SavedWorker]) -> None:
 
 
 async def _end_worker(clock: IReactorTime, worker: SavedWorker) -> None:
-    group = worker_group(worker.name, worker.token)
+    group = worker_cgroup(worker.name, worker.token)
     tree = ProcessTree(clock, worker.pid, worker.began, token=worker.token, group=group)
     if worker.state == "stopping":
         tree.mark_signalled()

@@ -15,9 +15,9 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from ood.common.descriptors import content_of, file_with
+from ood.common.descriptors import create_memfd, read_memfd
 from ood.procmon.fdstore import messages as m
-from ood.procmon.upgrade import Inheritance, SavedWorker
+from ood.procmon.upgrade import SavedWorker, UpgradeState
 
 SOCKET = "store.sock"
 """Socket in the run directory on which the next service finds the store."""
@@ -29,10 +29,10 @@ VISITORS = "visitors"
 """Name under which the public listening sockets are stored."""
 
 
-def _with_kept(left: Inheritance, kept: m.Kept, descriptors: list[int]) -> Inheritance:
+def _with_kept(left: UpgradeState, kept: m.Kept, descriptors: list[int]) -> UpgradeState:
     """Add an entry of the store to what a killed service left behind."""
     file, *others = descriptors
-    content = content_of(file)
+    content = read_memfd(file)
     os.close(file)
     if kept.name == VISITORS:
         return msgspec.structs.replace(left, listening=tuple(others))
@@ -97,7 +97,7 @@ class FdStore:
 
     def _keep(self, message: m.Keep, content: bytes, descriptors: Sequence[int]) -> None:
         try:
-            file = file_with(content)
+            file = create_memfd(content)
         except OSError as error:  # there are no descriptors left
             self._not_kept(error)
             return
@@ -161,9 +161,9 @@ class FdStore:
         """Replace the store of an earlier version in this process."""
         self._previous = socket.socket(fileno=previous)
 
-    def left_by_killed(self, run: Path) -> Inheritance:
-        """Return what a killed service left behind; :meth:`lead` takes over from its store."""
-        left, sock = Inheritance(), socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    def recover_after_crash(self, run: Path) -> UpgradeState:
+        """Return what a killed service left behind; :meth:`become_current` takes over from its store."""
+        left, sock = UpgradeState(), socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         sock.settimeout(ANSWER_SECONDS)
         try:
             sock.connect(str(run / SOCKET))
@@ -180,7 +180,7 @@ class FdStore:
             self.log.error("not all workers can be taken over: {why}", why=error)
         return left
 
-    def lead(self, run: Path) -> None:
+    def become_current(self, run: Path) -> None:
         """Become the store that the next service finds, once everything is kept here."""
         self._path, new = run / SOCKET, run / f"{SOCKET}.new"
         try:

@@ -11,10 +11,10 @@ from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
 from ood.common.background import deferred
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import RecordFile
-from ood.common.rights import Right
-from ood.common.waiting import Obstacle
+from ood.common.rights import ClusterLock
+from ood.common.waiting import UnavailableReason
 from ood.errors import OodError
 from ood.interfaces import IApp
 from ood.model.death import DeathList
@@ -24,10 +24,10 @@ from ood.model.status import AppStatus, JobRun, JobStatus
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.core.ending import Ending
-from ood.procmon.core.join import Hosts
-from ood.procmon.crashes.record import CrashFacts, Death, describe_seconds
+from ood.procmon.core.join import RoutingConfig
+from ood.procmon.crashes.record import CrashFacts, WorkerDeath, describe_seconds
 from ood.procmon.jobs.timetable import JobRecord, Timetable
-from ood.procmon.permits import Permits
+from ood.procmon.permits import StartPermits
 from ood.procmon.report import basic_status, worker_status
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.worker import Worker, WorkerOwner
@@ -52,7 +52,7 @@ class JobApp(BaseApp, WorkerOwner):
         context: MonitorContext,
         name: str,
         settings: App,
-        hosts: Hosts,
+        hosts: RoutingConfig,
         when_gone: Callable[[], None] = lambda: None,
         *,
         wall: Callable[[], datetime] = wall_time,
@@ -65,7 +65,7 @@ class JobApp(BaseApp, WorkerOwner):
         self._is_held = is_held
         self._run: Worker | None = None
         self._queued = False
-        self._right: Right | None = None
+        self._lock: ClusterLock | None = None
         self._claiming = self._ordered = False
         self._skipped = ""
         self._record = RecordFile(self._file("jobs"), JobRecord)
@@ -105,15 +105,15 @@ class JobApp(BaseApp, WorkerOwner):
         self.refusals.forget()
         self._record.forget()
 
-    def _reconfigure(self, settings: App, hosts: Hosts) -> None:
+    def _reconfigure(self, settings: App, hosts: RoutingConfig) -> None:
         """Leave the current run alone, unless the job is stopped."""
         self._apply(settings, hosts)
         permits = self.context.permits
         if self._run is None:
             self._run = self._launcher.adopt_inherited(0, self)
             if self._run is not None and permits is not None:
-                self._right = permits.resume_run(self.key)
-                self._guard()
+                self._lock = permits.resume_run(self.key)
+                self._tie_to_lock()
         self._launcher.end_inherited(self.context.inherited_workers.take_rest(self.key))
         self._timetable.converge(settings)
         if not settings.running:
@@ -190,7 +190,7 @@ class JobApp(BaseApp, WorkerOwner):
             self._claiming = True
             self.context.background.run(f"starting {self.name}", self._claim(permits))
 
-    async def _claim(self, permits: Permits) -> None:
+    async def _claim(self, permits: StartPermits) -> None:
         """Start a run once this machine has the right to, unless another one has done it."""
         asked = self._wall()
 
@@ -203,32 +203,32 @@ class JobApp(BaseApp, WorkerOwner):
             return self.settings.running and (self._ordered or is_due)
 
         try:
-            right = await permits.claim_run(self.key, is_wanted)
+            lock = await permits.claim_run(self.key, is_wanted)
         finally:
             self._claiming = False
         self._ordered = False
         if self.settings.running:  # else ood may be stopping, and the next one owes the run
             self._record.change(owed=False)
-        if right is not None:
-            self._release()
-            self._right = right
+        if lock is not None:
+            self._release_lock()
+            self._lock = lock
             if self.settings.running:
                 self._launch()
         elif self.task and self.settings.running:
             self._record.change(last=None)  # another machine reports a later run
         self.changed()
 
-    def _guard(self) -> None:
-        if self._right is not None and self._run is not None:
-            self._right.guard(self._run.pid, self._right_lost)
+    def _tie_to_lock(self) -> None:
+        if self._lock is not None and self._run is not None:
+            self._lock.tie_process(self._run.pid, self._lock_lost)
 
-    def _right_lost(self) -> None:
+    def _lock_lost(self) -> None:
         run, self._run = self._run, None
         if run is not None:
             seconds = self.context.clock.seconds() - run.started
             facts = CrashFacts(release=self.settings.release or "", cwd=self.settings.cwd)
             self._failed(
-                Death(
+                WorkerDeath(
                     self._wall(),
                     0,
                     None,
@@ -240,10 +240,10 @@ class JobApp(BaseApp, WorkerOwner):
             )
             run.stop(drain=False)
 
-    def _release(self) -> None:
-        right, self._right = self._right, None
-        if right is not None:
-            right.release()
+    def _release_lock(self) -> None:
+        lock, self._lock = self._lock, None
+        if lock is not None:
+            lock.release()
 
     def _launch(self) -> None:
         self._queued = bool(self._launcher.workers) or self._is_held()
@@ -253,9 +253,9 @@ class JobApp(BaseApp, WorkerOwner):
             self._run = self._launcher.launch(0, self.settings, self)
         except OodError as error:
             self._failed(self.start_failure(0, error))
-        self._guard()
+        self._tie_to_lock()
 
-    def failed(self, worker: Worker, death: Death) -> None:  # noqa: ARG002 - there is just one
+    def failed(self, worker: Worker, death: WorkerDeath) -> None:  # noqa: ARG002 - there is just one
         """Handle the end of a run, which succeeded if its exit status is 0."""
         self._run = None
         if death.code is None and death.signal is None:
@@ -267,7 +267,7 @@ class JobApp(BaseApp, WorkerOwner):
         else:
             self._failed(death)
 
-    def _failed(self, death: Death) -> None:
+    def _failed(self, death: WorkerDeath) -> None:
         self.record_death(death)
         self.failure = error = self.error_for(death, was_online=True)
         self.log(error.message)
@@ -275,7 +275,7 @@ class JobApp(BaseApp, WorkerOwner):
 
     def _record_run(self, outcome: str, seconds: float, reason: str = "") -> None:
         """Record the result of a run."""
-        began = stamp(self._wall() - timedelta(seconds=seconds))
+        began = to_rfc3339(self._wall() - timedelta(seconds=seconds))
         duration_ms = round(seconds * 1000)
         run = JobRun(started=began, duration_ms=duration_ms, outcome=outcome, reason=reason)
         self._record.change(last=run)
@@ -286,14 +286,14 @@ class JobApp(BaseApp, WorkerOwner):
             if self._queued:
                 self._launch()
         if not self._launcher.workers and not self._queued:
-            self._release()
+            self._release_lock()
         if self.gone:
             self._stop_tracing()
             self._when_gone()
         self.changes.notify()
 
-    def _obstacle(self) -> Obstacle:
-        return Obstacle(f"{self.name} is a job and doesn't receive requests")
+    def _obstacle(self) -> UnavailableReason:
+        return UnavailableReason(f"{self.name} is a job and doesn't receive requests")
 
     # -- status
 

@@ -16,10 +16,10 @@ from ood.model.apps.types import CRON, JOB, WORKER
 from ood.model.death import DeathList
 from ood.model.document import App
 from ood.model.status import AppStatus, TaskStatus
-from ood.procmon.baseapp import BaseApp, record_file
-from ood.procmon.core.join import Hosts
+from ood.procmon.baseapp import BaseApp, state_file_path
+from ood.procmon.core.join import RoutingConfig
 from ood.procmon.upgrade import program_key
-from ood.procmon.workers.launcher import with_command
+from ood.procmon.workers.launcher import command_job_settings
 from ood.procmon.workers.worker import Worker
 
 SHELL = "/bin/sh"
@@ -33,7 +33,7 @@ class Task(Protocol):
     @property
     def gone(self) -> bool: ...
 
-    def follow(self, settings: App, hosts: Hosts) -> None: ...
+    def follow(self, settings: App, hosts: RoutingConfig) -> None: ...
     def changed(self) -> None: ...
     def end(self) -> None: ...
     def forget(self) -> None: ...
@@ -41,17 +41,17 @@ class Task(Protocol):
     def deaths(self) -> DeathList: ...
 
 
-def record_files(run: Path, name: str, app: App) -> Iterator[Path]:
+def state_files(run: Path, name: str, app: App) -> Iterator[Path]:
     """Yield the files with the stored state of an app and its tasks."""
     for task in ("", *dict(_task_settings(app))):
         for directory in ("deaths", "refusals", "resizings", "datafiles", "jobs"):
-            yield record_file(run, directory, program_key(name, task))
+            yield state_file_path(run, directory, program_key(name, task))
 
 
 def _task_settings(app: App) -> Iterator[tuple[str, App]]:
     def running(command: str) -> App:
         return replace(
-            with_command(app, (SHELL, "-c", command)),
+            command_job_settings(app, (SHELL, "-c", command)),
             running=app.running and app.run_tasks,
             cron_jobs={},
             background_workers={},
@@ -76,7 +76,7 @@ def _code(settings: App) -> tuple[object, ...]:
     return settings.release, settings.args
 
 
-class Tasks:
+class AppTasks:
     """:param create: ``create(label, settings, when_gone)`` returns a task that isn't started yet.
     :ivar by_label: by ``KIND.NAME``, including removed tasks that are being stopped.
     """

@@ -34,7 +34,7 @@ def _seconds_between(earlier: datetime, later: datetime) -> float:
     return later.timestamp() - earlier.timestamp()
 
 
-def due(expression: str, since: datetime, now: datetime) -> bool:
+def is_due_between(expression: str, since: datetime, now: datetime) -> bool:
     """Whether ``expression`` matches a time after ``since`` and not after ``now``."""
     return _seconds_between(next_time(expression, since), now) >= 0
 
@@ -85,10 +85,12 @@ class Timetable:
 
     def was_due_between(self, since: datetime, until: datetime) -> bool:
         schedule, now = self._app.schedule, self._now()
-        return schedule is not None and due(schedule, since.astimezone(now.tzinfo), until)
+        return schedule is not None and is_due_between(
+            schedule, since.astimezone(now.tzinfo), until
+        )
 
     def _now(self) -> datetime:
-        return self._wall().astimezone(find_zone(self._app.timezone))
+        return self._wall().astimezone(find_time_zone(self._app.timezone))
 
     def converge(self, app: App) -> None:
         """Apply the schedule of ``app``; a new or changed one starts now."""
@@ -114,17 +116,17 @@ class Timetable:
         now, since, schedule = self._wall(), self._record.record.since, self._app.schedule
         if schedule is None:
             return
-        zone = find_zone(self._app.timezone)
+        zone = find_time_zone(self._app.timezone)
         if since is None or since > now:  # the clock was set back
             self._record.change(since=now)
-        elif due(schedule, since.astimezone(zone), now):
+        elif is_due_between(schedule, since.astimezone(zone), now):
             self._record.change(since=now)
             self._run()
         seconds = _seconds_between(now, next_time(schedule, now.astimezone(zone)))
         self._timer = self._clock.callLater(min(max(seconds, 0), CHECK_SECONDS_MAX), self._check)
 
 
-def find_zone(name: str | None) -> tzinfo:
+def find_time_zone(name: str | None) -> tzinfo:
     """Return a time zone; UTC if the machine doesn't know it.
 
     :param name: None means the machine's time zone.

@@ -9,11 +9,11 @@ from pathlib import Path
 import msgspec
 
 from ood.common.clock import wall_time
-from ood.procmon.core.causes import NO_PORT, explain_page
-from ood.procmon.crashes.evidence import take_file
-from ood.procmon.crashes.history import cause_of
-from ood.procmon.crashes.record import Death
-from ood.procmon.rolling.replacement import Replacement
+from ood.procmon.core.causes import NO_PORT, explain_error_page
+from ood.procmon.crashes.evidence import take_worker_file
+from ood.procmon.crashes.history import explain_death
+from ood.procmon.crashes.record import WorkerDeath
+from ood.procmon.rolling.replacement import ReplacementWorker
 from ood.procmon.workers.launcher import TRIAL_VARIABLE, Launcher
 from ood.procmon.workers.worker import Worker
 
@@ -39,7 +39,7 @@ OBSTACLE_LENGTH_MAX = 200
 """Characters of a path to show."""
 
 
-class Trial(Replacement):
+class OverlapTrial(ReplacementWorker):
     """Owns a second worker of the running version, whose death is not the app's.
 
     That it dies proves little: it also does if something that the app needs is gone. So
@@ -47,7 +47,7 @@ class Trial(Replacement):
     """
 
     def __init__(self, launcher: Launcher, old: Worker) -> None:
-        self._file = launcher.reports(old.settings) / f"trial-{launcher.serial}"
+        self._file = launcher.reports_directory(old.settings) / f"trial-{launcher.serial}"
         self._pids = {old.pid, *(process.pid for process in old.tree.alive())}
         epoch = wall_time().timestamp() - launcher.app.context.clock.seconds()
         rival = {
@@ -59,12 +59,12 @@ class Trial(Replacement):
         env = {**old.settings.env, TRIAL_VARIABLE: msgspec.json.encode(rival).decode()}
         super().__init__(launcher, old.instance, msgspec.structs.replace(old.settings, env=env))
 
-    def failed(self, worker: Worker, death: Death) -> None:  # noqa: ARG002
+    def failed(self, worker: Worker, death: WorkerDeath) -> None:  # noqa: ARG002
         self.worker, self.death = None, death
 
     def take_obstacle(self) -> str:
         """Return what of the old worker's was in the way; empty if nothing shows that."""
-        kind, _, obstacle = take_file(self._file).decode(errors="replace").partition(" ")
+        kind, _, obstacle = take_worker_file(self._file).decode(errors="replace").partition(" ")
         if kind == "rival":
             return "".join(filter(str.isprintable, obstacle[:OBSTACLE_LENGTH_MAX]))
         return "a locked file" if kind != "network" and _locks_a_file(self._pids) else ""
@@ -80,20 +80,24 @@ def _locks_a_file(pids: Collection[int]) -> bool:
         return False
 
 
-def is_conflict(app: str, death: Death) -> bool:
-    return cause_of(app, death).kind in CONFLICTS
+def died_of_conflict(app: str, death: WorkerDeath) -> bool:
+    return explain_death(app, death).kind in CONFLICTS
 
 
-def is_unexplained(app: str, death: Death) -> bool:
-    lacks_service = explain_page(app, death.evidence.log) is not None
-    return death.pid is not None and cause_of(app, death).kind in UNEXPLAINED and not lacks_service
+def is_unexplained_death(app: str, death: WorkerDeath) -> bool:
+    lacks_service = explain_error_page(app, death.evidence.log) is not None
+    return (
+        death.pid is not None
+        and explain_death(app, death).kind in UNEXPLAINED
+        and not lacks_service
+    )
 
 
-def are_alike(app: str, first: Death, second: Death) -> bool:
+def died_alike(app: str, first: WorkerDeath, second: WorkerDeath) -> bool:
     """Whether two workers ended in the same way."""
 
-    def manner(death: Death) -> tuple[object, ...]:
-        cause = cause_of(app, death)
+    def manner(death: WorkerDeath) -> tuple[object, ...]:
+        cause = explain_death(app, death)
         return cause.kind, death.code, death.signal, _VARYING.sub("", cause.detail).split()
 
     return manner(first) == manner(second)

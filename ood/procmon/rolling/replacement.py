@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from ood.errors import WorkerError
 from ood.model.document import App
-from ood.procmon.crashes.record import Death
+from ood.procmon.crashes.record import WorkerDeath
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.worker import Worker, WorkerOwner
 
 
-class Replacement(WorkerOwner):
+class ReplacementWorker(WorkerOwner):
     """Owns a new worker, which gets no requests until it takes an old one's place.
 
     :ivar worker: None after its end, or once it was taken.
@@ -24,7 +24,7 @@ class Replacement(WorkerOwner):
         self.instance = instance
         self.settings = settings
         self.worker: Worker | None = None
-        self.death: Death | None = None
+        self.death: WorkerDeath | None = None
         self.was_online = False
 
     @property
@@ -52,13 +52,13 @@ class Replacement(WorkerOwner):
             worker.stop(drain=True)
             self._app.changes.notify()
 
-    def failed(self, worker: Worker, death: Death) -> None:
+    def failed(self, worker: Worker, death: WorkerDeath) -> None:
         self.worker, self.death, self.was_online = None, death, worker.was_online
         self._app.record_death(death)
         self._failure = self._app.error_for(death, was_online=worker.was_online)
         self._app.log(self._failure.message)
 
-    def retry_without_guard(self) -> None:
+    def retry_without_preload(self) -> None:
         self.worker = None
         try:
             self.start()

@@ -14,7 +14,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, DeferredList
 from twisted.python.failure import Failure
 
-from ood.common.speed import wait_seconds
+from ood.common.speed import scaled_wait_seconds
 from ood.errors import OodError, Remedy, WorkerError
 from ood.model.deployment.release import VERIFYING
 from ood.model.deployment.verification import Verification
@@ -22,9 +22,9 @@ from ood.model.document import App
 from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core.restart import LOOP_SECONDS
 from ood.procmon.rolling import overlap
-from ood.procmon.rolling.replacement import Replacement
+from ood.procmon.rolling.replacement import ReplacementWorker
 from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS, was_edited
-from ood.procmon.verification.candidates import Verifier
+from ood.procmon.verification.candidates import WorkerVerifier
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot
 from ood.procmon.workers.worker import Worker
@@ -44,12 +44,12 @@ first.
 """
 
 
-def start_seconds(app: App) -> float:
+def start_timeout_seconds(app: App) -> float:
     """Return the timeout of a start."""
     return (app.listen_timeout + app.health_timeout) / 1000 + START_SLACK_SECONDS
 
 
-class Restart:
+class RollingRestart:
     """One rolling restart: all workers run ``target`` afterwards, or their previous settings.
 
     :param slots: the app's slots, which may change during the restart.
@@ -72,7 +72,7 @@ class Restart:
         self._slots = slots
         self._target = target
         self._trusted = trusted
-        self._verifier = Verifier(self._app, target, verification)
+        self._verifier = WorkerVerifier(self._app, target, verification)
         self._last_old_serial = launcher.serial
         # If old workers kept dying as well, the new settings aren't to blame for a later death.
         dying = any(slot.history.early_deaths or slot.history.short_runs for slot in slots.values())
@@ -81,7 +81,7 @@ class Restart:
         self._draining: dict[Worker, float] = {}
         self._stopped: WorkerError | None = None
         self._phase = ""
-        self.pending: list[Replacement] = []
+        self.pending: list[ReplacementWorker] = []
 
     async def run(self) -> list[App]:
         """Replace all workers; return all settings that have proven good, ``target`` last.
@@ -169,7 +169,7 @@ class Restart:
                 return
             try:
                 if self._has_slot(slot):
-                    new = Replacement(self._launcher, slot.instance, target)
+                    new = ReplacementWorker(self._launcher, slot.instance, target)
                     await self._start_first(slot, new, probation, quiet=True)
             except OodError as error:
                 failed.append(error)
@@ -227,7 +227,7 @@ class Restart:
         if not self._overlaps(target):
             await self._stop_first(slot, target, probation)
             return
-        new = Replacement(self._launcher, slot.instance, target)
+        new = ReplacementWorker(self._launcher, slot.instance, target)
         try:
             await self._start_first(slot, new, probation)
             return
@@ -251,7 +251,7 @@ class Restart:
             raise
         app.log("this worked, so future restarts will do the same (overlap false)")
         app.context.found_exclusive(app.name)
-        if new.death is not None and not overlap.is_conflict(app.name, new.death):
+        if new.death is not None and not overlap.died_of_conflict(app.name, new.death):
             app.crashes.blame_overlap(new.death)
 
     def _overlaps(self, target: App) -> bool:
@@ -260,7 +260,7 @@ class Restart:
         return app.overlaps(target) and not app.context.has_other_owner(app.name, target)
 
     async def _is_in_the_way(
-        self, slot: Slot, new: Replacement, probation: float, error: OodError
+        self, slot: Slot, new: ReplacementWorker, probation: float, error: OodError
     ) -> bool:
         """Whether the worker in ``slot`` is the reason why ``new`` has died.
 
@@ -272,7 +272,7 @@ class Restart:
         app, old, death = self._app, slot.worker, new.death
         if death is None or old is None or not slot.is_online:
             return False
-        if overlap.is_conflict(app.name, death):
+        if overlap.died_of_conflict(app.name, death):
             return True
         if sum(other.is_online for other in self._slots.values()) > 1:
             return False
@@ -282,15 +282,17 @@ class Restart:
         )
         # Turning confinement on seals the files that the old worker started with.
         is_changed = old.settings.confine != new.settings.confine or was_edited(old, self._clock)
-        if is_changed or not overlap.is_unexplained(app.name, death):  # a trial would prove nothing
+        if is_changed or not overlap.is_unexplained_death(
+            app.name, death
+        ):  # a trial would prove nothing
             error.add_remedies(remedy)
             return False
         app.log("testing whether a second instance of the running version can start")
-        trial = overlap.Trial(self._launcher, old)
+        trial = overlap.OverlapTrial(self._launcher, old)
         with suppress(OodError):
             (await self._start(trial, probation if new.was_online else 0)).stop(drain=True)
         obstacle = trial.take_obstacle()
-        failed_alike = trial.death is not None and overlap.are_alike(app.name, death, trial.death)
+        failed_alike = trial.death is not None and overlap.died_alike(app.name, death, trial.death)
         if not failed_alike or slot.worker is not old or self._abort_reason() is not None:
             return False
         if obstacle:
@@ -305,7 +307,7 @@ class Restart:
         return False
 
     async def _start_first(
-        self, slot: Slot, new: Replacement, probation: float, *, quiet: bool = False
+        self, slot: Slot, new: ReplacementWorker, probation: float, *, quiet: bool = False
     ) -> None:
         """Drain the old worker once the new one has stayed up."""
         fresh = await self._start(new, probation, quiet=quiet)
@@ -348,13 +350,15 @@ class Restart:
         app, before = self._app, slot.proven or target
         ending = self._settings_of(slot) if slot.worker is None else slot.worker.settings
         await self._until(lambda: self._verifier.has_baseline)
-        seconds = self._stop_seconds() + start_seconds(target) + self._verifier.seconds_max
+        seconds = self._stop_seconds() + start_timeout_seconds(target) + self._verifier.seconds_max
         with app.pool.queue_timeout(seconds):
             self._report_progress(f"stopping the old worker {slot.instance}")
             await self._empty(slot, drain=True)
             try:
                 await self._hand_over(ending, target)
-                fresh = await self._start(Replacement(self._launcher, slot.instance, target), 0)
+                fresh = await self._start(
+                    ReplacementWorker(self._launcher, slot.instance, target), 0
+                )
             except BaseException:
                 if self._has_slot(slot):
                     await self._empty(slot, drain=False)
@@ -373,7 +377,9 @@ class Restart:
             if error is not None:
                 raise error
 
-    async def _start(self, new: Replacement, probation: float, *, quiet: bool = False) -> Worker:
+    async def _start(
+        self, new: ReplacementWorker, probation: float, *, quiet: bool = False
+    ) -> Worker:
         """Start a new worker; return it once it has lasted ``probation`` seconds, and is verified.
 
         :raises OodError: it failed, and is stopped.
@@ -389,7 +395,9 @@ class Restart:
             if not quiet:
                 self._report_progress(f"starting worker {new.instance}")
             # The worker's own limits end a start before this does.
-            await self._until(lambda: new.is_online or failed(), start_seconds(new.settings))
+            await self._until(
+                lambda: new.is_online or failed(), start_timeout_seconds(new.settings)
+            )
             if probation and new.is_online:
                 if not quiet:
                     self._report_progress(f"watching worker {new.instance} for {probation:g} s")
@@ -436,7 +444,7 @@ class Restart:
             self._app.log(error.message)
         finally:
             slot.fill()
-        seconds = start_seconds(slot.settings())
+        seconds = start_timeout_seconds(slot.settings())
         await self._until(lambda: slot.is_online or slot.worker is None, seconds)
 
     async def _until(self, condition: Callable[[], bool], seconds: float = math.inf) -> bool:
@@ -512,7 +520,7 @@ class Restart:
         if self._trusted or not any(slot.is_online for slot in self._slots.values()):
             return 0
         seconds = max(self._app.settings.min_uptime / 1000, min_seconds)
-        return wait_seconds(min(seconds, PROBATION_SECONDS_MAX))
+        return scaled_wait_seconds(min(seconds, PROBATION_SECONDS_MAX))
 
     def _stop_seconds(self) -> float:
         """Return how long draining and stopping a worker may take."""

@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import wall_time
-from ood.common.speed import wait_seconds
+from ood.common.speed import scaled_wait_seconds
 from ood.common.userfiles import as_user_of
 from ood.model.document import App
 from ood.model.values.globs import Globs
 from ood.procmon.baseapp import BaseApp, needs_new_workers
-from ood.procmon.core.watching import DEFAULTS
+from ood.procmon.core.watching import DEFAULT_IGNORED
 from ood.procmon.workers.slot import Slot
 from ood.procmon.workers.worker import Worker
 
@@ -32,7 +32,9 @@ SECONDS_MAX = 0.1
 """Time limit for that check, which blocks the service, on slow file systems."""
 PACKAGES = "node_modules"
 """Only the direct entries of this directory are checked: installing a package replaces one."""
-_NOT_CODE = Globs((*(glob for glob in DEFAULTS if glob != PACKAGES), ".git", "cache", ".cache"))
+_NOT_CODE = Globs(
+    (*(glob for glob in DEFAULT_IGNORED if glob != PACKAGES), ".git", "cache", ".cache")
+)
 _PROGRAM = re.compile(
     r".*\.(?:[cm]?[jt]sx?|node|sh|py)|\.env.*|package\.json"
     r"|.*(?:config|settings|default|production).*\.(?:json5?|ya?ml|toml|ini)"
@@ -42,7 +44,7 @@ EDITS_SECONDS_MAX = 2.0
 """Time limit for looking for edits, which only follows a failed start."""
 
 
-class Trust:
+class ProvenSettings:
     """Remembers proven settings, with which new workers needn't be watched."""
 
     def __init__(self, app: BaseApp, slots: Mapping[int, Slot]) -> None:
@@ -78,7 +80,9 @@ class Trust:
         if worker is None:
             return False
         uptime = self._app.context.clock.seconds() - worker.started
-        return uptime >= wait_seconds(FIRST_PROBATION_SECONDS) or self._knows(worker.settings)
+        return uptime >= scaled_wait_seconds(FIRST_PROBATION_SECONDS) or self._knows(
+            worker.settings
+        )
 
     def _changed(self, target: App) -> bool:
         """Whether the app's files may have changed since the first of its workers started."""

@@ -13,25 +13,25 @@ from ood.errors import Remedy
 from ood.model.deployment.verification import Verification, VerificationError
 from ood.model.document import App
 from ood.procmon.baseapp import BaseApp
-from ood.procmon.core.causes import explain_page
+from ood.procmon.core.causes import explain_error_page
 from ood.procmon.verification.home_page import (
     check_home_page,
-    is_verified,
+    log_with_response,
+    needs_verification,
     serves_home_page,
     warm_up_seconds,
-    with_response,
 )
-from ood.procmon.verification.visiting import UNAVAILABLE, Connect, Visit, Visitor
+from ood.procmon.verification.visiting import UNAVAILABLE, Connect, PageVisit, PageVisitor
 from ood.procmon.workers.worker import Worker
 from ood.system.processes import connected_ports
 
 
-class Verifier:
+class WorkerVerifier:
     """Verifies the new workers of one restart."""
 
     def __init__(self, app: BaseApp, target: App, verification: Verification) -> None:
         self._app, self._target = app, target
-        wanted = verification if is_verified(target) else Verification.SKIP
+        wanted = verification if needs_verification(target) else Verification.SKIP
         # None until an old worker has answered.
         self._is_required = {Verification.SKIP: False, Verification.REQUIRE: True}.get(wanted)
         self._comparing = Background()
@@ -66,7 +66,7 @@ class Verifier:
         :raises VerificationError: the page keeps failing.
         """
 
-        def patience(visit: Visit) -> float:
+        def patience(visit: PageVisit) -> float:
             if worker.state != "online" or not self.is_active:
                 return 0
             if visit.status is None and worker.owner and self._waits_for_itself(worker):
@@ -87,20 +87,20 @@ class Verifier:
         _ = self._comparing.stop()
         self._is_required = is_required
 
-    def _visitor(self, connect: Connect) -> Visitor:
+    def _visitor(self, connect: Connect) -> PageVisitor:
         context = self._app.context
-        return Visitor(context.reactor, context.clock, self._app.name, self._target, connect)
+        return PageVisitor(context.reactor, context.clock, self._app.name, self._target, connect)
 
     def _waits_for_itself(self, worker: Worker) -> bool:
         """Whether a worker has sent a request to its own app, which no other worker can answer."""
         own = {self._target.port, *self._app.context.public_ports}
         return not self._app.pool.accepting and bool(own & connected_ports(worker.tree.alive()))
 
-    def _error(self, worker: Worker, visit: Visit, seconds: float) -> VerificationError:
+    def _error(self, worker: Worker, visit: PageVisit, seconds: float) -> VerificationError:
         name, log = self._app.name, worker.evidence.last_lines()
         message = f"{name}: the new worker fails on the home page: {visit.describe()}"
         message += f" for {seconds:.0f} s"
-        if (cause := explain_page(name, log)) is not None:
+        if (cause := explain_error_page(name, log)) is not None:
             message += f", because {cause.text}"
         self._app.log(message)
         longer = f"ood config -a {quote(name)} -s listenTimeout 5m"
@@ -109,5 +109,5 @@ class Verifier:
             "to switch anyway, add --no-verify",
         )
         once = [line for line, _ in groupby(log)]  # each request may have logged the same error
-        error = VerificationError(message, remedies, with_response(once, visit))
+        error = VerificationError(message, remedies, log_with_response(once, visit))
         return error.with_details("the previous version stays in use")

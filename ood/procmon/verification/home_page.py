@@ -6,10 +6,10 @@ from collections.abc import Callable, Sequence
 
 from twisted.internet.task import deferLater
 
-from ood.common.speed import wait_seconds
+from ood.common.speed import scaled_wait_seconds
 from ood.model.apps.types import NODE
 from ood.model.document import App
-from ood.procmon.verification.visiting import LIMITED, UNAVAILABLE, Visit, Visitor
+from ood.procmon.verification.visiting import LIMITED, UNAVAILABLE, PageVisit, PageVisitor
 
 PAGE_SECONDS = 5.0
 """Timeout of the first request, which an app may never answer if it listens before it is ready."""
@@ -21,7 +21,7 @@ EXCERPT_LENGTH_MAX = 200
 """Characters of an error response to show."""
 
 
-def is_verified(app: App) -> bool:
+def needs_verification(app: App) -> bool:
     """Whether the home page decides if new workers of an app work."""
     return app.type == NODE and app.verify and app.health_path is None and app.tls != "passthrough"
 
@@ -32,7 +32,9 @@ def warm_up_seconds(app: App, status: int | None) -> float:
     return max(seconds, READY_SECONDS) if status == UNAVAILABLE else seconds
 
 
-async def check_home_page(visitor: Visitor, patience: Callable[[Visit], float]) -> Visit:
+async def check_home_page(
+    visitor: PageVisitor, patience: Callable[[PageVisit], float]
+) -> PageVisit:
     """Request the home page until it works; return the last visit.
 
     :param patience: returns for how many seconds in all to put up with a failure.
@@ -41,7 +43,7 @@ async def check_home_page(visitor: Visitor, patience: Callable[[Visit], float]) 
     began, timeout = clock.seconds(), PAGE_SECONDS
     visit = await visit_home_page(visitor, timeout)
     while not visit.works and clock.seconds() < began + patience(visit):
-        await deferLater(clock, wait_seconds(RETRY_SECONDS))
+        await deferLater(clock, scaled_wait_seconds(RETRY_SECONDS))
         if visit.status is None:  # the page may just be slow
             timeout = max(warm_up_seconds(visitor.app, None), PAGE_SECONDS)
         again = await visit_home_page(visitor, timeout)
@@ -49,12 +51,12 @@ async def check_home_page(visitor: Visitor, patience: Callable[[Visit], float]) 
     return visit
 
 
-async def serves_home_page(visitor: Visitor) -> bool:
+async def serves_home_page(visitor: PageVisitor) -> bool:
     """Ask workers that have been running for a while, and so need no time to warm up."""
     return (await visit_home_page(visitor, visitor.app.health_timeout / 1000)).works
 
 
-async def visit_home_page(visitor: Visitor, seconds: float) -> Visit:
+async def visit_home_page(visitor: PageVisitor, seconds: float) -> PageVisit:
     """Request the home page over HTTP, or else HTTPS: an app with a secure cookie may insist."""
     plain = await visitor.visit("/", seconds)
     if not (plain.is_error or plain.loops):
@@ -63,7 +65,7 @@ async def visit_home_page(visitor: Visitor, seconds: float) -> Visit:
     return secure if secure.works and secure.status != LIMITED else plain
 
 
-def with_response(log: Sequence[str], visit: Visit) -> tuple[str, ...]:
+def log_with_response(log: Sequence[str], visit: PageVisit) -> tuple[str, ...]:
     """Add the first line of an error response to an app's log: not every app logs its errors."""
     answer = visit.answers[-1]
     line = "".join(filter(str.isprintable, answer.body.partition("\n")[0][:EXCERPT_LENGTH_MAX]))

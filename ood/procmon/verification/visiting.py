@@ -30,7 +30,7 @@ _FIELD = re.compile(r"\n([\w-]+):[ \t]*([ -~]*)(?=\r?\n)")
 Connect = Callable[[], BackendConnection | None]
 
 
-class Address(NamedTuple):
+class PageAddress(NamedTuple):
     """:ivar port: 0 for the scheme's default."""
 
     host: str
@@ -38,7 +38,7 @@ class Address(NamedTuple):
     secure: bool = False
     port: int = 0
 
-    def follow(self, location: str) -> Address | None:
+    def follow(self, location: str) -> PageAddress | None:
         """Return the address that a redirect from here names; None if it isn't a web page's."""
         base = f"{'https' if self.secure else 'http'}://{self.host}:{self.port}{self.path}"
         try:
@@ -49,10 +49,10 @@ class Address(NamedTuple):
         if url.scheme not in {"http", "https"} or not url.hostname:
             return None
         query = f"?{url.query}" if url.query else ""
-        return Address(url.hostname, f"{url.path or '/'}{query}", url.scheme == "https", port)
+        return PageAddress(url.hostname, f"{url.path or '/'}{query}", url.scheme == "https", port)
 
 
-class Answer(NamedTuple):
+class PageResponse(NamedTuple):
     """:ivar status: 0 if it isn't HTTP; None without a response.
     :ivar cookies: those that it sets, each as ``name=value``.
     :ivar body: as much of it as was read.
@@ -65,16 +65,16 @@ class Answer(NamedTuple):
     is_html: bool = False
 
 
-def read_answer(data: bytes) -> Answer | None:
+def parse_response(data: bytes) -> PageResponse | None:
     """Return None until the head is complete."""
     status, text = read_status(data), data.decode(errors="replace")
     if not status:
-        return None if status is None else Answer(status)
+        return None if status is None else PageResponse(status)
     if (head := _HEAD.search(text)) is None:
-        return Answer(status) if len(data) > PAGE_BYTES_MAX else None
+        return PageResponse(status) if len(data) > PAGE_BYTES_MAX else None
     pairs = [(name.lower(), value.rstrip()) for name, value in _FIELD.findall(head[0])]
     fields, body = dict(pairs), text[head.end() :]
-    return Answer(
+    return PageResponse(
         status,
         fields.get("location", "") if status in REDIRECTS else "",
         tuple(value.partition(";")[0] for name, value in pairs if name == "set-cookie"),
@@ -83,13 +83,13 @@ def read_answer(data: bytes) -> Answer | None:
     )
 
 
-class Visit(NamedTuple):
+class PageVisit(NamedTuple):
     """A request, and the redirects that it has followed.
 
     :ivar path: that of the last request.
     """
 
-    answers: tuple[Answer, ...]
+    answers: tuple[PageResponse, ...]
     path: str = "/"
     loops: bool = False
 
@@ -112,7 +112,7 @@ class Visit(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Visitor:
+class PageVisitor:
     """Sends all its requests to ``connect``, whatever a redirect names."""
 
     reactor: IReactorFDSet
@@ -123,14 +123,14 @@ class Visitor:
 
     async def visit(
         self, path: str, seconds: float, *, secure: bool = False, with_html: bool = False
-    ) -> Visit:
+    ) -> PageVisit:
         """Request ``path``, and follow redirects within the app.
 
         :param with_html: whether to wait for a page's body.
         """
         deadline = self.clock.seconds() + seconds
-        address = Address(self.app.main_host(self.name), path, secure)
-        answers: list[Answer] = []
+        address = PageAddress(self.app.main_host(self.name), path, secure)
+        answers: list[PageResponse] = []
         cookies: dict[str, str] = {}
         asked: set[tuple[object, ...]] = set()
         while True:
@@ -139,16 +139,16 @@ class Visitor:
             cookies |= {cookie.partition("=")[0]: cookie for cookie in answer.cookies}
             target = address.follow(answer.location) if answer.location else None
             if target is None or not self._is_own(target):
-                return Visit(tuple(answers), address.path)
+                return PageVisit(tuple(answers), address.path)
             if (target, *cookies.values()) in asked or len(answers) > REDIRECTS_MAX:
-                return Visit(tuple(answers), address.path, loops=self._is_unaltered(target))
+                return PageVisit(tuple(answers), address.path, loops=self._is_unaltered(target))
             address = target
 
-    def _is_own(self, address: Address) -> bool:
+    def _is_own(self, address: PageAddress) -> bool:
         is_routed = any(address.path.startswith(prefix) for prefix in self.app.routes)
         return address.host in self.app.hosts(self.name) and not is_routed
 
-    def _is_unaltered(self, address: Address) -> bool:
+    def _is_unaltered(self, address: PageAddress) -> bool:
         """Whether a browser's request for ``address`` reaches the app as this visitor's does."""
         app = self.app
         return not (
@@ -156,15 +156,15 @@ class Visitor:
         )
 
     async def _ask(
-        self, address: Address, cookies: Mapping[str, str], deadline: float, with_html: bool
-    ) -> Answer:
-        answer, connection = Answer(None), self.connect()
+        self, address: PageAddress, cookies: Mapping[str, str], deadline: float, with_html: bool
+    ) -> PageResponse:
+        answer, connection = PageResponse(None), self.connect()
         if connection is None:
             return answer
 
-        def read(data: bytes) -> Answer | None:
+        def read(data: bytes) -> PageResponse | None:
             nonlocal answer
-            answer = read_answer(data) or answer
+            answer = parse_response(data) or answer
             wants_more = with_html and answer.is_html and "</html>" not in answer.body
             is_done = answer.status is not None and (not wants_more or len(data) >= PAGE_BYTES_MAX)
             return answer if is_done else None
@@ -181,5 +181,5 @@ class Visitor:
             return answer
 
 
-NewVisitor = Callable[[str, App, Connect], Visitor]
-"""A :class:`Visitor` with its reactor and clock bound."""
+NewVisitor = Callable[[str, App, Connect], PageVisitor]
+"""A :class:`PageVisitor` with its reactor and clock bound."""

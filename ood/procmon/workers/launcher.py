@@ -15,7 +15,7 @@ from signal import Signals
 
 from msgspec.structs import replace
 
-from ood.common.cgroups import SITE_WEIGHT, WorkerGroup, worker_group
+from ood.common.cgroups import APP_WEIGHT, WorkerCgroup, worker_cgroup
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.model.apps.types import JOB
 from ood.model.document import App
@@ -25,15 +25,21 @@ from ood.net.fdchannel import FdChannel
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.core import join
 from ood.procmon.core.advice import HEAP_SHARE_MAX
-from ood.procmon.datafiles import remove_reports, report_path
-from ood.procmon.endpoints.joinlistener import JoinListener, directory_name
+from ood.procmon.datafiles import file_report_path, remove_file_reports
+from ood.procmon.endpoints.joinlistener import JoinListener, socket_directory_name
 from ood.procmon.endpoints.port import free_port
 from ood.procmon.upgrade import SavedWorker
 from ood.procmon.workers.worker import Worker, WorkerOwner
 from ood.system import environment, processes
-from ood.system.accounts import SystemUser, find, obstacle
-from ood.system.command import OWN_PROGRAMS, ResolvedCommand, command, depends_on, package
-from ood.system.process import AdoptedProcess, RootProcess, Streams, silent_input, spawn
+from ood.system.accounts import SystemUser, blocking_path, find_account
+from ood.system.command import (
+    OWN_PROGRAMS,
+    ResolvedCommand,
+    depends_on,
+    read_manifest,
+    resolve_command,
+)
+from ood.system.process import AdoptedProcess, RootProcess, StandardStreams, silent_input, spawn
 from ood.system.processtree import ProcessTree
 
 LOOPBACK_PRELOAD = "loopback.cjs"
@@ -54,18 +60,18 @@ TRIAL_PRELOAD, TRIAL_VARIABLE = "trial.cjs", "OOD_TRIAL"
 """The module that finds what keeps a worker from starting, and the variable that asks for it."""
 
 
-def mode(app: App, guard_unsupported: bool) -> str:
+def connection_mode(app: App, preload_unsupported: bool) -> str:
     """Return how connections get into the workers: ``guard``, ``cluster``, ``port`` or ``none``.
 
-    :param guard_unsupported: whether the guard doesn't work in this app's Node.
+    :param preload_unsupported: whether the guard doesn't work in this app's Node.
     """
-    if not app.is_site:
+    if not app.serves_http:
         return "none"
     if app.interpreter not in ("node", "npm") or app.handoff == "never":
         return "port"
     if app.handoff == "guard":
         return "guard"
-    if app.handoff == "cluster" or guard_unsupported or _uses_permission_model(app):
+    if app.handoff == "cluster" or preload_unsupported or _uses_permission_model(app):
         # npm doesn't pass Node's IPC channel on.
         return "cluster" if app.interpreter == "node" else "port"
     return "guard"
@@ -75,7 +81,7 @@ def _uses_permission_model(app: App) -> bool:
     """Whether Node's permission model is enabled, which denies the guard the rights it needs."""
     script = ""
     if app.interpreter == "npm":  # there the guard can't report in time that it is unfit
-        scripts = package(app.cwd).get("scripts")
+        scripts = read_manifest(app.cwd).get("scripts")
         script = str(scripts.get(app.script or "start")) if isinstance(scripts, dict) else ""
     options = [*app.node_args, *app.env.get("NODE_OPTIONS", "").split(), *script.split()]
     return any(option in ("--permission", "--experimental-permission") for option in options)
@@ -98,7 +104,7 @@ def _preloads(record: SavedWorker, cwd: str) -> Iterator[str]:
         yield BLOCKED_PRELOAD
     if record.own_port is not None:
         yield LOOPBACK_PRELOAD
-    if record.app.is_site and depends_on(cwd, "next"):
+    if record.app.serves_http and depends_on(cwd, "next"):
         yield NEXTJS_PRELOAD
     if TRIAL_VARIABLE in record.app.env:
         yield TRIAL_PRELOAD
@@ -107,7 +113,7 @@ def _preloads(record: SavedWorker, cwd: str) -> Iterator[str]:
 def _has_home(account: SystemUser) -> bool:
     """Whether a user can write to its home, unlike www-data or nobody."""
     try:
-        return obstacle(account, Path(account.home), os.W_OK) is None
+        return blocking_path(account, Path(account.home), os.W_OK) is None
     except OSError:
         return False
 
@@ -119,14 +125,14 @@ def _has_ipc(app: App) -> bool:
 
 def _npm_variables(cwd: str) -> dict[str, str]:
     """Return the variables that ``npm start`` would set; none without a package.json."""
-    manifest = package(cwd)
+    manifest = read_manifest(cwd)
     if not manifest:
         return {}
     values = {"json": os.path.join(cwd, "package.json"), **manifest}
     return {f"npm_package_{key}": str(values.get(key, "")) for key in ("json", "name", "version")}
 
 
-def with_command(app: App, argv: Sequence[str]) -> App:
+def command_job_settings(app: App, argv: Sequence[str]) -> App:
     """Return the settings of a job that runs a command as ``app``."""
     return replace(app, type=JOB, interpreter="none", script=ENV, args=("--", *argv), node_args=())
 
@@ -185,7 +191,11 @@ class Launcher:
         return worker
 
     def start_command(
-        self, argv: Sequence[str], defaults: Mapping[str, str], root: RootProcess, streams: Streams
+        self,
+        argv: Sequence[str],
+        defaults: Mapping[str, str],
+        root: RootProcess,
+        streams: StandardStreams,
     ) -> ProcessTree:
         """Start a command like a run of a job, but without supervision; return its processes.
 
@@ -194,7 +204,7 @@ class Launcher:
         """
         context, own = self.app.context, self.app.settings
         env = {**self._command_defaults(own), **defaults, **own.env}
-        record = self._record(0, replace(with_command(own, argv), env=env))
+        record = self._record(0, replace(command_job_settings(own, argv), env=env))
         resolved = self._resolve(record.app, self._node_directory())
         env = self._environment(record, resolved, None)
         pid, group = self._start(record, root, resolved, env, streams=streams)
@@ -202,10 +212,10 @@ class Launcher:
 
     def _command_defaults(self, settings: App) -> dict[str, str]:
         """Return the variables that commands and tasks get: npm needs a cache that it can write."""
-        account = find(settings.user, settings.group)
+        account = find_account(settings.user, settings.group)
         if _has_home(account) and not settings.confine:
             return {}
-        temporary = self.app.context.confiner.make_temporary(self.app.name, account)
+        temporary = self.app.context.sandboxer.make_temporary(self.app.name, account)
         return {"npm_config_cache": f"{temporary}/npm"}
 
     def _node_directory(self) -> str:
@@ -214,7 +224,7 @@ class Launcher:
             return ""
         return os.path.dirname(self.app.context.runtime.for_app(self.app.settings).node())
 
-    def reports(self, settings: App) -> Path:
+    def reports_directory(self, settings: App) -> Path:
         """Return the directory in which a worker's processes can leave files for ood."""
         return self._join_listener(settings).join_path.parent
 
@@ -222,7 +232,7 @@ class Launcher:
         return SavedWorker(
             name=self.app.name,
             app=settings,
-            mode=mode(settings, self.app.guard_unsupported(settings)),
+            mode=connection_mode(settings, self.app.preload_unsupported(settings)),
             instance=instance,
             number=self._number_for(instance),
             serial=self.serial,
@@ -255,10 +265,11 @@ class Launcher:
         if record.task:
             env = self._command_defaults(settings) | env
         root = RootProcess(context.clock)
-        ports = context.confiner.ports
+        ports = context.sandboxer.ports
         with ExitStack() as stack, ExitStack() as on_failure:
             ports.add(
-                record.token, context.confiner.occupant(record.name, settings, record.own_port)
+                record.token,
+                context.sandboxer.firewall_subject(record.name, settings, record.own_port),
             )
             on_failure.callback(ports.remove, record.token)
             ours = theirs = stdin = None
@@ -275,7 +286,7 @@ class Launcher:
     def _resolve(self, settings: App, node_directory: str = "") -> ResolvedCommand:
         """:param node_directory: the Node for a program that isn't Node itself."""
         context = self.app.context
-        resolved = command(settings, context.runtime, context.inherited.get("PATH"))
+        resolved = resolve_command(settings, context.runtime, context.inherited.get("PATH"))
         directory = resolved.program_directory or node_directory
         return dataclasses.replace(resolved, program_directory=directory)
 
@@ -288,14 +299,14 @@ class Launcher:
         *,
         ipc: int | None = None,
         stdin: int | None = None,
-        streams: Streams | None = None,
-    ) -> tuple[int, WorkerGroup | None]:
+        streams: StandardStreams | None = None,
+    ) -> tuple[int, WorkerCgroup | None]:
         """Start the process of a worker or a command in a new control group; return both."""
-        reactor, resolved = self.app.context.reactor, self._confined(record.app, resolved)
+        reactor, resolved = self.app.context.reactor, self._sandboxed(record.app, resolved)
         group = self._make_group(record)
         if group is not None and record.app.memory_limit:
             env = _with_heap_within(env, record.app.memory_limit)
-        if resolved.confinement is not None or record.app.memory_limit:
+        if resolved.sandbox is not None or record.app.memory_limit:
             # It joins the group before its first instruction.
             resolved = dataclasses.replace(resolved, group=group)
         with ExitStack() as on_failure:
@@ -304,30 +315,30 @@ class Launcher:
             pid = spawn(reactor, root, resolved, env, ipc, stdin=stdin, streams=streams)
             on_failure.pop_all()
         if group is not None and resolved.group is None:
-            group.take(pid)
+            group.add_process(pid)
         return pid, group
 
-    def _confined(self, settings: App, resolved: ResolvedCommand) -> ResolvedCommand:
+    def _sandboxed(self, settings: App, resolved: ResolvedCommand) -> ResolvedCommand:
         """Add the app's confinement to a command, if it has one."""
         if not settings.confine:
             return resolved
-        confinement = self.app.context.confiner.for_program(
+        sandbox = self.app.context.sandboxer.for_program(
             self.app.name, settings, resolved.account, resolved.program_directory
         )
-        reports = self.app.context.run / directory_name(self.app.name, resolved.account.uid)
-        confinement = dataclasses.replace(confinement, write=(*confinement.write, str(reports)))
+        reports = self.app.context.run / socket_directory_name(self.app.name, resolved.account.uid)
+        sandbox = dataclasses.replace(sandbox, write=(*sandbox.write, str(reports)))
         if _uses_permission_model(settings):
-            confinement = dataclasses.replace(confinement, preloads=())
-        return dataclasses.replace(resolved, confinement=confinement)
+            sandbox = dataclasses.replace(sandbox, preloads=())
+        return dataclasses.replace(resolved, confinement=sandbox)
 
-    def _make_group(self, record: SavedWorker) -> WorkerGroup | None:
+    def _make_group(self, record: SavedWorker) -> WorkerCgroup | None:
         """Return a worker's control group, with its limits, if ood can use control groups."""
-        settings, group = record.app, worker_group(record.name, record.token)
+        settings, group = record.app, worker_cgroup(record.name, record.token)
         try:
             if group is not None:
                 group.make(settings.memory_limit, settings.cpu_limit)
                 if settings.confine:
-                    group.share(SITE_WEIGHT // max(self.app.wanted, 1))
+                    group.set_cpu_weight(APP_WEIGHT // max(self.app.wanted, 1))
                 return group
             why = "ood needs cgroup v2 and the service that ood install sets up"
         except OSError as error:
@@ -345,7 +356,7 @@ class Launcher:
         if port is not None and app_env.pop("PORT", None) is not None:
             self.log(f"env.PORT is ignored: each worker has a port of its own, now {port}")
         user, home = resolved.account.name, resolved.account.home
-        env = environment.defaults(
+        env = environment.default_variables(
             context.inherited, user, home, instance=record.number, port=port or settings.port
         )
         npm_variables = _npm_variables(resolved.cwd)
@@ -362,16 +373,20 @@ class Launcher:
         if port is not None and "HOST" not in app_env and not _takes_preload(settings):
             env["HOST"] = LOOPBACK  # only here: some apps take it for their public name
         for preload in _preloads(record, resolved.cwd):
-            required = ("--require", str(Path(context.guard).with_name(preload)))
+            required = ("--require", str(Path(context.preload_path).with_name(preload)))
             env["NODE_OPTIONS"] = options = environment.with_arguments(options, required)
             if preload == FILES_PRELOAD and listener is not None:
-                env["OOD_FILES"] = str(report_path(listener.join_path.parent, record.token))
+                env["OOD_FILES"] = str(file_report_path(listener.join_path.parent, record.token))
         if settings.confine and listener is not None:
             env["OOD_BLOCKED"] = str(listener.join_path.with_name(BLOCKED_FILE))
-        guarded = record.mode == "guard" or (record.mode == "port" and settings.handoff != "never")
-        if guarded and listener is not None:
+        uses_preload = record.mode == "guard" or (
+            record.mode == "port" and settings.handoff != "never"
+        )
+        if uses_preload and listener is not None:
             debugged = bool(settings.inspectors)
-            env["NODE_OPTIONS"] = environment.with_guard(options, context.guard, debugged=debugged)
+            env["NODE_OPTIONS"] = environment.with_preload(
+                options, context.preload_path, debugged=debugged
+            )
             env.update(OOD_JOIN=str(listener.join_path), OOD_BACK=str(listener.back_path))
         if _has_ipc(settings):
             env["NODE_CHANNEL_FD"] = str(environment.IPC_FD)
@@ -384,7 +399,7 @@ class Launcher:
         self,
         record: SavedWorker,
         root: RootProcess,
-        group: WorkerGroup | None,
+        group: WorkerCgroup | None,
         reports: Path,
         owner: WorkerOwner | None,
     ) -> Worker:
@@ -394,7 +409,7 @@ class Launcher:
 
     def _worker_gone(self, worker: Worker) -> None:
         self.workers.remove(worker)
-        self.app.context.confiner.ports.remove(worker.token)
+        self.app.context.sandboxer.ports.remove(worker.token)
         self.app.changed()
 
     # -- workers of an earlier ood
@@ -433,7 +448,7 @@ class Launcher:
         worker = self._add(saved, root, group, reports, owner)
         if group is not None and not group.members():  # an older ood has started it
             for process in worker.tree.alive():
-                group.take(process.pid)
+                group.add_process(process.pid)
         worker.resume()
         return worker
 
@@ -456,7 +471,7 @@ class Launcher:
     def close(self) -> None:
         """Stop listening for processes that join."""
         for listener in self._join_listeners.values():
-            remove_reports(listener.join_path.parent)
+            remove_file_reports(listener.join_path.parent)
             listener.close()
             self.app.context.store.forget_joining(str(listener.join_path.parent))
         self._join_listeners.clear()
@@ -465,7 +480,7 @@ class Launcher:
 
     def _join_listener(self, settings: App) -> JoinListener:
         """Return the listener for the user in ``settings``, who is the app's from now on."""
-        account = find(settings.user, settings.group)
+        account = find_account(settings.user, settings.group)
         self.app.uid = account.uid
         return (self._parent or self).listener_for(account)
 
@@ -474,7 +489,7 @@ class Launcher:
         listener = self._join_listeners.get(account.uid)
         if listener is None:
             context = self.app.context
-            directory = context.run / directory_name(self.app.name, account.uid)
+            directory = context.run / socket_directory_name(self.app.name, account.uid)
             listener = JoinListener(
                 context.reactor,
                 context.clock,
@@ -494,7 +509,7 @@ class Launcher:
             return f"it speaks version {hello.v} of the protocol"
         for worker in self.workers:
             if worker.token == hello.token:
-                if not processes.belongs(pid, worker.pid):
+                if not processes.belongs_to_tree(pid, worker.pid):
                     return f"it isn't a process of worker {worker.instance}"
                 if hello.way is not None:
                     return worker.endpoints.channel_opened(hello.way, channel)
@@ -506,10 +521,12 @@ class Launcher:
 
     def misrouted_requests(self, sock: socket.socket, pid: int) -> bool:
         """Accept a stream of misrouted requests; return False if the sender isn't the app's."""
-        edge = self.app.context.edge
-        if edge is None or not any(processes.belongs(pid, worker.pid) for worker in self.workers):
+        proxy = self.app.context.proxy
+        if proxy is None or not any(
+            processes.belongs_to_tree(pid, worker.pid) for worker in self.workers
+        ):
             return False
-        edge.misrouted_requests(self.app.name, sock)
+        proxy.misrouted_requests(self.app.name, sock)
         return True
 
     def log(self, text: str) -> None:

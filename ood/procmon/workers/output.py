@@ -7,8 +7,8 @@ from functools import partial
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from ood.procmon.core.outputlines import CutLines, Overflow, TokenBucket
-from ood.procmon.crashes.tail import Tail
+from ood.procmon.core.outputlines import LineTruncator, OverflowBuffer, TokenBucket
+from ood.procmon.crashes.tail import OutputTail
 from ood.procmon.logs import Logs
 
 LINE_BYTES_MAX = 1 << 20
@@ -50,7 +50,7 @@ class WorkerOutput:
         *,
         prefix: str = "",
     ) -> None:
-        self.tail = Tail()
+        self.tail = OutputTail()
 
         def log(stream: str, lines: list[bytes]) -> None:
             texts = b"\n".join(lines).decode("utf-8", "replace").split("\n")
@@ -109,11 +109,11 @@ class _Stream:
         self._clock = clock
         self._log = log
         self._report_omitted = report_omitted
-        self._lines = CutLines(LINE_BYTES_MAX)
+        self._lines = LineTruncator(LINE_BYTES_MAX)
         self._bucket = TokenBucket(
             clock.seconds(), BURST_BYTES_MAX, BYTES_PER_SECOND_MAX, BURST_BYTES_MAX / 2
         )
-        self._overflow: Overflow | None = None
+        self._overflow: OverflowBuffer | None = None
         self._quiet: IDelayedCall | None = None
 
     def write(self, data: bytes) -> None:
@@ -124,7 +124,7 @@ class _Stream:
             self._feed(data)
             return
         if self._overflow is None:
-            self._overflow = Overflow(FLOOD_TAIL_BYTES)
+            self._overflow = OverflowBuffer(FLOOD_TAIL_BYTES)
             self._overflow.add(self._lines.rest())
         self._overflow.add(data)
         self._wait()

@@ -9,7 +9,7 @@ from ood.errors import OodError, WorkerError
 from ood.model.document import App
 from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core import restart
-from ood.procmon.crashes.record import Death, describe_seconds
+from ood.procmon.crashes.record import WorkerDeath, describe_seconds
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.worker import Worker, WorkerOwner
 
@@ -26,7 +26,7 @@ SPARE_REFILL_SECONDS = 0.25
 """Pause before a used spare is replaced: the start would slow down the first responses."""
 
 
-class Spare(WorkerOwner):
+class SpareWorker(WorkerOwner):
     """An app's standby worker.
 
     :ivar worker: None before its start.
@@ -94,11 +94,11 @@ class Spare(WorkerOwner):
 
     # -- the worker's events
 
-    def retry_without_guard(self) -> None:
+    def retry_without_preload(self) -> None:
         """Start another spare at the next call to :meth:`keep`."""
         self.worker = None
 
-    def failed(self, worker: Worker, death: Death) -> None:  # noqa: ARG002
+    def failed(self, worker: Worker, death: WorkerDeath) -> None:  # noqa: ARG002
         """Start another spare after a delay."""
         self.worker = None
         self._app.record_death(death)
@@ -120,7 +120,7 @@ class Slot(WorkerOwner):
     :ivar proven: settings that have run well here, if any; the next worker gets them.
     """
 
-    def __init__(self, instance: int, launcher: Launcher, spare: Spare) -> None:
+    def __init__(self, instance: int, launcher: Launcher, spare: SpareWorker) -> None:
         self.instance = instance
         self.worker: Worker | None = None
         self.history = restart.RestartHistory()
@@ -262,21 +262,21 @@ class Slot(WorkerOwner):
     def online(self, worker: Worker) -> None:
         self.reason, self.proven = "", worker.settings
 
-    def retry_without_guard(self) -> None:
+    def retry_without_preload(self) -> None:
         """Start another worker, without the guard."""
         self.worker = None
         self.fill()
 
-    def failed(self, worker: Worker, death: Death) -> None:
+    def failed(self, worker: Worker, death: WorkerDeath) -> None:
         """Replace the worker, now or later."""
         self.worker = None
         self._handle_death(death, worker.started, was_online=worker.was_online)
 
-    def _handle_death(self, death: Death, started: float, *, was_online: bool) -> None:
+    def _handle_death(self, death: WorkerDeath, started: float, *, was_online: bool) -> None:
         app, clock = self._app, self._app.context.clock
-        exit_, jitter = restart.Exit(started, was_online), app.context.rng.random()
+        exit_, jitter = restart.WorkerExit(started, was_online), app.context.rng.random()
         limits = _limits(app.settings)
-        decision = restart.decide(self.history, exit_, clock.seconds(), limits, jitter)
+        decision = restart.decide_restart(self.history, exit_, clock.seconds(), limits, jitter)
         error = app.error_for(death, was_online=was_online)
         self._report(death, decision, error)
         self.history, self.state, self.reason = decision.history, decision.state, death.reason
@@ -293,7 +293,9 @@ class Slot(WorkerOwner):
         if not was_online or gives_up:
             app.fail(error)  # last, because callbacks may change everything
 
-    def _report(self, death: Death, decision: restart.Decision, error: WorkerError) -> None:
+    def _report(
+        self, death: WorkerDeath, decision: restart.RestartDecision, error: WorkerError
+    ) -> None:
         app = self._app
         app.record_death(death)
         suffix = ""
@@ -313,8 +315,8 @@ class Slot(WorkerOwner):
             app.publish_worker(self.instance, None, decision.state, delayMs=delay_ms)
 
 
-def _limits(app: App) -> restart.Limits:
-    return restart.Limits(
+def _limits(app: App) -> restart.RestartLimits:
+    return restart.RestartLimits(
         min_uptime=app.min_uptime / 1000,
         max_restarts=app.max_restarts,
         first_delay=app.exp_backoff_restart_delay / 1000,

@@ -10,7 +10,7 @@ from twisted.internet.task import deferLater
 from ood.common.clock import Condition
 from ood.health import HEALTHY, ask_status, describe_status, without_query
 from ood.model.document import App
-from ood.net.connect import accepts
+from ood.net.connect import is_listening
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.core.ending import Ending, WorkerFailure
 from ood.procmon.endpoints.port import PortEndpoint
@@ -28,7 +28,7 @@ HEALTH_RETRY_SECONDS = 0.25
 """Interval between health checks of a worker that isn't healthy yet."""
 
 
-class Startup:
+class ReadinessCheck:
     """Watches the start of one worker.
 
     :param mode: how connections reach it.
@@ -79,7 +79,7 @@ class Startup:
         async def until(condition: Callable[[], bool], deadline: float) -> bool:
             def check() -> bool:
                 if port is not None and not port.listening:
-                    port.listening = accepts(port.port, port.owner)
+                    port.listening = is_listening(port.port, port.owner)
                 return condition()
 
             return await self._changes.until(check, deadline, PORT_POLL_SECONDS if port else None)

@@ -31,7 +31,7 @@ LEFTOVER_SECONDS = 5.0
 """Time for the children of a dead or hanging worker to end."""
 
 
-async def drain(
+async def drain_worker(
     app: BaseApp, root: RootProcess, endpoints: Sequence[Endpoint], *, finishes: bool
 ) -> None:
     """Drain a worker: return when it has no clients left, or at its timeout.
@@ -54,7 +54,7 @@ async def drain(
         joined = (endpoint for endpoint in endpoints if isinstance(endpoint, JoinedEndpoint))
         return not app.has_others or not any(endpoint.long_lived for endpoint in joined)
 
-    await linger(app, endpoints, exited, deadline)
+    await serve_sticky_clients(app, endpoints, exited, deadline)
     deregistered_by = min(deadline, clock.seconds() + DEREGISTER_SECONDS)
     await until(lambda: not any(endpoint.backend.givers for endpoint in endpoints), deregistered_by)
     for endpoint in endpoints:
@@ -68,7 +68,7 @@ async def drain(
     await until(lambda: all(endpoint.left for endpoint in endpoints), deadline)
 
 
-async def linger(
+async def serve_sticky_clients(
     app: BaseApp, endpoints: Sequence[Endpoint], exited: Callable[[], bool], deadline: float
 ) -> None:
     """Serve the remaining sticky clients of ``endpoints``, which get no new clients."""
@@ -94,7 +94,7 @@ async def linger(
     app.pool.changed()
 
 
-async def terminate(
+async def terminate_worker(
     app: BaseApp, root: RootProcess, tree: ProcessTree, *, hung: bool, kill: bool
 ) -> None:
     """End every process of a worker.

@@ -16,19 +16,19 @@ from typing import Any, ClassVar
 import msgspec
 from twisted.internet.interfaces import IDelayedCall
 
-from ood.common.cgroups import WorkerGroup
+from ood.common.cgroups import WorkerCgroup
 from ood.common.clock import wall_time
 from ood.detect.facts import Facts
 from ood.interfaces import Backend
 from ood.net.fdchannel import FdChannel
-from ood.net.handoff import Entry
+from ood.net.handoff import PendingHandoff
 from ood.procmon.baseapp import BaseApp, needs_new_workers
 from ood.procmon.core import node_ipc
 from ood.procmon.core.ending import Ending, WorkerFailure
 from ood.procmon.core.restart import is_clean_stop
 from ood.procmon.crashes.evidence import CrashEvidence
-from ood.procmon.crashes.record import Death, describe_exit
-from ood.procmon.datafiles import FileReport, report_path
+from ood.procmon.crashes.record import WorkerDeath, describe_exit
+from ood.procmon.datafiles import FileUseReport, file_report_path
 from ood.procmon.endpoints.base import HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.node_ipc import IpcChannel
@@ -36,9 +36,9 @@ from ood.procmon.endpoints.port import PortEndpoint
 from ood.procmon.upgrade import SavedEndpoint, SavedWorker
 from ood.procmon.workers.endpoints import WorkerEndpoints
 from ood.procmon.workers.output import WorkerOutput
-from ood.procmon.workers.startup import Startup
-from ood.procmon.workers.stopping import OUTPUT_FLUSH_SECONDS, drain, terminate
-from ood.system.memoryguard import Consumer
+from ood.procmon.workers.startup import ReadinessCheck
+from ood.procmon.workers.stopping import OUTPUT_FLUSH_SECONDS, drain_worker, terminate_worker
+from ood.system.memoryguard import MemoryConsumer
 from ood.system.process import RootProcess
 from ood.system.processtree import ProcessTree
 
@@ -57,10 +57,10 @@ class WorkerOwner(ABC):
         """The worker can serve."""
 
     @abstractmethod
-    def failed(self, worker: Worker, death: Death) -> None:
+    def failed(self, worker: Worker, death: WorkerDeath) -> None:
         """The worker died or became unusable: it is being stopped, and has no owner from now on."""
 
-    def retry_without_guard(self) -> None:  # noqa: B027 - jobs have no guard
+    def retry_without_preload(self) -> None:  # noqa: B027 - jobs have no guard
         """The worker must be started again without the guard; this one has no owner from now on."""
 
 
@@ -76,7 +76,7 @@ class Worker:
     :ivar started: time of its start, on the monotonic clock.
     :ivar answered: time of its first answer, on the same clock.
     :ivar settings: its actual settings; ``app.settings`` are the desired ones.
-    :ivar mode: how connections reach it, see :func:`~ood.procmon.workers.launcher.mode`.
+    :ivar mode: how connections reach it, see :func:`~ood.procmon.workers.launcher.connection_mode`.
     :ivar owner: its owner; None once it is being stopped.
     :ivar instance: number of its slot.
     :ivar number: its NODE_APP_INSTANCE; a spare keeps its own when it moves into a slot.
@@ -92,7 +92,7 @@ class Worker:
         app: BaseApp,
         record: SavedWorker,
         root: RootProcess,
-        group: WorkerGroup | None,
+        group: WorkerCgroup | None,
         reports: Path,
         *,
         owner: WorkerOwner | None,
@@ -115,9 +115,9 @@ class Worker:
         self.evidence = CrashEvidence(
             clock, context.oom, reports, self._output.tail, context.runtime
         )
-        self.files = FileReport(report_path(reports, self.token), self.settings)
+        self.files = FileUseReport(file_report_path(reports, self.token), self.settings)
         app.data_files.add(self.files)
-        self._startup = Startup(app, self.settings, self.mode, self.endpoints, self.tree)
+        self._startup = ReadinessCheck(app, self.settings, self.mode, self.endpoints, self.tree)
         self._record = record
         self._gone = gone
         self._flush_timer: IDelayedCall | None = None
@@ -134,7 +134,7 @@ class Worker:
                 misbehaved=self.misbehaved,
             )
         context.resources.roots.add(self.pid)
-        self._consumer = Consumer(app.name, self.tree, self.settings.memory_limit)
+        self._consumer = MemoryConsumer(app.name, self.tree, self.settings.memory_limit)
         context.memory.consumers.add(self._consumer)
         if record.own_port is not None:
             context.taken_ports.add(record.own_port)
@@ -194,18 +194,18 @@ class Worker:
 
         A process with messages in flight is asked for its connection count, as after a crash.
         """
-        saved = self._snapshot(one.saved() or one.saved_for_crash() for one in self.joined())
+        saved = self._current_record(one.saved() or one.saved_for_crash() for one in self.joined())
         return msgspec.structs.replace(saved, state="stopping") if self.evidence.hung else saved
 
     def _persist(self) -> None:
         """Save the worker in the descriptor store, so that it survives if ood is killed."""
         if self.state != "stopped":
-            saved = self._snapshot(endpoint.saved_for_crash() for endpoint in self.joined())
+            saved = self._current_record(endpoint.saved_for_crash() for endpoint in self.joined())
             if saved != self._persisted:
                 self._persisted = saved
                 self.app.context.store.keep(saved)
 
-    def _snapshot(self, endpoints: Iterable[SavedEndpoint]) -> SavedWorker:
+    def _current_record(self, endpoints: Iterable[SavedEndpoint]) -> SavedWorker:
         return msgspec.structs.replace(
             self._record,
             instance=self.instance,
@@ -261,7 +261,7 @@ class Worker:
             self.evidence.gone(endpoint)
         self.endpoint_changed()
 
-    def refused(self, endpoint: HandoffEndpoint, entry: Entry) -> None:
+    def refused(self, endpoint: HandoffEndpoint, entry: PendingHandoff) -> None:
         self.app.pool.refused(endpoint, entry)
 
     def connection_returned(self, sock: socket.socket, recipient: Backend | None) -> None:
@@ -274,25 +274,25 @@ class Worker:
         self.app.log(text)
 
     def _ipc_message(self, message: node_ipc.Message) -> None:
-        if isinstance(message, node_ipc.User):
+        if isinstance(message, node_ipc.AppMessage):
             if message.value == "ready":
                 self.ready()
-        elif isinstance(message, node_ipc.Unfit):
-            self.guard_failed(message.why)
+        elif isinstance(message, node_ipc.PreloadUnsupported):
+            self.preload_failed(message.why)
         else:
             self.endpoints.received(message)
 
     # -- failures
 
-    def guard_failed(self, why: str) -> None:
+    def preload_failed(self, why: str) -> None:
         """The guard doesn't work in this Node."""
         owner = self.owner
         if self.state != "launching" or self.mode != "guard" or owner is None:
             return
-        if self.app.guard_failed(self.settings, why):
+        if self.app.preload_failed(self.settings, why):
             self._reported = self.root.exited
             self.stop(drain=False)
-            owner.retry_without_guard()
+            owner.retry_without_preload()
             self.app.changed()
 
     def misbehaved(self, why: str) -> None:
@@ -328,8 +328,8 @@ class Worker:
 
     def _died(self) -> None:
         node = self.settings.interpreter == "node"
-        if node and node_ipc.misses_worker(self._output.tail.err):
-            self.guard_failed("the app reads cluster.worker")
+        if node and node_ipc.needs_cluster_worker(self._output.tail.err):
+            self.preload_failed("the app reads cluster.worker")
         reason = describe_exit(self.root.code, self.root.signal)
         self._on("failed", WorkerFailure(Ending.EXITED, reason))
 
@@ -380,12 +380,12 @@ class Worker:
         try:
             if self.state == "draining":
                 finishes = self.mode == "cluster"
-                await drain(self.app, self.root, self.endpoints.all, finishes=finishes)
+                await drain_worker(self.app, self.root, self.endpoints.all, finishes=finishes)
                 self._on("drained")
             self.app.data_files.refresh()
             hung, kill = self.evidence.hung, self.files.is_outdated
             self._reported |= kill
-            await terminate(self.app, self.root, self.tree, hung=hung, kill=kill)
+            await terminate_worker(self.app, self.root, self.tree, hung=hung, kill=kill)
         finally:
             self._report_exit()
             self._on("gone")
@@ -435,14 +435,14 @@ class Worker:
             self.app.record_death(death)
             self.log(f"{name} {death.reason}")
 
-    def _death(self, failure: WorkerFailure, facts: Facts) -> Death:
+    def _death(self, failure: WorkerFailure, facts: Facts) -> WorkerDeath:
         root = self.root
         context, name = self.app.context, self.app.name
-        evidence = self.evidence.evidence(
+        evidence = self.evidence.collect(
             self.settings, self.joined(), context.logins(name), facts, running=not root.exited
         )
         at_limit = self._consumer.killed_by_kernel() if evidence.oom_killed else None
-        return Death(
+        return WorkerDeath(
             time=wall_time(),
             instance=self.instance,
             pid=self.pid,

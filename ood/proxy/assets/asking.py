@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from twisted.internet.defer import Deferred
 
-from ood.proxy.cache.request import Forwarding
-from ood.proxy.cache.unattended import Unattended
+from ood.proxy.cache.request import HandlerFactory
+from ood.proxy.cache.unattended import NullDownstream
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest
-from ood.traffic.traffic import OpenRequest
+from ood.traffic.traffic import RequestTracker
 
 
-class Question(Unattended):
+class Subrequest(NullDownstream):
     """A request without a client.
 
     :param bytes_max: size of the longest body to keep.
@@ -24,7 +24,7 @@ class Question(Unattended):
 
     def __init__(self, context: ProxyContext, routed: RoutedRequest, bytes_max: int) -> None:
         address = routed.peer.address
-        stats = OpenRequest(
+        stats = RequestTracker(
             context.traffic, routed.app, routed.request, address, "1.1", logged=False
         )
         super().__init__(context.live, routed.peer, stats)
@@ -37,7 +37,7 @@ class Question(Unattended):
         self.response: Response | None = None
         self.body: bytes | None = None
 
-    def ask(self, forwarding: Forwarding, original: Request) -> Deferred[None]:
+    def send(self, forwarding: HandlerFactory, original: Request) -> Deferred[None]:
         self.handler = handler = forwarding(self._context, self, self._routed, original)
         handler.start()
         return self.answered

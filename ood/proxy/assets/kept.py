@@ -10,8 +10,8 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.proxy import limits
-from ood.proxy.assets.asking import Question
-from ood.proxy.cache.lookup import READING
+from ood.proxy.assets.asking import Subrequest
+from ood.proxy.cache.lookup import READ_METHODS
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.caching.reuse import with_conditions
 from ood.proxy.core.heads import Request
@@ -27,19 +27,19 @@ NO_REFUSAL = frozenset((200, 404))
 """Statuses for a missing file: single-page applications answer any path with their front page."""
 
 
-def kept_handler(
+def other_release_handler(
     context: ProxyContext, downstream: Downstream, routed: RoutedRequest, original: Request
 ) -> Handler | None:
     """Return the handler for a request that a worker may be unable to answer; else None."""
-    request, site = routed.request, context.assets.sites[routed.app]
-    if not request.target.startswith(site.prefixes) or request.method not in READING:
+    request, index = routed.request, context.assets.by_app[routed.app]
+    if not request.target.startswith(index.prefixes) or request.method not in READ_METHODS:
         return None
     if request.length or request.upgrade:
         return None
-    return _KeptFile(context, downstream, routed, original).handler()
+    return _OtherReleaseFile(context, downstream, routed, original).handler()
 
 
-class _KeptFile:
+class _OtherReleaseFile:
     def __init__(
         self,
         context: ProxyContext,
@@ -53,22 +53,22 @@ class _KeptFile:
         self._original = original
         self._path = routed.request.target.partition(b"?")[0]
         self._latest = context.clock.seconds() + SURVEY_SECONDS
-        self._question: Question | None = None
+        self._subrequest: Subrequest | None = None
 
     def handler(self) -> Handler | None:
         """Return the next step; None if the request is for the app."""
-        context, question = self._context, self._question
-        site = context.assets.sites.get(self._routed.app)
-        if site is None:
+        context, subrequest = self._context, self._subrequest
+        index = context.assets.by_app.get(self._routed.app)
+        if index is None:
             return None
-        if self._path not in site.kept:
+        if self._path not in index.kept:
             left = self._latest - context.clock.seconds()
-            waits = site.assets.surveying and left > 0 and not context.draining
-            changed = site.when_changed() if waits else None
+            waits = index.assets.surveying and left > 0 and not context.draining
+            changed = index.when_changed() if waits else None
             return None if changed is None else self._pause(changed, left)
-        if question is None:
+        if subrequest is None:
             return self._pause(self._ask(), limits.WAIT_SECONDS)
-        if question.status not in NO_REFUSAL:
+        if subrequest.status not in NO_REFUSAL:
             return None
         return file_handler(context, self._downstream, self._routed, self._original, _exchange)
 
@@ -76,8 +76,8 @@ class _KeptFile:
         request = self._routed.request
         request = request.changed(fields=with_conditions(request.fields, b""))
         routed = msgspec.structs.replace(self._routed, request=request, changes=())
-        self._question = Question(self._context, routed, 0)
-        return self._question.ask(lambda *arguments: _exchange(*arguments[:3]), request)
+        self._subrequest = Subrequest(self._context, routed, 0)
+        return self._subrequest.send(lambda *arguments: _exchange(*arguments[:3]), request)
 
     def _pause(self, ready: Deferred[None], seconds: float) -> Handler:
         return PausedRequest(

@@ -15,18 +15,18 @@ import msgspec
 from twisted.internet.defer import Deferred, TimeoutError
 
 from ood.proxy import limits
-from ood.proxy.assets.asking import Question
+from ood.proxy.assets.asking import Subrequest
 from ood.proxy.cache.compressed import BODY_BYTES_MAX
-from ood.proxy.cache.fetch import OwnFields
-from ood.proxy.cache.lookup import READING
-from ood.proxy.cache.request import CachedRequest, Forwarding
-from ood.proxy.cache.store import SHARE_MAX, Entry, Flight
+from ood.proxy.cache.fetch import AppFieldsRecorder
+from ood.proxy.cache.lookup import READ_METHODS
+from ood.proxy.cache.request import CacheableRequest, HandlerFactory
+from ood.proxy.cache.store import SHARE_MAX, CacheEntry, InFlightFetch
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import compress
 from ood.proxy.core.assets import names, sharing
 from ood.proxy.core.caching import reuse
-from ood.proxy.core.caching.fields import named
-from ood.proxy.core.caching.stored import Stored
+from ood.proxy.core.caching.fields import fields_by_name
+from ood.proxy.core.caching.stored import StoredResponse
 from ood.proxy.core.caching.storing import Freshness
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Request, Response
@@ -51,8 +51,8 @@ def may_be_asset(context: ProxyContext, app: str, request: Request) -> bool:
     target = request.target
     if DOT not in target:
         return False
-    site = context.assets.sites.get(app)
-    if site is not None and target.startswith(site.prefixes):
+    index = context.assets.by_app.get(app)
+    if index is not None and target.startswith(index.prefixes):
         return True
     return _is_eligible(context, app, request) and not context.cache.is_uncacheable(
         _ordinary_key(app, target), context.clock.seconds()
@@ -62,8 +62,8 @@ def may_be_asset(context: ProxyContext, app: str, request: Request) -> bool:
 def _is_eligible(context: ProxyContext, app: str, request: Request) -> bool:
     return (
         names.ASSET_TARGET.match(request.target) is not None
-        and app in context.assets.held
-        and request.method in READING
+        and app in context.assets.cached_apps
+        and request.method in READ_METHODS
         and not (request.length or request.upgrade or request.binds)
         and context.cache.size_max > 0
     )
@@ -79,7 +79,7 @@ def serve_asset(
     client: Downstream,
     routed: RoutedRequest,
     original: Request,
-    forwarding: Forwarding,
+    forwarding: HandlerFactory,
 ) -> bool:
     """Serve a request that may be for an asset; return False if it isn't, and nothing was done."""
     if not _is_eligible(context, routed.app, routed.request):
@@ -90,20 +90,20 @@ def serve_asset(
     parsed = context.cache.parse_fields(original)
     if not sharing.is_own_origin(parsed.fields.get(b"origin"), original.host):
         return False
-    _look_up(CachedRequest(context, routed, original, parsed, forwarding), client, False)
+    _look_up(CacheableRequest(context, routed, original, parsed, forwarding), client, False)
     return True
 
 
 def _is_plain_file(context: ProxyContext, routed: RoutedRequest) -> bool:
     """Whether a file never changes, and has only the guards of its URL."""
     target = routed.request.target
-    return not context.sites.guards_files(routed) and (
+    return not context.rules.restricts_files(routed) and (
         context.assets.is_hashed(routed.app, target)
         or names.is_hashed(target[1:].partition(b"?")[0].decode("latin-1"))
     )
 
 
-def _look_up(request: CachedRequest, client: Downstream, waited: bool) -> None:
+def _look_up(request: CacheableRequest, client: Downstream, waited: bool) -> None:
     context, fields = request.context, request.fields
     coding = _best_coding(None if b"range" in fields else fields.get(CODING))
     entry = context.cache.find(request.key, request.path, coding)
@@ -114,7 +114,7 @@ def _look_up(request: CachedRequest, client: Downstream, waited: bool) -> None:
     flight = None if entry is None or waited else _fetch(request)
     if flight is None:
         routed = request.routed
-        routed = msgspec.structs.replace(routed, changes=(_Sighting(request), *routed.changes))
+        routed = msgspec.structs.replace(routed, changes=(_AssetDetector(request), *routed.changes))
         client.handler = request.forwarding(context, client, routed, request.original)
     elif flight.done:
         _look_up(request, client, True)
@@ -134,11 +134,13 @@ def _look_up(request: CachedRequest, client: Downstream, waited: bool) -> None:
 @lru_cache(maxsize=64)  # browsers have a handful of values
 def _best_coding(accepted: bytes | None) -> Mapping[bytes, bytes]:
     """Return the field that selects the variant for a client."""
-    coding = next(iter(compress.ranked(accepted, tuple(compress.packers()))), IDENTITY)
+    coding = next(
+        iter(compress.rank_codings(accepted, tuple(compress.file_compressors()))), IDENTITY
+    )
     return {CODING: coding.encode("ascii")}
 
 
-def _is_usable(request: CachedRequest, entry: Entry, now: float) -> bool:
+def _is_usable(request: CacheableRequest, entry: CacheEntry, now: float) -> bool:
     """An app isn't woken for its release's files. Others it may have withdrawn before it slept."""
     context, app = request.context, request.routed.app
     if now - entry.stored.created < sharing.FRESH_SECONDS:
@@ -147,12 +149,12 @@ def _is_usable(request: CachedRequest, entry: Entry, now: float) -> bool:
         return False
     if not context.assets.is_hashed(app, request.routed.request.target):
         return False
-    return app in context.cached_sites.resting or (
+    return app in context.cached_apps.resting or (
         context.machines is None and not context.apps.backends(app).workers()
     )
 
 
-def _is_asset(request: CachedRequest, fields: Mapping[bytes, bytes]) -> bool:
+def _is_asset(request: CacheableRequest, fields: Mapping[bytes, bytes]) -> bool:
     """Whether the app's own fields allow keeping a response."""
     routed = request.routed
     return sharing.is_shareable(fields) and (
@@ -161,16 +163,16 @@ def _is_asset(request: CachedRequest, fields: Mapping[bytes, bytes]) -> bool:
     )
 
 
-class _Sighting:
+class _AssetDetector:
     """Watches a visitor's response, and has it fetched again if it looks like an asset."""
 
-    def __init__(self, request: CachedRequest) -> None:
+    def __init__(self, request: CacheableRequest) -> None:
         self._request = request
 
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
         request = self._request
         context, routed = request.context, request.routed
-        if response.status == 200 and _is_asset(request, named(response.fields)):
+        if response.status == 200 and _is_asset(request, fields_by_name(response.fields)):
             if response.length <= _bytes_max(context):
                 _fetch(request)
         else:
@@ -183,7 +185,7 @@ def _bytes_max(context: ProxyContext) -> int:
     return min(BODY_BYTES_MAX, context.cache.size_max // SHARE_MAX)
 
 
-def _fetch(request: CachedRequest) -> Flight | None:
+def _fetch(request: CacheableRequest) -> InFlightFetch | None:
     """Request an asset as a stranger, unless that is under way; return None if it isn't done."""
     context, key = request.context, request.key
     flight = context.cache.flights.get(key)
@@ -194,11 +196,11 @@ def _fetch(request: CachedRequest) -> Flight | None:
     if context.cache.is_uncacheable(key, context.clock.seconds()):
         return None
     flight = context.cache.begin_flight(key)
-    context.background.run("fetching an asset", _fly(request, flight))
+    context.background.run("fetching an asset", _fetch_variants(request, flight))
     return flight
 
 
-async def _fly(request: CachedRequest, flight: Flight) -> None:
+async def _fetch_variants(request: CacheableRequest, flight: InFlightFetch) -> None:
     context, cache, key = request.context, request.context.cache, request.key
     began = context.clock.seconds()
     context.assets.fetching += 1
@@ -214,31 +216,31 @@ async def _fly(request: CachedRequest, flight: Flight) -> None:
         cache.end_flight(key, flight)
 
 
-async def _variants(request: CachedRequest) -> list[Stored]:
+async def _variants(request: CacheableRequest) -> list[StoredResponse]:
     """Return the stranger's response in each coding; nothing if it isn't an asset."""
-    context, own = request.context, OwnFields()
-    routed = _as_stranger(request, own)
-    question = Question(context, routed, _bytes_max(context))
+    context, own = request.context, AppFieldsRecorder()
+    routed = _as_anonymous(request, own)
+    subrequest = Subrequest(context, routed, _bytes_max(context))
     try:
-        asked = question.ask(request.forwarding, routed.request)
+        asked = subrequest.send(request.forwarding, routed.request)
         await asked.addTimeout(FETCH_SECONDS, context.clock)
     except TimeoutError:
         return []
-    response, body = question.response, question.body
+    response, body = subrequest.response, subrequest.body
     if response is None or response.status != 200 or body is None:
         return []
     fields = context.heads.response_fields(response)
-    final = named(fields)
+    final = fields_by_name(fields)
     if b"content-encoding" in final or not sharing.is_shareable(final):
         return []
-    if not _is_asset(request, named(own.fields or b"")):
+    if not _is_asset(request, fields_by_name(own.fields or b"")):
         return []
-    if not (compress.may_compress(final) and context.compressed.takes(len(body))):
+    if not (compress.may_compress(final) and context.compressed.accepts_size(len(body))):
         return [_stored(request, "", fields, body)]
     fields = compress.with_vary(fields, final)
     variants = [_stored(request, IDENTITY, fields, body)]
     version = hashlib.sha256(body).digest()
-    for coding in compress.packers():
+    for coding in compress.file_compressors():
         packed = await _compressed(request, version, coding, body)
         if packed is None:
             return []
@@ -247,7 +249,7 @@ async def _variants(request: CachedRequest) -> list[Stored]:
 
 
 async def _compressed(
-    request: CachedRequest, version: bytes, coding: str, body: bytes
+    request: CacheableRequest, version: bytes, coding: str, body: bytes
 ) -> bytes | None:
     bodies = request.context.compressed
     found = bodies.find(version, coding)
@@ -257,21 +259,21 @@ async def _compressed(
     return None if ready is None else await ready
 
 
-def _as_stranger(request: CachedRequest, own: OwnFields) -> RoutedRequest:
+def _as_anonymous(request: CacheableRequest, own: AppFieldsRecorder) -> RoutedRequest:
     """Return the same request with nothing of its visitor, but with the site's own fields."""
     routed, head, peer = request.routed, request.routed.request, request.routed.peer
-    of_site = request.context.cached_sites.replaced_fields.get(routed.site, frozenset())
+    replaced = request.context.cached_apps.replaced_fields.get(routed.host_app, frozenset())
     lines = [
         line + b"\r\n"
         for line in head.fields.split(b"\r\n")
-        if line.partition(b":")[0].lower() in of_site
+        if line.partition(b":")[0].lower() in replaced
     ]
-    fields = sharing.STRANGER_FIELDS + b"".join(lines)
+    fields = sharing.ANONYMOUS_FIELDS + b"".join(lines)
     return RoutedRequest(
         routed.app,
         Request(b"GET", head.target, 1, fields, head.host, True, 0, b"", head.plain, 0),
         Peer(
-            sharing.STRANGER,
+            sharing.ANONYMOUS_ADDRESS,
             1,
             peer.scheme,
             peer.local_port,
@@ -280,22 +282,22 @@ def _as_stranger(request: CachedRequest, own: OwnFields) -> RoutedRequest:
             peer.prefix,
         ),
         (own, *routed.changes),
-        site=routed.site,
+        host_app=routed.host_app,
         below=routed.below,
     )
 
 
-def _stored(request: CachedRequest, coding: str, fields: bytes, body: bytes) -> Stored:
+def _stored(request: CacheableRequest, coding: str, fields: bytes, body: bytes) -> StoredResponse:
     """:param coding: empty if all clients get the same."""
     routed = request.routed
-    return Stored(
+    return StoredResponse(
         app=routed.app,
         key=request.key,
         path=request.path,
         selecting=((CODING, coding.encode("ascii")),) if coding else (),
         status=200,
         reason=b"OK",
-        fields=reuse.complete(fields, 200, len(body)),
+        fields=reuse.fields_to_store(fields, 200, len(body)),
         body=body,
         created=request.context.clock.seconds(),
         freshness=FRESH,

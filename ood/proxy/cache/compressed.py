@@ -11,9 +11,9 @@ from twisted.internet.threads import deferToThread
 
 from ood.common.background import Background, InThread
 from ood.proxy.cache.store import CacheStore
-from ood.proxy.core.caching.stored import Stored
+from ood.proxy.core.caching.stored import StoredResponse
 from ood.proxy.core.caching.storing import Freshness
-from ood.proxy.core.compress import BYTES_MIN, packers
+from ood.proxy.core.compress import BYTES_MIN, file_compressors
 
 BODY_BYTES_MAX = 16 << 20
 """Longest body to compress, which takes a second or two; few scripts have a quarter of that."""
@@ -39,7 +39,7 @@ class CompressedBodies:
         self._queued_bytes = 0
         self._waiting: dict[bytes, list[Deferred[bytes | None]]] = {}
 
-    def takes(self, size: int) -> bool:
+    def accepts_size(self, size: int) -> bool:
         """Whether a body of this size is worth compressing, and fits into the cache."""
         return BYTES_MIN <= size <= BODY_BYTES_MAX and self._cache.has_space(2 * size)
 
@@ -70,9 +70,13 @@ class CompressedBodies:
         packed: bytes | None = None
         self._queued_bytes += len(body)
         try:
-            result: bytes = await self._turn.run(partial(self._in_thread, packers()[coding], body))
+            result: bytes = await self._turn.run(
+                partial(self._in_thread, file_compressors()[coding], body)
+            )
             packed, now = result, self._clock.seconds()
-            stored = Stored(app, key, b"", (), 200, b"", b"", result, now, Freshness(0.0, 0.0))
+            stored = StoredResponse(
+                app, key, b"", (), 200, b"", b"", result, now, Freshness(0.0, 0.0)
+            )
             self._cache.put(stored, now)
         finally:
             self._queued_bytes -= len(body)

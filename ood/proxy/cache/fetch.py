@@ -9,25 +9,25 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from ood.proxy import limits
-from ood.proxy.cache.request import CachedRequest
-from ood.proxy.cache.store import Entry, Flight
-from ood.proxy.cache.unattended import Unattended
+from ood.proxy.cache.request import CacheableRequest
+from ood.proxy.cache.store import CacheEntry, InFlightFetch
+from ood.proxy.cache.unattended import NullDownstream
 from ood.proxy.core.caching import reuse
-from ood.proxy.core.caching.fields import named
+from ood.proxy.core.caching.fields import fields_by_name
 from ood.proxy.core.caching.sharing import vary_names
-from ood.proxy.core.caching.stored import Stored, selecting
-from ood.proxy.core.caching.storing import Arrival, Freshness, freshness
+from ood.proxy.core.caching.stored import StoredResponse, selecting_fields
+from ood.proxy.core.caching.storing import Freshness, ResponseTiming, compute_freshness
 from ood.proxy.core.framing import UNTIL_CLOSE
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import BodyFilter
 from ood.proxy.downstream import Downstream, Handler, current_date, epoch_seconds
 from ood.proxy.static.handler import VIA as STATIC
-from ood.traffic.traffic import OpenRequest
+from ood.traffic.traffic import RequestTracker
 
 if TYPE_CHECKING:
     from ood.net.stream import FilePart
-    from ood.proxy.static.files import File
+    from ood.proxy.static.files import StaticFile
     from ood.proxy.upstream.connection import UpstreamConnection
 
 UNREACHABLE: Final = frozenset((502, 503, 504))
@@ -41,10 +41,10 @@ REFUSED: Final = frozenset((401, 403))
 WITHDRAWN: Final = frozenset(("no-store", "private", "framework"))
 """Reasons for not storing a response that apply to its whole URL."""
 
-Refresh = Callable[[CachedRequest, Entry | None], None]
+Refresh = Callable[[CacheableRequest, CacheEntry | None], None]
 
 
-class OwnFields:
+class AppFieldsRecorder:
     """Records the fields of the app's response, before a site's rules change them."""
 
     __slots__ = ("fields",)
@@ -57,12 +57,12 @@ class OwnFields:
         return response, None
 
 
-class Fetch(Handler):
+class CacheFetch(Handler):
     """Forwards a request to the app, and its response to both the client and the cache.
 
     It is the client's :class:`~ood.proxy.downstream.Handler`, and the
     :class:`~ood.proxy.downstream.Downstream` of the exchange with the app. The client may get an
-    old response, or disconnect, before the new one arrives: :class:`Unattended` then takes its
+    old response, or disconnect, before the new one arrives: :class:`NullDownstream` then takes its
     place.
 
     :param entry: the stored response to revalidate, if any.
@@ -92,10 +92,10 @@ class Fetch(Handler):
 
     def __init__(
         self,
-        request: CachedRequest,
+        request: CacheableRequest,
         client: Downstream,
-        entry: Entry | None,
-        flight: Flight | None,
+        entry: CacheEntry | None,
+        flight: InFlightFetch | None,
         refresh: Refresh,
     ) -> None:
         self._request = request
@@ -109,25 +109,25 @@ class Fetch(Handler):
         if (
             entry is not None
             and reuse.may_serve_stale(entry.stored, now, answered=False)
-            and request.routed.app not in request.context.cached_sites.resting
+            and request.routed.app not in request.context.cached_apps.resting
         ):
             self._stale_deadline = now + limits.SERVE_STALE_AFTER_SECONDS
         self._head: Response | None = None
         self._freshness: Freshness | None = None
-        self._own = OwnFields()
+        self._own = AppFieldsRecorder()
         self._selecting: tuple[tuple[bytes, bytes], ...] = ()
         self._created = 0.0
         self._parts: list[bytes] = []
         self._size = 0
         self.handler: Handler | None = None
-        self.stats: OpenRequest | None = client.stats
+        self.stats: RequestTracker | None = client.stats
         self.peer = client.peer
 
     def start(self) -> None:
         request, entry = self._request, self._entry
         routed, original = request.routed, request.original
         if entry is not None and request.get:
-            conditions = reuse.conditions(entry.stored, request.fields)
+            conditions = reuse.revalidation_fields(entry.stored, request.fields)
             if conditions:
                 head = routed.request
                 head = head.changed(fields=reuse.with_conditions(head.fields, conditions))
@@ -150,7 +150,7 @@ class Fetch(Handler):
     def _detach_client(self) -> Downstream:
         """Detach the client and return it; the fetch continues."""
         client = self._downstream
-        self._downstream = unattended = Unattended(self._request.context.live, self.peer)
+        self._downstream = unattended = NullDownstream(self._request.context.live, self.peer)
         unattended.handler = self
         return client
 
@@ -205,16 +205,16 @@ class Fetch(Handler):
         outgoing = response.changed(response.fields + b"Cache-Status: ood; %b\r\n" % status)
         self._downstream.reply(outgoing, data, end=end, trailers=trailers)
 
-    def _revalidated(self, stored: Stored, response: Response, now: float) -> bool:
+    def _revalidated(self, stored: StoredResponse, response: Response, now: float) -> bool:
         """Send the stored response if the 304 validates it; return whether it was sent."""
         request = self._request
         context = request.context
         fields = context.heads.response_fields(response)
-        if not reuse.confirms(stored, named(fields), request.fields):
+        if not reuse.is_validated_by(stored, fields_by_name(fields), request.fields):
             return False
-        merged, own = reuse.updated(stored.fields, fields), stored.own_fields
+        merged, own = reuse.merge_304_fields(stored.fields, fields), stored.own_fields
         if own is not None:
-            own = reuse.updated(own, self._own.fields or b"")
+            own = reuse.merge_304_fields(own, self._own.fields or b"")
         renewed = msgspec.structs.replace(stored, fields=merged, own_fields=own)
         verdict = self._judge(stored.status, merged, own, now)
         if not isinstance(verdict, str):
@@ -243,21 +243,21 @@ class Fetch(Handler):
     def _judge(self, status: int, fields: bytes, own: bytes | None, now: float) -> Freshness | str:
         """Apply the rules for storing; if they allow it, note which requests match the response."""
         request = self._request
-        response_fields: Mapping[bytes, bytes] = named(fields)
-        own_fields = response_fields if own is None or own == fields else named(own)
-        verdict = freshness(
+        response_fields: Mapping[bytes, bytes] = fields_by_name(fields)
+        own_fields = response_fields if own is None or own == fields else fields_by_name(own)
+        verdict = compute_freshness(
             status,
             request.fields,
             response_fields,
-            Arrival(epoch_seconds(), now - self._requested_at),
-            default_lifetime=request.context.cached_sites.default_lifetimes.get(
+            ResponseTiming(epoch_seconds(), now - self._requested_at),
+            default_lifetime=request.context.cached_apps.default_lifetimes.get(
                 request.routed.app, 0.0
             ),
             own_fields=own_fields,
         )
         if not isinstance(verdict, str):
             vary = vary_names(own_fields, response_fields)
-            self._selecting = selecting(vary, request.fields, implicit=verdict.implicit)
+            self._selecting = selecting_fields(vary, request.fields, implicit=verdict.implicit)
         return verdict
 
     def _withdraw(self) -> None:
@@ -320,14 +320,14 @@ class Fetch(Handler):
         if b"\ndate:" not in b"\n" + fields.lower():
             fields += b"Date: %b\r\n" % current_date()
         request.context.cache.add(
-            Stored(
+            StoredResponse(
                 app=request.routed.app,
                 key=request.key,
                 path=request.path,
                 selecting=self._selecting,
                 status=response.status,
                 reason=response.reason,
-                fields=reuse.complete(fields, response.status, len(body)),
+                fields=reuse.fields_to_store(fields, response.status, len(body)),
                 body=body,
                 created=self._created,
                 freshness=found,
@@ -342,7 +342,7 @@ class Fetch(Handler):
         self._append(payload)
         self._downstream.data(payload)
 
-    def file(self, file: File, start: int, length: int) -> FilePart | None:
+    def file(self, file: StaticFile, start: int, length: int) -> FilePart | None:
         """Send a file of the app's front end; files are never cached."""
         return self._downstream.file(file, start, length)
 

@@ -10,25 +10,25 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.proxy import limits
-from ood.proxy.cache.fetch import Fetch
-from ood.proxy.cache.request import CachedRequest, Forwarding
-from ood.proxy.cache.sites import is_steered
-from ood.proxy.cache.store import Entry, Flight
-from ood.proxy.cache.unattended import Unattended
+from ood.proxy.cache.fetch import CacheFetch
+from ood.proxy.cache.request import CacheableRequest, HandlerFactory
+from ood.proxy.cache.sites import has_unkeyed_fields
+from ood.proxy.cache.store import CacheEntry, InFlightFetch
+from ood.proxy.cache.unattended import NullDownstream
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.caching import reuse
-from ood.proxy.core.caching.fields import named
-from ood.proxy.core.caching.reuse import State
+from ood.proxy.core.caching.fields import fields_by_name
+from ood.proxy.core.caching.reuse import FreshnessState
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.routed import BodyFilter, RoutedRequest
 from ood.proxy.downstream import Downstream
 from ood.proxy.paused import PausedRequest
-from ood.traffic.traffic import OpenRequest
+from ood.traffic.traffic import RequestTracker
 
-READING: Final = frozenset((b"GET", b"HEAD"))
+READ_METHODS: Final = frozenset((b"GET", b"HEAD"))
 """Methods that can be served from the cache."""
-SAFE: Final = READING | {b"OPTIONS", b"TRACE", b"PROPFIND", b"REPORT", b"SEARCH"}
+SAFE_METHODS: Final = READ_METHODS | {b"OPTIONS", b"TRACE", b"PROPFIND", b"REPORT", b"SEARCH"}
 """Safe methods, which don't invalidate stored responses."""
 PERSONAL: Final = frozenset((b"cookie", b"authorization", b"range", b"if-none-match"))
 """Request fields that often lead to a response that isn't stored, and so not worth waiting for."""
@@ -39,27 +39,27 @@ def serve_cached(
     client: Downstream,
     routed: RoutedRequest,
     original: Request,
-    forwarding: Forwarding,
+    forwarding: HandlerFactory,
 ) -> None:
     """Serve a request for an app that has caching enabled."""
     request = routed.request
     parsed = context.cache.parse_fields(original)
     if (
-        request.method not in READING
+        request.method not in READ_METHODS
         or request.length
         or request.upgrade
         or request.binds
-        or is_steered(routed, parsed.fields)
+        or has_unkeyed_fields(routed, parsed.fields)
         or (context.upstreams.logins and _is_logged_in(client, routed.app))
     ):
-        if request.method not in SAFE:
+        if request.method not in SAFE_METHODS:
             changed = partial(_invalidate, context, routed)
             change = Invalidation(request.target, request.host or b"", changed)
             routed = msgspec.structs.replace(routed, changes=(change, *routed.changes))
         client.handler = handler = forwarding(context, client, routed, original)
         handler.start()
         return
-    _look_up(CachedRequest(context, routed, original, parsed, forwarding), client)
+    _look_up(CacheableRequest(context, routed, original, parsed, forwarding), client)
 
 
 def _is_logged_in(client: Downstream, app: str) -> bool:
@@ -71,11 +71,11 @@ def _is_logged_in(client: Downstream, app: str) -> bool:
 def _invalidate(context: ProxyContext, routed: RoutedRequest, target: bytes) -> None:
     """Remove the stored responses for a target that a request has changed."""
     changed = routed.request.changed(target=target)
-    key = context.cached_sites.key(msgspec.structs.replace(routed, request=changed))
+    key = context.cached_apps.key(msgspec.structs.replace(routed, request=changed))
     context.cache.remove(key, context.clock.seconds())
 
 
-def _look_up(request: CachedRequest, client: Downstream) -> None:
+def _look_up(request: CacheableRequest, client: Downstream) -> None:
     context, entry = request.context, request.find()
     now = context.clock.seconds()
     if entry is None:
@@ -83,11 +83,11 @@ def _look_up(request: CachedRequest, client: Downstream) -> None:
             client.page(localreply.not_cached())
             return
     else:
-        state = reuse.state(entry.stored, now)
-        if state is State.FRESH:
+        state = reuse.freshness_state(entry.stored, now)
+        if state is FreshnessState.FRESH:
             request.hit(client, entry, now)
             return
-        if state is State.REVALIDATING or (
+        if state is FreshnessState.REVALIDATING or (
             reuse.may_serve_stale(entry.stored, now, answered=False) and _is_down(context, request)
         ):
             refresh(request, entry)
@@ -96,38 +96,40 @@ def _look_up(request: CachedRequest, client: Downstream) -> None:
     _fetch(request, client, entry, now)
 
 
-def _is_down(context: ProxyContext, request: CachedRequest) -> bool:
+def _is_down(context: ProxyContext, request: CacheableRequest) -> bool:
     """Whether the app has no worker though it should. Sleep is not an outage."""
     app = request.routed.app
     return (
         context.machines is None
-        and app not in context.cached_sites.resting
+        and app not in context.cached_apps.resting
         and not context.apps.backends(app).workers()
     )
 
 
-def _fetch(request: CachedRequest, client: Downstream, entry: Entry | None, now: float) -> None:
+def _fetch(
+    request: CacheableRequest, client: Downstream, entry: CacheEntry | None, now: float
+) -> None:
     """Forward the request to the app, or wait for the response to another client's."""
     cache, key = request.context.cache, request.key
-    flight: Flight | None = None
+    flight: InFlightFetch | None = None
     if _is_shared(request, entry) and not cache.is_uncacheable(key, now):
         running = cache.flights.get(key)
         if running is not None:
             _wait(request, client, running)
             return
         flight = cache.begin_flight(key)
-    cache.use(request.routed.app).misses += 1
-    Fetch(request, client, entry, flight, refresh).start()
+    cache.stats_of(request.routed.app).misses += 1
+    CacheFetch(request, client, entry, flight, refresh).start()
 
 
-def _is_shared(request: CachedRequest, entry: Entry | None) -> bool:
+def _is_shared(request: CacheableRequest, entry: CacheEntry | None) -> bool:
     """Whether the response can probably be shared with other visitors."""
     if entry is not None:
         return request.get and entry.stored.freshness.lifetime > 0
     return request.get and (request.simple or PERSONAL.isdisjoint(request.fields))
 
 
-def _wait(request: CachedRequest, client: Downstream, flight: Flight) -> None:
+def _wait(request: CacheableRequest, client: Downstream, flight: InFlightFetch) -> None:
     ready: Deferred[None] = Deferred()
     flight.waiting.append(ready)
     client.handler = handler = PausedRequest(
@@ -140,7 +142,7 @@ def _wait(request: CachedRequest, client: Downstream, flight: Flight) -> None:
     handler.start()
 
 
-def _after_wait(request: CachedRequest, client: Downstream, flight: Flight) -> None:
+def _after_wait(request: CacheableRequest, client: Downstream, flight: InFlightFetch) -> None:
     """Repeat the lookup after the awaited fetch has completed or failed."""
     context = request.context
     if not flight.done:  # timed out; later requests wait for this one instead
@@ -155,7 +157,7 @@ def _after_wait(request: CachedRequest, client: Downstream, flight: Flight) -> N
     _look_up(request, client)
 
 
-def refresh(request: CachedRequest, entry: Entry | None) -> None:
+def refresh(request: CacheableRequest, entry: CacheEntry | None) -> None:
     """Refresh a stored response without a client, unless a request is already in progress."""
     context, routed = request.context, request.routed
     cache, key = context.cache, request.key
@@ -165,9 +167,9 @@ def refresh(request: CachedRequest, entry: Entry | None) -> None:
         return
     flight = cache.begin_flight(key)
     head, peer = routed.request, routed.peer
-    stats = OpenRequest(context.traffic, routed.app, head, peer.address, "1.1", logged=False)
-    client = Unattended(context.live, peer, stats)
-    Fetch(request, client, entry, flight, refresh).start()
+    stats = RequestTracker(context.traffic, routed.app, head, peer.address, "1.1", logged=False)
+    client = NullDownstream(context.live, peer, stats)
+    CacheFetch(request, client, entry, flight, refresh).start()
 
 
 class Invalidation:
@@ -185,7 +187,7 @@ class Invalidation:
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
         if 200 <= response.status < 400:
             self._changed(self._target)
-            fields = named(response.fields)
+            fields = fields_by_name(response.fields)
             for name in (b"location", b"content-location"):
                 target = self._same_host_target(fields.get(name, b""))
                 if target:

@@ -28,9 +28,9 @@ import msgspec
 import psutil
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
-from ood.net.link import Link
-from ood.proxy.cache.store import CacheStore, Flight
-from ood.proxy.core.caching.stored import Stored
+from ood.net.link import MessageLink
+from ood.proxy.cache.store import CacheStore, InFlightFetch
+from ood.proxy.core.caching.stored import StoredResponse
 
 MEMORY_SHARE: Final = 16
 """By default the caches share the machine's memory divided by this; apps need the rest."""
@@ -51,7 +51,7 @@ class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True, gc=False)
 class Kept(_Message, frozen=True):
     """The sender stored a response that it requested from the app at ``requested_at``."""
 
-    stored: Stored
+    stored: StoredResponse
     requested_at: float
 
 
@@ -82,7 +82,7 @@ _Event = Kept | Dropped | FlightBegan | FlightEnded
 _DECODER: msgspec.msgpack.Decoder[_Event] = msgspec.msgpack.Decoder(_Event)
 
 
-class CacheNeighbours:
+class CacheReplicator:
     """Keeps an edge's cache in sync with those of the other edges.
 
     :param number: this edge's number.
@@ -95,7 +95,7 @@ class CacheNeighbours:
         self._clock = clock
         self._number = number
         self._cache = cache
-        self._links: dict[int, Link[_Event, _Event]] = {}
+        self._links: dict[int, MessageLink[_Event, _Event]] = {}
         self._copied_at: dict[bytes, float] = {}
         self._size: int | None = None
         cache.neighbours = self
@@ -110,7 +110,7 @@ class CacheNeighbours:
 
     def add(self, number: int, sock: socket.socket) -> None:
         """Start sharing with the edge at the other end of ``sock``."""
-        link: Link[_Event, _Event] = Link(
+        link: MessageLink[_Event, _Event] = MessageLink(
             self._reactor,
             self._clock,
             sock,
@@ -125,7 +125,7 @@ class CacheNeighbours:
         if eldest:
             self._send_all(link, iter([*self._cache]))
 
-    def _send_all(self, link: Link[_Event, _Event], left: Iterator[Stored]) -> None:
+    def _send_all(self, link: MessageLink[_Event, _Event], left: Iterator[StoredResponse]) -> None:
         """Send all stored responses to a new edge, in batches."""
         size = 0
         for stored in left:
@@ -139,7 +139,7 @@ class CacheNeighbours:
         del self._links[number]
         self.resize(self._size)
         for key, flight in [*self._cache.flights.items()]:
-            if flight.edge == number:
+            if flight.proxy_number == number:
                 self._cache.end_flight(key, flight)
 
     def stop(self) -> None:
@@ -153,7 +153,7 @@ class CacheNeighbours:
         for link in [*self._links.values()]:
             link.send(message)
 
-    def kept(self, stored: Stored, requested_at: float) -> None:
+    def kept(self, stored: StoredResponse, requested_at: float) -> None:
         if not self._links:
             return
         if stored.freshness.lifetime <= 0:
@@ -184,10 +184,10 @@ class CacheNeighbours:
             case Dropped(key=key, now=now):
                 cache.drop(key, now)
             case FlightBegan(key=key):
-                cache.flights.setdefault(key, Flight(number))
+                cache.flights.setdefault(key, InFlightFetch(number))
             case FlightEnded(key=key, shared=shared):
                 if not shared:
                     cache.mark_uncacheable(key, self._clock.seconds())
                 flight = cache.flights.get(key)
-                if flight is not None and flight.edge == number:
+                if flight is not None and flight.proxy_number == number:
                     cache.end_flight(key, flight)

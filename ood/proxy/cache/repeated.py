@@ -11,8 +11,8 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from ood.proxy.cache.sites import STEERING
-from ood.proxy.cache.store import CacheStore, Entry
+from ood.proxy.cache.sites import OVERRIDE_FIELDS
+from ood.proxy.cache.store import CacheEntry, CacheStore
 from ood.proxy.core.caching.sharing import is_anonymous
 from ood.proxy.core.caching.stored import IMPLIED
 from ood.proxy.core.h2 import Field
@@ -37,7 +37,8 @@ SELECTING: Final = frozenset(
 """Request fields on which responses to similar requests may depend."""
 _RELEVANT_FIELDS: Final = re.compile(
     rb"\n(?i:(accept(?:-encoding|-language)?|origin|%b|cookie|authorization|cache-control|range"
-    rb"|if-[a-z-]*|forwarded|x[-_]forwarded[^:]*|x[-_]real[-_]ip)):([^\r]*)" % b"|".join(STEERING)
+    rb"|if-[a-z-]*|forwarded|x[-_]forwarded[^:]*|x[-_]real[-_]ip)):([^\r]*)"
+    % b"|".join(OVERRIDE_FIELDS)
 )
 """Fields that can affect a public response. Others, such as User-Agent, may differ between
 equivalent requests.
@@ -58,7 +59,7 @@ class RepeatedResponse:
     __slots__ = ("body", "data", "entry", "fields", "hits", "local", "port", "request")
 
     def __init__(
-        self, request: Request, port: int, entry: Entry, fields: Sequence[Field], head: bytes
+        self, request: Request, port: int, entry: CacheEntry, fields: Sequence[Field], head: bytes
     ) -> None:
         self.request = request
         self.port = port
@@ -115,7 +116,7 @@ class RepeatedResponses:
         found.hits += 1
         return found
 
-    def make_room(self, request: Request, entry: Entry) -> bool:
+    def make_room(self, request: Request, entry: CacheEntry) -> bool:
         """Drop an outdated response to ``request``; return whether ``entry`` can be added."""
         before = self.by_request.get(id(request))
         if before is not None:
@@ -145,7 +146,7 @@ class RepeatedResponses:
         stored, hits = answer.entry.stored, answer.hits
         if not hits:
             return
-        self._cache.use(stored.app).hits += hits
+        self._cache.stats_of(stored.app).hits += hits
         self._counters.statuses[stored.status] += hits
         classes, buckets = [0] * CLASSES, [0] * histogram.BUCKETS
         classes[min(stored.status // 100, CLASSES - 1)] = buckets[0] = hits

@@ -7,19 +7,19 @@ from typing import Final
 
 from ood.proxy import limits
 from ood.proxy.cache.repeated import FRESH_SECONDS, RepeatedResponse
-from ood.proxy.cache.store import Entry, ParsedFields
+from ood.proxy.cache.store import CacheEntry, ParsedFields
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import forward
 from ood.proxy.core.caching import reuse
 from ood.proxy.core.caching.sharing import BROWSER_FIELDS
-from ood.proxy.core.caching.stored import Stored
+from ood.proxy.core.caching.stored import StoredResponse
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.downstream import Downstream, Handler
 from ood.traffic.records import OFF
 from ood.traffic.traffic import CACHE
 
-Forwarding = Callable[[ProxyContext, Downstream, RoutedRequest, Request], Handler]
+HandlerFactory = Callable[[ProxyContext, Downstream, RoutedRequest, Request], Handler]
 """Factory for the handler that forwards a request to the app."""
 
 HIT: Final = b"hit"
@@ -29,7 +29,7 @@ PIECE_BYTES: Final = 65_536
 """Size of writes to a connection, because data is copied for each client."""
 
 
-class CachedRequest:
+class CacheableRequest:
     """:ivar original: the request as the client sent it; ``routed`` is what the app sees.
     :ivar fields: the client's fields that reach the app, by their names in lower case.
     :ivar path: the path that the client sent.
@@ -55,7 +55,7 @@ class CachedRequest:
         routed: RoutedRequest,
         original: Request,
         parsed: ParsedFields,
-        forwarding: Forwarding,
+        forwarding: HandlerFactory,
     ) -> None:
         self.context = context
         self.routed = routed
@@ -63,48 +63,48 @@ class CachedRequest:
         self.forwarding = forwarding
         self.fields: Mapping[bytes, bytes] = parsed.fields
         self.simple = parsed.simple
-        withheld = context.cached_sites.replaced_fields.get(routed.site, NO_NAMES)
+        withheld = context.cached_apps.replaced_fields.get(routed.host_app, NO_NAMES)
         if routed.user:
             withheld |= {b"authorization"}
         if withheld and not withheld.isdisjoint(parsed.fields):
             self.fields = {k: v for k, v in parsed.fields.items() if k not in withheld}
         self.path = original.target.partition(b"?")[0]
-        self.key = context.cached_sites.key(routed)
+        self.key = context.cached_apps.key(routed)
         self.get = original.method == b"GET"
 
-    def find(self) -> Entry | None:
+    def find(self) -> CacheEntry | None:
         return self.context.cache.find(self.key, self.path, self.fields)
 
     def is_anonymous(self) -> bool:
         return BROWSER_FIELDS.issuperset(self.fields)
 
-    def hit(self, client: Downstream, entry: Entry, now: float) -> None:
+    def hit(self, client: Downstream, entry: CacheEntry, now: float) -> None:
         """Answer without asking the app."""
         stored, context = entry.stored, self.context
-        context.cache.use(stored.app).hits += 1
+        context.cache.stats_of(stored.app).hits += 1
         if not self.simple or not self.get:
             self.answer(client, stored, now, HIT)
             return
         second = int(now - stored.created)
         head = entry.head
         if head is None or second != entry.second:
-            head, _, _ = reuse.answer(stored, self.fields, now, get=True, status=HIT)
+            head, _, _ = reuse.build_response(stored, self.fields, now, get=True, status=HIT)
             entry.second, entry.head = second, head
         if context.repeated.make_room(self.original, entry):
             self._remember(entry, head)
-        StoredBody(client, stored.body, 0, len(stored.body)).send(head)
+        StoredBodySender(client, stored.body, 0, len(stored.body)).send(head)
 
-    def _remember(self, entry: Entry, head: Response) -> None:
+    def _remember(self, entry: CacheEntry, head: Response) -> None:
         """Keep a response for repeating, if it depends neither on the client nor on the time."""
         context, routed, original = self.context, self.routed, self.original
-        stored, eligible = entry.stored, context.cached_sites.client_independent
+        stored, eligible = entry.stored, context.cached_apps.client_independent
         if (
             routed.app not in eligible
-            or (routed.site or routed.app) not in eligible
+            or (routed.host_app or routed.app) not in eligible
             or stored.freshness.lifetime - (context.clock.seconds() - stored.created)
             < FRESH_SECONDS
             or context.draining
-            or context.sites.behind_proxy
+            or context.rules.behind_proxy
             or context.upstreams.logins
             or context.traffic.of(routed.app).form != OFF  # the access log needs every request
         ):
@@ -117,16 +117,18 @@ class CachedRequest:
         answer.local = context.routes.is_local(original.host)
         context.repeated.add(answer)
 
-    def answer(self, client: Downstream, stored: Stored, now: float, status: bytes) -> None:
+    def answer(self, client: Downstream, stored: StoredResponse, now: float, status: bytes) -> None:
         """Answer with a stored response, or with the part of it that the client needs.
 
         :param status: see :data:`HIT`.
         """
-        head, begin, end = reuse.answer(stored, self.fields, now, get=self.get, status=status)
-        StoredBody(client, stored.body, begin, end).send(head)
+        head, begin, end = reuse.build_response(
+            stored, self.fields, now, get=self.get, status=status
+        )
+        StoredBodySender(client, stored.body, begin, end).send(head)
 
 
-class StoredBody(Handler):
+class StoredBodySender(Handler):
     """Streams part of a stored body to a client."""
 
     __slots__ = ("_body", "_end", "_position")

@@ -15,7 +15,7 @@ from ood.proxy.core.caching.sharing import BROWSER_FIELDS
 from ood.proxy.core.forward import keeps_forwarding_fields
 from ood.proxy.core.routed import RoutedRequest
 
-STEERING: Final = frozenset(
+OVERRIDE_FIELDS: Final = frozenset(
     b"x-http-method x-http-method-override x-method-override x-original-url x-rewrite-url x-host"
     b" x-original-host x-forwarded-scheme x-forwarded-ssl x-forwarded-protocol x-url-scheme"
     b" x-forwarded-path x-forwarded-uri x-forwarded-url front-end-https".split()
@@ -28,7 +28,7 @@ CLIENT_INDEPENDENT: Final = frozenset(keys_where(App, lambda key: key.cacheable)
 """Keys that force proxying but don't make responses depend on the client."""
 
 
-class CachedSites:
+class CachedApps:
     """The apps whose responses are stored.
 
     :ivar default_lifetimes: by app, the lifetime in seconds of responses that don't specify any.
@@ -77,7 +77,7 @@ class CachedSites:
         """
         request, peer = routed.request, routed.peer
         return b"%b%b %b %d %b %b %b %b" % (
-            self._fingerprint(routed.site),
+            self._fingerprint(routed.host_app),
             self._fingerprint(routed.app),
             peer.scheme,
             peer.local_port,
@@ -116,12 +116,14 @@ def _fingerprint(name: str, app: App) -> bytes:
     headers = (app.headers, by_path, app.request_headers, app.hsts)
     has_files = app.type == STATIC or (bool(app.frontend) and not app.cache)
     # A front end's fallback is stored under URLs that its own guards don't cover.
-    file_guards = (app.rules, app.basic_auth_paths) if app.frontend else ()
-    files = (app.cwd, app.frontend, app.cache_control, app.is_guarded) if has_files else ()
-    shaping = (headers, file_guards, files, app.compress, app.upstreams, _seconds(app))
+    file_rules = (app.rules, app.basic_auth_paths) if app.frontend else ()
+    files = (app.cwd, app.frontend, app.cache_control, app.restricts_access) if has_files else ()
+    shaping = (headers, file_rules, files, app.compress, app.upstreams, _seconds(app))
     return b"%b %x " % (name.encode(), zlib.crc32(msgspec.msgpack.encode(shaping)))
 
 
-def is_steered(routed: RoutedRequest, fields: Mapping[bytes, bytes]) -> bool:
+def has_unkeyed_fields(routed: RoutedRequest, fields: Mapping[bytes, bytes]) -> bool:
     """Whether a request has fields that affect the response but aren't in the cache key."""
-    return not STEERING.isdisjoint(fields) or keeps_forwarding_fields(routed.request, routed.peer)
+    return not OVERRIDE_FIELDS.isdisjoint(fields) or keeps_forwarding_fields(
+        routed.request, routed.peer
+    )

@@ -8,9 +8,9 @@ from typing import Final, Protocol
 
 from twisted.internet.defer import Deferred
 
-from ood.proxy.core.caching.fields import named
-from ood.proxy.core.caching.reuse import matches
-from ood.proxy.core.caching.stored import Stored
+from ood.proxy.core.caching.fields import fields_by_name
+from ood.proxy.core.caching.reuse import matches_request
+from ood.proxy.core.caching.stored import StoredResponse
 from ood.proxy.core.forward import request_fields
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
@@ -29,10 +29,10 @@ PARSED_MAX: Final = 256
 """Maximum number of parsed request heads to cache; many clients send the same fields."""
 
 
-class Neighbours(Protocol):
+class CacheReplicas(Protocol):
     """The other edges' caches, which are told of each change to this one."""
 
-    def kept(self, stored: Stored, requested_at: float) -> None: ...
+    def kept(self, stored: StoredResponse, requested_at: float) -> None: ...
 
     def dropped(self, key: bytes, now: float) -> None: ...
 
@@ -41,25 +41,25 @@ class Neighbours(Protocol):
     def flight_ended(self, key: bytes, *, shared: bool) -> None: ...
 
 
-class Flight:
+class InFlightFetch:
     """A fetch in progress, onto which requests for the same key are coalesced.
 
-    :ivar edge: number of the other edge that sent it; 0 for this one.
+    :ivar proxy_number: number of the other edge that sent it; 0 for this one.
     :ivar waiting: fire when the response has arrived.
     :ivar done: whether the response has arrived, or failed.
     :ivar failure: ood's error page, if the app couldn't be reached.
     """
 
-    __slots__ = ("done", "edge", "failure", "waiting")
+    __slots__ = ("done", "failure", "proxy_number", "waiting")
 
-    def __init__(self, edge: int = 0) -> None:
-        self.edge = edge
+    def __init__(self, proxy_number: int = 0) -> None:
+        self.proxy_number = proxy_number
         self.waiting: list[Deferred[None]] = []
         self.done = False
         self.failure: LocalReply | None = None
 
 
-class Entry:
+class CacheEntry:
     """A stored response in use.
 
     :ivar used: whether it was requested since the last eviction sweep.
@@ -69,14 +69,14 @@ class Entry:
 
     __slots__ = ("gone", "head", "second", "stored", "used")
 
-    def __init__(self, stored: Stored) -> None:
+    def __init__(self, stored: StoredResponse) -> None:
         self.stored = stored
         self.used = self.gone = False
         self.second = -1
         self.head: Response | None = None
 
 
-class AppUse:
+class AppCacheStats:
     """Cache statistics of one app.
 
     :ivar misses: cacheable requests that were forwarded to the app.
@@ -116,7 +116,7 @@ class CacheStore:
     :param size_max: maximum total size.
     :ivar incoming: size of incomplete bodies.
     :ivar flights: requests in progress, by key.
-    :ivar uses: statistics by app.
+    :ivar stats: statistics by app.
     :ivar neighbours: the other edges' caches; None if this is the only one.
     """
 
@@ -124,25 +124,25 @@ class CacheStore:
         self.size_max = size_max
         self.size = 0
         self.incoming = 0
-        self.flights: dict[bytes, Flight] = {}
-        self.uses: dict[str, AppUse] = {}
-        self.neighbours: Neighbours | None = None
-        self._entries: dict[bytes, list[Entry]] = {}
+        self.flights: dict[bytes, InFlightFetch] = {}
+        self.stats: dict[str, AppCacheStats] = {}
+        self.neighbours: CacheReplicas | None = None
+        self._entries: dict[bytes, list[CacheEntry]] = {}
         self._parsed: dict[bytes, ParsedFields] = {}
         self._uncacheable: dict[bytes, float] = {}
         self._dropped: dict[bytes, float] = {}
         self._dropped_before = -math.inf
         self._cleared: dict[str, float] = {}
 
-    def __iter__(self) -> Iterator[Stored]:
+    def __iter__(self) -> Iterator[StoredResponse]:
         for entries in [*self._entries.values()]:
             for entry in entries:
                 yield entry.stored
 
-    def use(self, app: str) -> AppUse:
-        found = self.uses.get(app)
+    def stats_of(self, app: str) -> AppCacheStats:
+        found = self.stats.get(app)
         if found is None:
-            found = self.uses[app] = AppUse()
+            found = self.stats[app] = AppCacheStats()
         return found
 
     def parse_fields(self, request: Request) -> ParsedFields:
@@ -150,14 +150,16 @@ class CacheStore:
         if found is None:
             if len(self._parsed) >= PARSED_MAX:
                 self._parsed.clear()
-            found = self._parsed[request.fields] = ParsedFields(named(request_fields(request)))
+            found = self._parsed[request.fields] = ParsedFields(
+                fields_by_name(request_fields(request))
+            )
         return found
 
     def forget_parsed_fields(self) -> None:
         """Forget requests' fields, which may include passwords."""
         self._parsed.clear()
 
-    def find(self, key: bytes, path: bytes, fields: Mapping[bytes, bytes]) -> Entry | None:
+    def find(self, key: bytes, path: bytes, fields: Mapping[bytes, bytes]) -> CacheEntry | None:
         """Return the stored response to a request, fresh or not.
 
         :param path: as the visitor sent it.
@@ -166,14 +168,14 @@ class CacheStore:
         if entries is None:
             return None
         for entry in entries:
-            if entry.stored.path == path and matches(entry.stored, fields):
+            if entry.stored.path == path and matches_request(entry.stored, fields):
                 entry.used = True
                 return entry
         return None
 
     # Changes.
 
-    def add(self, stored: Stored, requested_at: float) -> None:
+    def add(self, stored: StoredResponse, requested_at: float) -> None:
         """Store a response here and in all other edges; see :meth:`put`."""
         if self.put(stored, requested_at) and self.neighbours is not None:
             self.neighbours.kept(stored, requested_at)
@@ -184,14 +186,14 @@ class CacheStore:
         if self.neighbours is not None:
             self.neighbours.dropped(key, now)
 
-    def put(self, stored: Stored, requested_at: float) -> bool:
+    def put(self, stored: StoredResponse, requested_at: float) -> bool:
         """Store a response, unless a change since its request may have made it outdated.
 
         :param requested_at: time of the request to the app.
         """
         if not self._is_current(stored, requested_at) or stored.size * SHARE_MAX > self.size_max:
             return False
-        entries: list[Entry] = []
+        entries: list[CacheEntry] = []
         for entry in self._entries.pop(stored.key, []):
             if (entry.stored.path, entry.stored.selecting) == (stored.path, stored.selecting):
                 self._remove(entry)
@@ -199,23 +201,23 @@ class CacheStore:
                 entries.append(entry)
         while len(entries) >= VARIANTS_MAX:
             self._remove(entries.pop())
-        self._entries[stored.key] = [Entry(stored), *entries]
+        self._entries[stored.key] = [CacheEntry(stored), *entries]
         self._count(stored, 1)
         self._uncacheable.pop(stored.key, None)
         self._shrink()
         return True
 
-    def _is_current(self, stored: Stored, requested_at: float) -> bool:
+    def _is_current(self, stored: StoredResponse, requested_at: float) -> bool:
         changed = self._dropped.get(stored.key, self._dropped_before)
         return requested_at > max(changed, self._cleared.get(stored.app, -math.inf))
 
-    def _count(self, stored: Stored, sign: int) -> None:
-        use, size = self.use(stored.app), stored.size
+    def _count(self, stored: StoredResponse, sign: int) -> None:
+        use, size = self.stats_of(stored.app), stored.size
         use.entries += sign
         use.size += sign * size
         self.size += sign * size
 
-    def _remove(self, entry: Entry) -> None:
+    def _remove(self, entry: CacheEntry) -> None:
         entry.gone = True
         self._count(entry.stored, -1)
 
@@ -279,26 +281,28 @@ class CacheStore:
             del self._uncacheable[next(iter(self._uncacheable))]
         self._uncacheable[key] = now + UNCACHEABLE_SECONDS
 
-    def begin_flight(self, key: bytes) -> Flight:
+    def begin_flight(self, key: bytes) -> InFlightFetch:
         """Make further requests wait for the response to this one."""
-        flight = self.flights[key] = Flight()
+        flight = self.flights[key] = InFlightFetch()
         if self.neighbours is not None:
             self.neighbours.flight_began(key)
         return flight
 
-    def forget_flight(self, key: bytes, flight: Flight) -> None:
+    def forget_flight(self, key: bytes, flight: InFlightFetch) -> None:
         """Stop coalescing new requests onto ``flight``."""
         if self.flights.get(key) is flight:
             del self.flights[key]
 
-    def end_flight(self, key: bytes, flight: Flight, failure: LocalReply | None = None) -> None:
+    def end_flight(
+        self, key: bytes, flight: InFlightFetch, failure: LocalReply | None = None
+    ) -> None:
         """Wake the requests that waited for a response.
 
         :param failure: the error page for them, if the app couldn't be reached.
         """
         self.forget_flight(key, flight)
         flight.done, flight.failure = True, failure
-        if self.neighbours is not None and not flight.edge:
+        if self.neighbours is not None and not flight.proxy_number:
             self.neighbours.flight_ended(key, shared=key not in self._uncacheable)
         waiting, flight.waiting = flight.waiting, []
         for waiter in waiting:

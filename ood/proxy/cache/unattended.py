@@ -11,16 +11,16 @@ from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.downstream import Handler
-from ood.traffic.traffic import OpenRequest
+from ood.traffic.traffic import RequestTracker
 
 if TYPE_CHECKING:
     from ood.net.stream import FilePart
-    from ood.proxy.static.files import File
+    from ood.proxy.static.files import StaticFile
     from ood.proxy.upstream.connection import UpstreamConnection
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
-class Unattended:
+class NullDownstream:
     """A :class:`~ood.proxy.downstream.Downstream` without a client, which accepts all data
     immediately.
 
@@ -30,7 +30,7 @@ class Unattended:
     __slots__ = ("_live", "broken", "deadline", "full", "handler", "peer", "stats", "version")
 
     def __init__(
-        self, live: ConnectionRegistry, peer: Peer, stats: OpenRequest | None = None
+        self, live: ConnectionRegistry, peer: Peer, stats: RequestTracker | None = None
     ) -> None:
         self._live = live
         self.peer = peer
@@ -61,7 +61,7 @@ class Unattended:
 
     def data(self, payload: bytes) -> None: ...
 
-    def file(self, file: File, start: int, length: int) -> FilePart | None:  # noqa: ARG002
+    def file(self, file: StaticFile, start: int, length: int) -> FilePart | None:  # noqa: ARG002
         return None
 
     def end(self, payload: bytes = b"", trailers: bytes = b"") -> None:  # noqa: ARG002

@@ -12,7 +12,7 @@ from ood.interfaces.backend import Backend
 _HASHES = 1 << 64
 
 
-class Weighted(Protocol):
+class WeightedServer(Protocol):
     @property
     def place(self) -> bytes:
         """Identifies the server, also after a restart."""
@@ -22,7 +22,7 @@ class Weighted(Protocol):
 
 
 S = TypeVar("S", bound=Backend)
-W = TypeVar("W", bound=Weighted)
+W = TypeVar("W", bound=WeightedServer)
 
 
 def round_robin(servers: Sequence[S]) -> S:
@@ -48,7 +48,7 @@ def least_busy(servers: Sequence[S]) -> S:
     return equals[0] if len(equals) == 1 else round_robin(equals)
 
 
-def of_two(servers: Sequence[S], chance: float, second: float) -> S:
+def pick_best_of_two(servers: Sequence[S], chance: float, second: float) -> S:
     """Pick two servers at random, and return the one with fewer requests per weight.
 
     That is nearly as good as the least busy of all, and several proxies for the same servers, each
@@ -57,12 +57,12 @@ def of_two(servers: Sequence[S], chance: float, second: float) -> S:
     :param chance: a random number from 0 to 1.
     :param second: a second random number.
     """
-    first = at_random(servers, chance)
-    other = at_random([server for server in servers if server is not first], second)
+    first = pick_at_random(servers, chance)
+    other = pick_at_random([server for server in servers if server is not first], second)
     return other if other.busy * first.weight < first.busy * other.weight else first
 
 
-def at_random(servers: Sequence[S], chance: float) -> S:
+def pick_at_random(servers: Sequence[S], chance: float) -> S:
     """Return a random server, by weight.
 
     :param chance: a random number from 0 to 1.
@@ -75,7 +75,7 @@ def at_random(servers: Sequence[S], chance: float) -> S:
     return servers[-1]
 
 
-def by_key(servers: Sequence[W], key: bytes) -> W:
+def pick_by_hash(servers: Sequence[W], key: bytes) -> W:
     """Weighted rendezvous hashing: every edge and machine maps ``key`` to the same server.
 
     When a server is removed only its own keys move, and they move back when it returns.
@@ -83,6 +83,6 @@ def by_key(servers: Sequence[W], key: bytes) -> W:
     return servers[0] if len(servers) == 1 else max(servers, key=lambda server: _score(server, key))
 
 
-def _score(server: Weighted, key: bytes) -> float:
+def _score(server: WeightedServer, key: bytes) -> float:
     digest = blake2b(key, digest_size=8, key=server.place[:64]).digest()
     return -server.weight / log((int.from_bytes(digest, "big") + 1) / (_HASHES + 1))

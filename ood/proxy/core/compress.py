@@ -11,7 +11,7 @@ from functools import cache, partial
 from typing import Any
 
 from ood.proxy.core.framing import CHUNKED
-from ood.proxy.core.grammar import collect
+from ood.proxy.core.grammar import collect_fields
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.routed import BodyFilter
 
@@ -77,7 +77,7 @@ class _Zstd:
 
 
 @cache
-def coders() -> dict[str, Callable[[], Any]]:
+def stream_encoders() -> dict[str, Callable[[], Any]]:
     """Return encoder factories by content coding, best first.
 
     Brotli and zstd are available if the packages ``brotli`` and ``zstandard`` are installed.
@@ -100,10 +100,10 @@ def coders() -> dict[str, Callable[[], Any]]:
 
 
 @cache
-def packers() -> dict[str, Callable[[bytes], bytes]]:
+def file_compressors() -> dict[str, Callable[[bytes], bytes]]:
     """Return functions that compress a whole file thoroughly, by content coding, best first."""
     found: dict[str, Callable[[bytes], bytes]] = {}
-    if "br" in coders():
+    if "br" in stream_encoders():
         brotli = importlib.import_module("brotli")
         found["br"] = partial(brotli.compress, quality=ONCE_BROTLI_QUALITY)
     found["gzip"] = partial(gzip.compress, compresslevel=ONCE_GZIP_LEVEL, mtime=0)
@@ -113,7 +113,7 @@ def packers() -> dict[str, Callable[[bytes], bytes]]:
 class CompressedBody:
     """Compresses a body while it is forwarded.
 
-    :param coder: a result of :func:`coders`.
+    :param coder: a result of :func:`stream_encoders`.
     :param at_once: flush each part, because the next one may take long.
     """
 
@@ -144,7 +144,7 @@ class Compression:
         """Return the response with its coding, and the encoder of its body."""
         if response.status == 304 and self._marked:
             return response.changed(self._restore_etag(response.fields)), None
-        content_fields = collect(_CONTENT_FIELDS.findall(b"\n" + response.fields))
+        content_fields = collect_fields(_CONTENT_FIELDS.findall(b"\n" + response.fields))
         if not may_compress(content_fields):
             return response, None
         fields = with_vary(response.fields, content_fields)
@@ -153,7 +153,7 @@ class Compression:
             return response.changed(fields), None
         changed = response.changed(with_coding(fields, coding), length=CHUNKED)
         at_once = response.event_stream or response.length < 0
-        return changed, CompressedBody(coders()[coding](), at_once=at_once)
+        return changed, CompressedBody(stream_encoders()[coding](), at_once=at_once)
 
     def _restore_etag(self, fields: bytes) -> bytes:
         """Return the fields of a 304 with the client's ETag, if that is ours."""
@@ -167,10 +167,10 @@ class Compression:
         status, length = response.status, response.length
         if self._head or status in {204, 206, 304} or 0 <= length < BYTES_MIN:
             return ""
-        return next(iter(ranked(self._accept_encoding, tuple(coders()))), "")
+        return next(iter(rank_codings(self._accept_encoding, tuple(stream_encoders()))), "")
 
 
-def own_tags(request: Request) -> Request:
+def with_app_etags(request: Request) -> Request:
     """Replace our ETags in a request's conditions by the app's own ones."""
     if _MARK not in request.fields:
         return request
@@ -195,7 +195,7 @@ def with_coding(fields: bytes, coding: str) -> bytes:
 def may_compress(content_fields: Mapping[bytes, bytes]) -> bool:
     """Whether a response may and should be compressed."""
     return (
-        compressible(content_fields.get(b"content-type", b"").decode("latin-1"))
+        is_compressible(content_fields.get(b"content-type", b"").decode("latin-1"))
         and content_fields.get(b"content-encoding", b"identity").strip().lower() == b"identity"
         and not _NO_TRANSFORM.search(content_fields.get(b"cache-control", b""))
     )
@@ -218,7 +218,7 @@ _COMPRESSIBLE = re.compile(
 )
 
 
-def accepted(value: bytes) -> dict[str, float]:
+def parse_accept_encoding(value: bytes) -> dict[str, float]:
     """Parse ``Accept-Encoding`` to codings with their weights."""
     weights: dict[str, float] = {}
     for item in value.split(b","):
@@ -229,7 +229,7 @@ def accepted(value: bytes) -> dict[str, float]:
     return weights
 
 
-def ranked(value: bytes | None, available: Sequence[str]) -> list[str]:
+def rank_codings(value: bytes | None, available: Sequence[str]) -> list[str]:
     """Return the codings that the client prefers to identity, best first.
 
     :param value: the value of ``Accept-Encoding``; without it nothing is encoded.
@@ -237,7 +237,7 @@ def ranked(value: bytes | None, available: Sequence[str]) -> list[str]:
     """
     if not value:
         return []
-    weights = accepted(value)
+    weights = parse_accept_encoding(value)
     rest = weights.get("*", 0.0)
     least = weights.get("identity", 0.0)
     pairs = [(weights.get(coding, rest), coding) for coding in available]
@@ -245,6 +245,6 @@ def ranked(value: bytes | None, available: Sequence[str]) -> list[str]:
     return [coding for _, coding in sorted(fit, key=lambda pair: -pair[0])]
 
 
-def compressible(media_type: str) -> bool:
+def is_compressible(media_type: str) -> bool:
     """Whether content of the type is worth compressing, unlike images and archives."""
     return _COMPRESSIBLE.fullmatch(media_type.partition(";")[0].strip().lower()) is not None

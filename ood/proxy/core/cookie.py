@@ -34,7 +34,7 @@ def routed_name(secret: bytes, app: str) -> bytes:
     return NAME + b"-" + _part(secret, b"below\0" + app.encode())
 
 
-def sent(fields: bytes, name: bytes = NAME) -> bytes:
+def read_value(fields: bytes, name: bytes = NAME) -> bytes:
     """Return the cookie's value in a request's fields; may be empty."""
     match = _pattern(name).search(b"\n" + fields)
     return b"" if match is None else match[1]
@@ -48,37 +48,37 @@ def _pattern(name: bytes) -> re.Pattern[bytes]:
     )
 
 
-def value(secret: bytes, worker: Backend) -> bytes:
-    place = _place(worker.app, worker.place)
-    return _part(secret, place) + _part(secret, b"%b\0%d" % (place, worker.number))
+def make_value(secret: bytes, worker: Backend) -> bytes:
+    slot = _slot(worker.app, worker.place)
+    return _part(secret, slot) + _part(secret, b"%b\0%d" % (slot, worker.number))
 
 
-def place_of(wanted: bytes) -> bytes:
+def slot_of(wanted: bytes) -> bytes:
     """Return the part of a cookie's value that identifies the worker's place."""
     return wanted[:_PART_CHARACTERS]
 
 
-def places(secret: bytes, app: str, count: int) -> frozenset[bytes]:
+def slot_hashes(secret: bytes, app: str, count: int) -> frozenset[bytes]:
     """Return the place part of the cookie for each of an app's ``count`` workers."""
-    return frozenset(_part(secret, _place(app, b"%d" % number)) for number in range(count))
+    return frozenset(_part(secret, _slot(app, b"%d" % number)) for number in range(count))
 
 
-def _place(app: str, place: bytes) -> bytes:
-    return app.encode() + b"\0" + place
+def _slot(app: str, slot: bytes) -> bytes:
+    return app.encode() + b"\0" + slot
 
 
 def _part(secret: bytes, text: bytes) -> bytes:
     return urlsafe_b64encode(hmac.digest(secret, text, "sha256")[:PART_BYTES])
 
 
-def find(secret: bytes, workers: Sequence[Backend], wanted: bytes) -> Backend | None:
+def find_worker(secret: bytes, workers: Sequence[Backend], wanted: bytes) -> Backend | None:
     """Return the worker that a cookie names, or its successor."""
     successor = None
     for worker in workers:
-        own = value(secret, worker)
+        own = make_value(secret, worker)
         if own == wanted:
             return worker
-        if worker.accepting and place_of(own) == place_of(wanted):
+        if worker.accepting and slot_of(own) == slot_of(wanted):
             successor = worker
     return successor
 
@@ -96,7 +96,9 @@ def is_cross_site(fields: bytes, host: bytes) -> bool:
     return origin is not None and origin[1].lower() != host.lower()
 
 
-def set_field(value: bytes, *, secure: bool, cross_site: bool = False, name: bytes = NAME) -> bytes:
+def set_cookie_field(
+    value: bytes, *, secure: bool, cross_site: bool = False, name: bytes = NAME
+) -> bytes:
     """Return the Set-Cookie field.
 
     :param cross_site: whether the request is cross-site. Browsers then only send cookies that allow

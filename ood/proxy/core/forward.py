@@ -20,7 +20,7 @@ import msgspec
 from ood.model.http.urlpath import is_below
 from ood.proxy.core.framing import CHUNKED, encode_chunk, encode_end
 from ood.proxy.core.grammar import HEAD_BYTES_MAX
-from ood.proxy.core.h2 import Field, field_list, read_request
+from ood.proxy.core.h2 import Field, read_request, response_to_h2
 from ood.proxy.core.heads import Request, Response, parse_request, parse_response, without_length
 
 MARK_BYTES = 12
@@ -457,15 +457,15 @@ class HeadCache:
         return request
 
     def field_list(self, response: Response) -> Sequence[Field]:
-        """Cached :func:`~ood.proxy.core.h2.field_list` for a final response."""
+        """Cached :func:`~ood.proxy.core.h2.response_to_h2` for a final response."""
         fields = self.response_fields(response)
         if len(fields) > CACHED_BYTES_MAX:
-            return field_list(response.status, fields)
+            return response_to_h2(response.status, fields)
         cached = self._field_lists.get((response.status, fields))
         if cached is None:
             if len(self._field_lists) >= CACHED_MAX:
                 self._field_lists.clear()
-            cached = self._field_lists[response.status, fields] = field_list(
+            cached = self._field_lists[response.status, fields] = response_to_h2(
                 response.status, fields
             )
         return cached

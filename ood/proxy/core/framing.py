@@ -45,7 +45,7 @@ class Body(Protocol):
         """
 
 
-class LengthBody:
+class FixedLengthBody:
     """A body of known length."""
 
     __slots__ = ("_left", "done", "trailers")
@@ -66,7 +66,7 @@ class LengthBody:
         return (data, b"") if left == 0 else (data[:cut], data[cut:])
 
 
-class CloseBody:
+class CloseDelimitedBody:
     """A body that ends with its connection: the reader sets :attr:`done`."""
 
     __slots__ = ("done", "trailers")
@@ -168,8 +168,8 @@ def _check_line(data: bytes, at: int, limit: int) -> None:
 def new_body(length: int) -> Body:
     """Return the body that follows a head; ``length`` is as :func:`body_length` returns it."""
     if length >= 0:
-        return LengthBody(length)
-    return CloseBody() if length == UNTIL_CLOSE else ChunkedBody()
+        return FixedLengthBody(length)
+    return CloseDelimitedBody() if length == UNTIL_CLOSE else ChunkedBody()
 
 
 def encode_chunk(payload: bytes) -> bytes:

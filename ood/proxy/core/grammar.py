@@ -50,7 +50,7 @@ class MalformedError(Exception):
         self.why = why
 
 
-def collect(
+def collect_fields(
     pairs: Iterable[tuple[bytes, bytes]], single: Set[bytes] = frozenset()
 ) -> dict[bytes, bytes]:
     """Return fields by lower-case name; repeated ones are joined by commas.
@@ -70,7 +70,7 @@ def collect(
     return found
 
 
-def tokens(value: bytes) -> list[bytes]:
+def split_tokens(value: bytes) -> list[bytes]:
     """Return the elements of a comma-separated list in lower case."""
     return [part for part in (item.strip(b" \t") for item in value.lower().split(b",")) if part]
 
@@ -83,7 +83,7 @@ def binds_connection(value: bytes) -> bool:
     return _OF_CONNECTION.search(value) is not None
 
 
-def remove_named(fields: bytes, options: Iterable[bytes]) -> bytes:
+def drop_connection_fields(fields: bytes, options: Iterable[bytes]) -> bytes:
     """Return ``fields`` without those that Connection names (RFC 9110 7.6.1).
 
     This must happen during parsing, before fields are added that the peer did not send. It takes

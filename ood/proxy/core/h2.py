@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Sequence
 
 from ood.proxy.core.grammar import HEAD_BYTES_CEILING
-from ood.proxy.core.heads import Request, Response, no_tunnels, parse_request
+from ood.proxy.core.heads import Request, Response, connect_method_error, parse_request
 
 Field = tuple[bytes, bytes]
 
@@ -51,7 +51,7 @@ def read_request(
     host = _host(pseudo, regular)
     if pseudo[b":method"] == b"CONNECT":
         if pseudo.get(b":protocol") != b"websocket":
-            raise no_tunnels()
+            raise connect_method_error()
         method, extra = b"GET", _websocket_fields(regular, key())
     else:
         method, extra = pseudo[b":method"], _framing(regular, ended=ended)
@@ -148,18 +148,18 @@ def _websocket_fields(regular: list[Field], key: bytes) -> bytes:
     return b"connection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-key: %b\r\n" % key
 
 
-def request_list(request: Request, scheme: bytes) -> list[Field]:
+def request_to_h2(request: Request, scheme: bytes) -> list[Field]:
     """Convert a request for an HTTP/1.1 upstream to HTTP/2."""
     return [
         (b":method", request.method),
         (b":scheme", scheme),
         (b":authority", request.host or b""),
         (b":path", request.target),
-        *(field for field in trailer_list(request.fields) if field[0] not in _NOT_SENT),
+        *(field for field in trailers_to_h2(request.fields) if field[0] not in _NOT_SENT),
     ]
 
 
-def response_lines(fields: Sequence[Field], *, bodiless: bool) -> bytes:
+def response_to_http1(fields: Sequence[Field], *, bodiless: bool) -> bytes:
     """Convert a response's head to HTTP/1.1; a body without a length is chunked.
 
     :param bodiless: there is no body, whatever the fields say.
@@ -171,7 +171,7 @@ def response_lines(fields: Sequence[Field], *, bodiless: bool) -> bytes:
     return b"HTTP/1.1 %b \r\n%b\r\n" % (status, b"".join(lines))
 
 
-def accepts(request: Request, response: Response) -> bool:
+def accepts_websocket_key(request: Request, response: Response) -> bool:
     """Whether an app has accepted our WebSocket key (RFC 6455 4.1).
 
     An HTTP/1.1 client checks that itself; over HTTP/2 it has sent no key.
@@ -183,7 +183,7 @@ def accepts(request: Request, response: Response) -> bool:
     return found[1] == base64.b64encode(digest)
 
 
-def field_list(status: int, lines: bytes) -> list[Field]:
+def response_to_h2(status: int, lines: bytes) -> list[Field]:
     """Convert a response's head to HTTP/2.
 
     :param lines: its fields without those of the connection, each with its line end.
@@ -196,11 +196,11 @@ def field_list(status: int, lines: bytes) -> list[Field]:
     return fields
 
 
-def trailer_list(lines: bytes) -> list[Field]:
-    return field_list(0, lines)[1:]
+def trailers_to_h2(lines: bytes) -> list[Field]:
+    return response_to_h2(0, lines)[1:]
 
 
-def trailer_lines(fields: Sequence[Field]) -> bytes:
+def trailers_to_http1(fields: Sequence[Field]) -> bytes:
     """Convert a request's trailers to HTTP/1.1.
 
     :raises StreamError: they violate HTTP/2.

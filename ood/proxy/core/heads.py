@@ -21,10 +21,10 @@ from ood.proxy.core.grammar import (
     TOKEN,
     MalformedError,
     binds_connection,
-    collect,
+    collect_fields,
+    drop_connection_fields,
     explain_fields,
-    remove_named,
-    tokens,
+    split_tokens,
 )
 
 HOST_BYTES_MAX = 255
@@ -131,7 +131,7 @@ class Request:
         )
 
 
-def no_tunnels() -> MalformedError:
+def connect_method_error() -> MalformedError:
     """Return the error for CONNECT, which makes an app's server close the connection."""
     return MalformedError(405, "CONNECT is not supported")
 
@@ -167,7 +167,7 @@ def _request(
     authority: bytes | None = None,
 ) -> Request:
     if method == b"CONNECT":
-        raise no_tunnels()
+        raise connect_method_error()
     if fields.count(b"\n") > FIELDS_MAX:
         raise MalformedError(431, f"the request has more than {FIELDS_MAX} headers")
     found = _by_name(special, _SINGLE)
@@ -182,12 +182,12 @@ def _request(
     if connection == b"close":
         keep_alive = False
     elif connection is not None and connection != b"keep-alive":
-        options = tokens(connection)
+        options = split_tokens(connection)
         keep_alive = modern and b"close" not in options
         upgrade = found.get(b"upgrade", b"") if b"upgrade" in options else b""
         if upgrade.lower() == b"websocket":
             upgrade = b"websocket"
-        fields = remove_named(fields, options)
+        fields = drop_connection_fields(fields, options)
     length = body_length(found, modern, 0, 400) if len(found) > 1 or host is None else 0
     plain = (
         modern
@@ -195,7 +195,7 @@ def _request(
         and method in _KNOWN_METHODS
         and b"x-ood-" not in found
     )
-    if upgrade and (length or not modern or b"h2c" in tokens(upgrade)):
+    if upgrade and (length or not modern or b"h2c" in split_tokens(upgrade)):
         upgrade = b""  # ignored: parsers differ about a body before another protocol
     host = host if authority is None else authority
     login = found.get(b"authorization")
@@ -219,7 +219,7 @@ def _request(
 
 def _by_name(special: list[tuple[bytes, bytes]], single: Set[bytes]) -> dict[bytes, bytes]:
     found = {name.lower(): value.strip(b" \t") for name, value in special}
-    return found if len(found) == len(special) else collect(special, single)
+    return found if len(found) == len(special) else collect_fields(special, single)
 
 
 def _parse_other(data: bytes, end: int, longest: int) -> Request:
@@ -237,7 +237,7 @@ def _parse_other(data: bytes, end: int, longest: int) -> Request:
     method, star, raw, authority, path, other, minor, fields = match.groups()
     if other is not None or (star and method != b"OPTIONS"):
         if method == b"CONNECT":
-            raise no_tunnels()
+            raise connect_method_error()
         raise MalformedError(400, "the request target is neither a path nor a URL")
     if authority is not None and (
         len(authority) > HOST_BYTES_MAX or not _HOST.fullmatch(authority)
@@ -293,7 +293,7 @@ class Preface(enum.Enum):
     HTTP2 = "HTTP/2 with prior knowledge"
 
 
-def classify(
+def classify_first_bytes(
     data: bytes, read: Callable[[bytes], Request | None] = parse_request
 ) -> Request | Preface:
     """Classify the first data of a connection, which must not be empty.
@@ -389,7 +389,7 @@ def _settle_length(found: dict[bytes, bytes], fields: bytes) -> bytes:
 
     :raises MalformedError: there are two lengths.
     """
-    lengths = set(tokens(found.pop(b"content-length")))
+    lengths = set(split_tokens(found.pop(b"content-length")))
     fields = without_length(fields)
     if b"transfer-encoding" in found:
         return fields
@@ -417,9 +417,9 @@ def _response(
     connection = found.get(b"connection", b"").lower()
     keep_alive = modern
     if connection not in (b"", b"keep-alive"):
-        options = tokens(connection)
+        options = split_tokens(connection)
         keep_alive = b"close" not in options and (modern or b"keep-alive" in options)
-        fields = remove_named(fields, options)
+        fields = drop_connection_fields(fields, options)
     timeout = _TIMEOUT.search(found[b"keep-alive"]) if b"keep-alive" in found else None
     return Response(
         status,

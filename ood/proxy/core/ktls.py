@@ -72,7 +72,7 @@ class KtlsKeys(msgspec.Struct, frozen=True):
         return "KtlsKeys(...)"
 
 
-def records(data: bytes) -> Iterator[tuple[int, bytes]]:
+def split_records(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield type and content of each complete record in ``data``."""
     at = 0
     while at < len(data):
@@ -81,7 +81,7 @@ def records(data: bytes) -> Iterator[tuple[int, bytes]]:
         at = end
 
 
-def sample(cipher: Cipher) -> bytes:
+def dummy_keys(cipher: Cipher) -> bytes:
     """Return dummy keys for testing the kernel's support of a cipher."""
     return _info(cipher, _TLS13, bytes(cipher.key), bytes(_NONCE_BYTES), 0)
 
@@ -92,7 +92,7 @@ def tls13_keys(cipher: Cipher, secrets: Mapping[bytes, bytes], last_flight: byte
     :param last_flight: what the server sent after the client's Finished: session tickets, which use
         the same key as the following data, and so increase the record number.
     """
-    sent = sum(kind == _APPLICATION_DATA for kind, _ in records(last_flight))
+    sent = sum(kind == _APPLICATION_DATA for kind, _ in split_records(last_flight))
 
     def keys_for(label: bytes, number: int) -> bytes:
         secret = secrets[label]
@@ -118,7 +118,7 @@ def tls12_keys(
     client_key, server_key = block[:key], block[key : 2 * key]
     client_nonce, server_nonce = nonces[:fixed], nonces[fixed:]
     if cipher.salt:
-        used = [content for kind, content in records(sent) if kind == _HANDSHAKE][-1][:8]
+        used = [content for kind, content in split_records(sent) if kind == _HANDSHAKE][-1][:8]
         following = (int.from_bytes(used, "big") + 1) % (1 << 64)
         server_nonce += following.to_bytes(8, "big")
         client_nonce += bytes(8)

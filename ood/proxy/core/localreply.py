@@ -1,7 +1,7 @@
 """The proxy's own responses, which explain errors.
 
 They tell visitors what happened and what they can do. The reason, and advice for the administrator,
-are only in the app's log, and in responses to this machine (:func:`explained`).
+are only in the app's log, and in responses to this machine (:func:`reveal_reason_if_local`).
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class LocalReply(msgspec.Struct, frozen=True):
     cacheable: bool = False
 
 
-def explained(page: LocalReply, address: str, fields: bytes) -> LocalReply:
+def reveal_reason_if_local(page: LocalReply, address: str, fields: bytes) -> LocalReply:
     """Return ``page`` as the client may see it: with its reason if the client is on this machine.
 
     :param address: the client's address.
@@ -143,7 +143,7 @@ def forbidden() -> LocalReply:
     return LocalReply(403, "Access from your address is not allowed.")
 
 
-def not_from_proxy() -> LocalReply:
+def not_from_trusted_proxy() -> LocalReply:
     return LocalReply(
         403,
         "This server can't be visited directly.",
@@ -165,7 +165,7 @@ def rate_limited(seconds: int) -> LocalReply:
     return LocalReply(429, "Too many requests. Please try again shortly.", retry_after=seconds)
 
 
-def busy() -> LocalReply:
+def too_many_logins() -> LocalReply:
     """Return the page for when too many password checks are pending."""
     return LocalReply(
         503, "Too many people are signing in right now. Please try again shortly.", retry_after=1
@@ -219,7 +219,7 @@ def unknown_host(host: bytes | None) -> LocalReply:
     )
 
 
-def local_host() -> LocalReply:
+def localhost_only() -> LocalReply:
     return LocalReply(
         404,
         "Names that end in .localhost only work on the server itself, and without a proxy's "
@@ -239,7 +239,7 @@ def not_cached() -> LocalReply:
     return LocalReply(504, "This page is not in the cache.")
 
 
-def loop(app: str) -> LocalReply:
+def loop_detected(app: str) -> LocalReply:
     """Return the page for a request that an app's upstream sent back."""
     reason = f"An upstream of {app} leads back to {app}."
     return LocalReply(508, _UNAVAILABLE, reason, f"To see which one: ood status {quote(app)}")
@@ -251,7 +251,7 @@ def no_forwards_left(method: bytes) -> LocalReply:
     return LocalReply(status, "This server was the last one that Max-Forwards allowed.")
 
 
-def upstream_late(app: str, seconds: float) -> LocalReply:
+def upstream_timeout(app: str, seconds: float) -> LocalReply:
     """Return the page for an app that does not answer in time."""
     reason = f"{app} did not respond within {seconds:g} s (responseTimeout)."
     text = "This site took too long to respond. Please try again in a moment."
@@ -267,7 +267,7 @@ def _sentence(text: str) -> str:
     return text.removesuffix(".") + "."
 
 
-def accepted(fields: bytes) -> bytes:
+def accept_field(fields: bytes) -> bytes:
     """Return the Accept field of a request's fields, or nothing."""
     match = _ACCEPT.search(b"\n" + fields)
     return match[1].strip().lower() if match else b""
@@ -281,13 +281,13 @@ def render(page: LocalReply, *, date: bytes, accept: bytes, to_head: bool, close
     :param to_head: it answers a HEAD request and has no body.
     :param close: the connection ends after it.
     """
-    fields, body = parts(page, accept)
+    fields, body = fields_and_body(page, accept)
     head = f"HTTP/1.1 {page.status} {TITLES[page.status]}\r\n".encode("ascii")
     end = b"Connection: close\r\n\r\n" if close else b"\r\n"
     return head + b"Date: %b\r\n" % date + fields + end + (b"" if to_head else body)
 
 
-def parts(page: LocalReply, accept: bytes) -> tuple[bytes, bytes]:
+def fields_and_body(page: LocalReply, accept: bytes) -> tuple[bytes, bytes]:
     """Return the header fields of ``page``, each with its line end, and its body."""
     kind, body = _body(page, accept)
     text = f"Content-Type: {kind}\r\nContent-Length: {len(body)}\r\n"

@@ -31,13 +31,13 @@ BODY_CREDIT = 8
 """
 
 
-class FrameFlood:
+class FrameFloodLimit:
     """Detects HTTP/2 clients that flood the connection with overhead frames.
 
     Pings, settings, small window updates and empty frames cost us time and the client next to
     nothing; each library only counts some of them.
 
-    :ivar credit: allowance earned since the last call of :meth:`flood`.
+    :ivar credit: allowance earned since the last call of :meth:`is_exceeded_by`.
     """
 
     __slots__ = ("_bytes", "_since", "credit")
@@ -47,7 +47,7 @@ class FrameFlood:
         self._since = now
         self.credit = 0
 
-    def flood(self, size: int, now: float) -> bool:
+    def is_exceeded_by(self, size: int, now: float) -> bool:
         """Count ``size`` received bytes; return whether the allowance is exceeded."""
         reason = self.credit + (now - self._since) * FRAMING_BYTES_PER_SECOND
         self._bytes = max(0.0, self._bytes + size - reason)
@@ -110,7 +110,7 @@ class ReadDeadline:
         """Restart the measurement, because the client had nothing to read."""
         self._idle = now + WINDOW_SECONDS
 
-    def took(self, size: int, now: float) -> None:
+    def record_read(self, size: int, now: float) -> None:
         past = now - WINDOW_SECONDS
         idle = max(self._idle, past) + size / BYTES_PER_SECOND_MIN
         self._idle = min(idle, now + WINDOW_SECONDS)
@@ -118,7 +118,7 @@ class ReadDeadline:
         self._busy = min(busy, now + DIGESTING_SECONDS_MAX)
 
 
-class BodyRate:
+class BodyLimits:
     """Enforces the size limit and minimum rate of a request's body.
 
     :param longest: maximum size; None: unlimited.

@@ -43,7 +43,7 @@ class _Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
     local: bool = False
 
 
-def passed_on_head(routed: RoutedRequest) -> bytes:
+def head_with_envelope(routed: RoutedRequest) -> bytes:
     """Return the request's head for another machine."""
     peer = routed.peer
     envelope = _Envelope(
@@ -52,7 +52,7 @@ def passed_on_head(routed: RoutedRequest) -> bytes:
         port=peer.port,
         scheme=peer.scheme.decode("ascii"),
         local_port=peer.local_port,
-        site=routed.site,
+        site=routed.host_app,
         below=routed.below,
         grpc=routed.request.grpc,
         told=peer.from_proxy,
@@ -64,7 +64,7 @@ def passed_on_head(routed: RoutedRequest) -> bytes:
     return forward.unchanged_head(routed.request, b"X-Ood-Passed-On: %b\r\n" % value)
 
 
-def read_passed_on(request: Request) -> RoutedRequest | None:
+def read_envelope(request: Request) -> RoutedRequest | None:
     """Return a request as another machine has routed it; None if its data is invalid."""
     found = _FIELD.findall(b"\n" + request.fields)
     try:
@@ -84,11 +84,11 @@ def read_passed_on(request: Request) -> RoutedRequest | None:
     if envelope.grpc:  # it came over HTTP/2
         request = replace(request, grpc=True)
     return RoutedRequest(
-        envelope.app, request, peer, site=envelope.site, below=envelope.below, passed_on=True
+        envelope.app, request, peer, host_app=envelope.site, below=envelope.below, passed_on=True
     )
 
 
-def declined(app: str) -> LocalReply:
+def declined_reply(app: str) -> LocalReply:
     """Return the response if there is no worker, and no worker has seen the request."""
     return LocalReply(503, f"{app} has no worker here.", fields=_DECLINED)
 

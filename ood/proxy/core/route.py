@@ -25,7 +25,7 @@ def is_forwarded(fields: bytes) -> bool:
     return _FORWARDED.search(b"\n" + fields) is not None
 
 
-def normalise(host: bytes) -> str:
+def normalise_host(host: bytes) -> str:
     """Return a Host field's name in lower case, without port and final dot."""
     text = host.decode("latin-1").lower()
     if text.startswith("["):
@@ -52,7 +52,7 @@ class RoutedApp(Protocol):
         """Return the host names of the app called ``name``."""
 
 
-class Table:
+class HostTable:
     """``table[host]`` is the app for a Host as sent; None if there is none.
 
     An exact name wins over ``*.example.com``, a longer wildcard over a shorter one, and unknown
@@ -62,13 +62,13 @@ class Table:
     unless they are among an app's ``domains``, or of the default app, which any Host reaches.
     Use :meth:`for_client` to route a visitor.
 
-    :param web_site: the site of ood's web interface, which doesn't count as the only app.
+    :param web_domain: the site of ood's web interface, which doesn't count as the only app.
         Nor does a clone.
     :ivar apps: the names of all apps.
     :ivar default: the app for unknown hosts.
     """
 
-    def __init__(self, apps: Mapping[str, RoutedApp], web_site: str | None = None) -> None:
+    def __init__(self, apps: Mapping[str, RoutedApp], web_domain: str | None = None) -> None:
         self.apps = tuple(apps)
         self._exact: dict[str, str] = {}
         self._wild: dict[str, str] = {}
@@ -79,7 +79,7 @@ class Table:
                 )
                 names.setdefault(key, name)
         chosen = [name for name, app in apps.items() if app.default]
-        others = [name for name, app in apps.items() if name != web_site and not app.clone_of]
+        others = [name for name, app in apps.items() if name != web_domain and not app.clone_of]
         self.default = chosen[0] if chosen else others[0] if len(others) == 1 else None
         self._added = {host for app in apps.values() for host in app.domains}
         self._public = {
@@ -105,7 +105,7 @@ class Table:
             return self.default, False
         if len(self._remembered) >= REMEMBERED_HOSTS_MAX:
             self._remembered.clear()
-        name = normalise(host)
+        name = normalise_host(host)
         app = self._look_up(name)
         route = self._remembered[host] = app, app != self.default and self._is_local(name)
         return route

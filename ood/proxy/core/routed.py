@@ -64,7 +64,7 @@ class RoutedRequest(msgspec.Struct, frozen=True):
     :ivar body_bytes_max: longest body; None: unlimited.
     :ivar response_seconds: timeout of the response's head.
     :ivar buffered: whether the whole body is buffered before the app gets the request.
-    :ivar site: the app whose rules were applied; empty if it is ``app``, and has none.
+    :ivar host_app: the app whose rules were applied; empty if it is ``app``, and has none.
     :ivar below: the path that a route removed from the target.
     :ivar user: the authenticated user; empty if no password was required.
     :ivar passed_on: another machine forwarded it, so it goes no further.
@@ -77,13 +77,13 @@ class RoutedRequest(msgspec.Struct, frozen=True):
     body_bytes_max: int | None = None
     response_seconds: float = math.inf
     buffered: bool = False
-    site: str = ""
+    host_app: str = ""
     below: bytes = b""
     user: str = ""
     passed_on: bool = False
 
 
-def changed(
+def apply_changes(
     response: Response, changes: Sequence[ResponseChange]
 ) -> tuple[Response, list[BodyFilter]]:
     """Apply all changes; return the response and the filters for its body."""
@@ -95,7 +95,7 @@ def changed(
     return response, filters
 
 
-def filtered(filters: Sequence[BodyFilter], payload: bytes, *, end: bool) -> bytes:
+def apply_filters(filters: Sequence[BodyFilter], payload: bytes, *, end: bool) -> bytes:
     """Pass a part of a body, which may be empty, through all filters."""
     for body_filter in filters:
         if payload:

@@ -30,7 +30,7 @@ _REASONS = (
 """Explanations of OpenSSL's messages, by substring."""
 
 
-def mismatch(names: Sequence[str], wanted: str) -> str:
+def explain_name_mismatch(names: Sequence[str], wanted: str) -> str:
     """Return the error message for a host name mismatch."""
     if not names:
         return f"its certificate has no host name, so it is not for {wanted}"

@@ -21,14 +21,19 @@ from ood.health import HEALTHY, NoAnswerError, Probe, probe_status, without_quer
 from ood.interfaces import Backend, BackendConnection
 from ood.model.document import App
 from ood.model.http import upstreams
-from ood.model.monitoring.health import Health
+from ood.model.monitoring.health import HealthState
 from ood.model.status import UpstreamStatus
 from ood.net.connect import has_failed
 from ood.proxy.core.forward import loop_mark
 from ood.proxy.core.trust import explain_error
-from ood.proxy.external.resolver import Address, begin, literal_addresses, resolve_name
+from ood.proxy.external.resolver import (
+    SocketAddress,
+    literal_addresses,
+    resolve_name,
+    start_connecting,
+)
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.opener import Opener
+from ood.proxy.ipc.opener import OpenerClient
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 
 EVENT = "health"
@@ -42,14 +47,14 @@ LOOP_REPORTED_SECONDS = 60.0
 """How long the status reports a request loop through a server."""
 
 
-class EdgeResources(Protocol):
+class UpstreamDependencies(Protocol):
     """Shared by all external servers of an edge; ``ExternalApps`` describes the attributes."""
 
     reactor: Any
     clock: IReactorTime
-    send: Callable[[m.FromEdge], None]
+    send: Callable[[m.FromProxy], None]
     secret: bytes
-    opener: Opener | None
+    opener: OpenerClient | None
     chance: Callable[[], float]
     checks: bool
     tls: UpstreamTlsContexts
@@ -60,7 +65,7 @@ class ServerGroup(Protocol):
 
     name: str
     app: App
-    shared: EdgeResources
+    deps: UpstreamDependencies
 
     def changed(self) -> None:
         """One of the servers has become available or unavailable."""
@@ -80,25 +85,25 @@ class ExternalBackend(Backend):
     def __init__(self, owner: ServerGroup, instance: int, server: upstreams.Upstream) -> None:
         super().__init__(owner.name, instance, accepting=False, remote=True)
         self._owner = owner
-        self._shared = shared = owner.shared
-        self._clock = shared.clock
+        self._deps = deps = owner.deps
+        self._clock = deps.clock
         tls = server.tls()
-        self._tls = None if tls is None else shared.tls.upstream_tls(tls)
+        self._tls = None if tls is None else deps.tls.upstream_tls(tls)
         self._lookups = Background()
         self._checks = Background()
         self._last = self._next = 0  # positions in ``addresses``
         self._timer: IDelayedCall | None = None
-        self.where = server.place()
+        self.where = server.parsed_address()
         self.http2 = self.where.http2 or None
         self.configure(instance, server)
-        self.addresses: tuple[Address, ...] = literal_addresses(self.where)
-        self.health = Health()
+        self.addresses: tuple[SocketAddress, ...] = literal_addresses(self.where)
+        self.health = HealthState()
         self.requests = 0
         self.failures = 0
         self._reported_down = False  # the log has reported it as unavailable
-        self.loop_mark = loop_mark(shared.secret, owner.name, server.address)
+        self.loop_mark = loop_mark(deps.secret, owner.name, server.address)
         self._looped = -math.inf
-        self._log_throttle = Throttle(shared.clock, LOST_SECONDS)
+        self._log_throttle = Throttle(deps.clock, LOST_SECONDS)
 
     @property
     def place(self) -> bytes:
@@ -143,7 +148,7 @@ class ExternalBackend(Backend):
     def _log_lost(self, why: str) -> None:
         """Log why clients see a 502 although the server works."""
         text = f"upstream {self.server.address} lost a request: {why}"
-        self._shared.send(m.AppLogLine(self.app, text))
+        self._deps.send(m.AppLogLine(self.app, text))
 
     def looped(self) -> None:
         """Record a request loop. A client can fake one, so the server stays in use."""
@@ -188,7 +193,7 @@ class ExternalBackend(Backend):
 
     def _begin_next(self) -> socket.socket:
         self._last = self._next % len(self.addresses)
-        return begin(self.addresses[self._last], self._shared.opener)
+        return start_connecting(self.addresses[self._last], self._deps.opener)
 
     def _skip_address(self) -> None:
         """Use the name's next address; only one further, however many requests fail together."""
@@ -209,12 +214,12 @@ class ExternalBackend(Backend):
         """Resolve the server's name periodically; on failure, keep the last good addresses."""
         while True:
             before = self.addresses
-            self.addresses = await resolve_name(self._shared.reactor, self.where) or before
+            self.addresses = await resolve_name(self._deps.reactor, self.where) or before
             if not self.addresses:
                 self._checked(f"its name {self.where.host} can't be resolved")
             elif not before:
-                if self._shared.checks:  # else the result of another edge's checks stands
-                    self.health = Health()
+                if self._deps.checks:  # else the result of another edge's checks stands
+                    self.health = HealthState()
                 self.update_accepting()
                 self.start_checks()
             await deferLater(self._clock, RESOLVE_SECONDS)
@@ -231,16 +236,16 @@ class ExternalBackend(Backend):
     async def _check_regularly(self) -> None:
         while True:
             seconds = self._owner.app.health_interval / 1000
-            if self._shared.checks:  # may change: the checking edge may exit
+            if self._deps.checks:  # may change: the checking edge may exit
                 first = self.health.checked is None
                 self._checked(await self._check())
                 if first:
-                    seconds *= self._shared.chance()  # so that not all are checked at once
+                    seconds *= self._deps.chance()  # so that not all are checked at once
             await deferLater(self._clock, seconds)
 
     async def _check(self) -> str | None:
         """Connect, and request ``healthPath`` if there is one; return why that failed."""
-        app, reactor = self._owner.app, self._shared.reactor
+        app, reactor = self._owner.app, self._deps.reactor
         path, seconds = None if self.http2 else app.health_path, app.health_timeout / 1000
         try:
             sock, handshake = self.begin(), self.handshake()
@@ -267,11 +272,11 @@ class ExternalBackend(Backend):
             self._skip_address()
         self._set_health(self.health.after_check(failure, self._owner.app.max_fails))
 
-    def _set_health(self, health: Health) -> None:
+    def _set_health(self, health: HealthState) -> None:
         """Update the health; notify other edges if the server's availability changes."""
         before, self.health = self.health, health
         if _availability(before) != _availability(health):
-            self._shared.send(m.ServerHealth(self.app, self.server.address, health))
+            self._deps.send(m.ServerHealth(self.app, self.server.address, health))
         self.update_accepting()
 
     # Derived state.
@@ -293,7 +298,7 @@ class ExternalBackend(Backend):
         self._owner.changed()
 
     def _announce(self, text: str) -> None:
-        self._shared.send(m.AppLogLine(self.app, f"upstream {self.server.address} {text}", EVENT))
+        self._deps.send(m.AppLogLine(self.app, f"upstream {self.server.address} {text}", EVENT))
 
     def _cancel_timer(self) -> None:
         if self._timer is not None and self._timer.active():
@@ -319,7 +324,7 @@ class ExternalBackend(Backend):
         )
 
 
-def _availability(health: Health) -> tuple[bool | None, float, bool]:
+def _availability(health: HealthState) -> tuple[bool | None, float, bool]:
     return health.checked, health.out_until, health.needs_length
 
 

@@ -16,15 +16,15 @@ from zope.interface import implementer
 
 from ood.common.waiting import Waiters, WaitingRequests
 from ood.errors import UnavailableError, WorkerError
-from ood.interfaces import Backend, BackendConnection, IBackends, Refused
+from ood.interfaces import Backend, BackendConnection, IBackends, OnRefused
 from ood.model.apps.types import PROXY
 from ood.model.document import App, Document
-from ood.model.monitoring.health import Health
+from ood.model.monitoring.health import HealthState
 from ood.model.status import AppStatus
 from ood.proxy.core import balance
-from ood.proxy.external.backend import EdgeResources, ExternalBackend
+from ood.proxy.external.backend import ExternalBackend, UpstreamDependencies
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.opener import Opener
+from ood.proxy.ipc.opener import OpenerClient
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 
 UNKNOWN_SECONDS = 5.0
@@ -36,16 +36,16 @@ class LoadBalancer:
     """The servers of one app of type proxy.
 
     :ivar app: its settings.
-    :ivar shared: what all such apps of the edge share.
+    :ivar deps: what all such apps of the edge share.
     """
 
-    def __init__(self, shared: EdgeResources, name: str, app: App) -> None:
-        self.shared = shared
+    def __init__(self, deps: UpstreamDependencies, name: str, app: App) -> None:
+        self.deps = deps
         self.name = name
         self.app = app
         self._servers: dict[str, ExternalBackend] = {}
         self._settling = Waiters()
-        self._waiting = WaitingRequests(shared.clock, UNKNOWN_SECONDS, self._unavailable)
+        self._waiting = WaitingRequests(deps.clock, UNKNOWN_SECONDS, self._unavailable)
 
     def converge(self, app: App) -> None:
         before, self.app = self.app, app
@@ -70,7 +70,7 @@ class LoadBalancer:
     def stop(self) -> None:
         self.converge(msgspec.structs.replace(self.app, running=False))
 
-    def update_health(self, address: str, health: Health) -> None:
+    def update_health(self, address: str, health: HealthState) -> None:
         """Apply another edge's result of a health check."""
         if address in self._servers:
             self._servers[address].health = health
@@ -78,7 +78,7 @@ class LoadBalancer:
 
     # Called by the proxy.
 
-    def hand_off(self, sock: socket.socket, refused: Refused, key: bytes | None = None) -> bool:  # noqa: ARG002
+    def hand_off(self, sock: socket.socket, refused: OnRefused, key: bytes | None = None) -> bool:  # noqa: ARG002
         """Return False: a socket can't be handed to another machine."""
         return False
 
@@ -108,7 +108,7 @@ class LoadBalancer:
         if self.app.balance == "roundRobin":
             return balance.round_robin(ready)
         if self.app.balance == "random":
-            return balance.of_two(ready, self.shared.chance(), self.shared.chance())
+            return balance.pick_best_of_two(ready, self.deps.chance(), self.deps.chance())
         return balance.least_busy(ready)
 
     def connect(self, worker: Backend | None = None) -> BackendConnection | None:
@@ -203,10 +203,10 @@ class ExternalApps(Service):
         self,
         reactor: Any,
         clock: IReactorTime,
-        send: Callable[[m.FromEdge], None],
+        send: Callable[[m.FromProxy], None],
         secret: bytes,
         *,
-        opener: Opener | None = None,
+        opener: OpenerClient | None = None,
         chance: Callable[[], float] = random.random,
     ) -> None:
         self.reactor = reactor

@@ -12,11 +12,11 @@ from twisted.internet.threads import deferToThreadPool
 from ood.model.http.upstreams import UpstreamAddress
 from ood.net.bytesonly import as_bytes_only
 from ood.net.connect import connecting_socket
-from ood.proxy.ipc.opener import Opener
+from ood.proxy.ipc.opener import OpenerClient
 
 
 @dataclass(frozen=True)
-class Address:
+class SocketAddress:
     """An address that a socket connects to.
 
     :ivar where: the argument of ``connect``.
@@ -26,7 +26,7 @@ class Address:
     where: Any
 
 
-def begin(address: Address, opener: Opener | None = None) -> socket.socket:
+def start_connecting(address: SocketAddress, opener: OpenerClient | None = None) -> socket.socket:
     """Return a non-blocking socket that connects, or has connected.
 
     :param opener: connects to unix sockets that this process may not open.
@@ -37,33 +37,33 @@ def begin(address: Address, opener: Opener | None = None) -> socket.socket:
     except PermissionError:
         if opener is None or address.family != socket.AF_UNIX:
             raise
-        sock = socket.socket(fileno=opener.unix_socket(address.where))
+        sock = socket.socket(fileno=opener.connect_unix_socket(address.where))
         sock.setblocking(False)
     return as_bytes_only(sock) if address.family == socket.AF_UNIX else sock
 
 
-def literal_addresses(place: UpstreamAddress) -> tuple[Address, ...]:
-    """Return the address of ``place`` if it needs no lookup; empty for a host name."""
-    if place.path:
-        return (Address(socket.AF_UNIX, place.path),)
-    if not place.literal:
+def literal_addresses(upstream: UpstreamAddress) -> tuple[SocketAddress, ...]:
+    """Return the address of ``upstream`` if it needs no lookup; empty for a host name."""
+    if upstream.path:
+        return (SocketAddress(socket.AF_UNIX, upstream.path),)
+    if not upstream.literal:
         return ()
-    return (_address(place.host, place.port),)
+    return (_address(upstream.host, upstream.port),)
 
 
-def _address(host: str, port: int) -> Address:
+def _address(host: str, port: int) -> SocketAddress:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    return Address(family, (host, port))
+    return SocketAddress(family, (host, port))
 
 
-def resolve_name(reactor: Any, place: UpstreamAddress) -> Deferred[tuple[Address, ...]]:
+def resolve_name(reactor: Any, upstream: UpstreamAddress) -> Deferred[tuple[SocketAddress, ...]]:
     """Resolve a name; fire with its addresses, or an empty tuple on failure."""
 
-    def resolve() -> tuple[Address, ...]:
+    def resolve() -> tuple[SocketAddress, ...]:
         try:
-            found = socket.getaddrinfo(place.host, place.port, type=socket.SOCK_STREAM)
+            found = socket.getaddrinfo(upstream.host, upstream.port, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError):
             return ()
-        return tuple(dict.fromkeys(_address(str(info[4][0]), place.port) for info in found))
+        return tuple(dict.fromkeys(_address(str(info[4][0]), upstream.port) for info in found))
 
     return deferToThreadPool(reactor, reactor.getThreadPool(), resolve)

@@ -13,7 +13,7 @@ from ood.proxy.core import localreply
 from ood.proxy.core.framing import CHUNKED
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.minrate import BodyRate
+from ood.proxy.core.minrate import BodyLimits
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.forwarding.exchange import Exchange
@@ -41,7 +41,7 @@ class BufferedRequest(Handler):
         self._context = context
         self._downstream = downstream
         self._routed = routed
-        self._rate = BodyRate(routed.body_bytes_max, context.live.now)
+        self._rate = BodyLimits(routed.body_bytes_max, context.live.now)
         self._parts = bytearray()
 
     def start(self) -> None:

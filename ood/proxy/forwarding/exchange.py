@@ -17,14 +17,14 @@ from ood.proxy.core.framing import CHUNKED, new_body
 from ood.proxy.core.grammar import MalformedError
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.passedon import BODY_WANTED, declined, is_declined, passed_on_head
-from ood.proxy.core.routed import NO_FILTERS, RoutedRequest, changed
-from ood.proxy.core.rules.preflight import hides_answer
+from ood.proxy.core.passedon import BODY_WANTED, declined_reply, head_with_envelope, is_declined
+from ood.proxy.core.routed import NO_FILTERS, RoutedRequest, apply_changes
+from ood.proxy.core.rules.preflight import has_preflight_filter
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.forwarding.relay import RequestRelay, ResponseRelay
 from ood.proxy.forwarding.tunnel import open_tunnel
 from ood.proxy.upstream.connection import UpstreamConnection
-from ood.proxy.upstream.sticky import ByCookie
+from ood.proxy.upstream.sticky import CookieAffinity
 from ood.traffic.traffic import MACHINE
 
 
@@ -123,7 +123,7 @@ class Exchange(Handler):
         if upstream is None and self._context.machines is not None:
             is_first = self._routed.passed_on and not self._retried
             if is_first and not self._context.wakes_for_others(app):
-                self._fail(declined(app))
+                self._fail(declined_reply(app))
                 return
             upstream = self._other_machine(fresh=fresh)
         if upstream is None:
@@ -187,7 +187,7 @@ class Exchange(Handler):
         assert upstream is not None
         self._stats.via, self._stats.worker = upstream.via, upstream.worker.instance
         if upstream.via == MACHINE:
-            upstream.head = passed_on_head(self._routed)
+            upstream.head = head_with_envelope(self._routed)
             self._body_asked = not self._request.length
         else:
             refusal = upstream.refusal(self._request)
@@ -280,7 +280,7 @@ class Exchange(Handler):
             or (self._upstream is not None and self._upstream.unsent)
         ):
             self._fail_upstream("it did not respond in time")
-            self._fail(localreply.upstream_late(self._routed.app, late))
+            self._fail(localreply.upstream_timeout(self._routed.app, late))
         else:
             self._drop_upstream()
             self._fail(localreply.malformed(408, "its body did not arrive in time"))
@@ -383,7 +383,7 @@ class Exchange(Handler):
                 self._body_asked = self._sent = True
                 if not self._begin_body():
                     return
-            elif not hides_answer(self._routed):
+            elif not has_preflight_filter(self._routed):
                 self._downstream.interim(response)
             if self._downstream.full:
                 raise MalformedError(502, "it sends too many interim responses")
@@ -417,8 +417,8 @@ class Exchange(Handler):
             response = forward.with_public_location(response, ports, self._request, peer)
         outgoing, filters = response, NO_FILTERS
         if self._routed.changes:
-            outgoing, filters = changed(response, self._routed.changes)
-        if isinstance(self._affinity, ByCookie):
+            outgoing, filters = apply_changes(response, self._routed.changes)
+        if isinstance(self._affinity, CookieAffinity):
             outgoing = self._affinity.with_cookie(outgoing, upstream.worker, self._context.live.now)
         if response.length == len(data) and not filters:
             self._upstream = None  # release it first: the reply may start the next request
@@ -445,8 +445,8 @@ class Exchange(Handler):
 
     def _fail(self, page: LocalReply) -> None:
         self._end()
-        site = self._routed.site or self._routed.app
-        self._downstream.page(self._context.sites.customize_page(page, site))
+        host_app = self._routed.host_app or self._routed.app
+        self._downstream.page(self._context.rules.customize_page(page, host_app))
 
     def _fail_upstream(self, why: str) -> None:
         """Drop the upstream connection and report the failure to its worker."""

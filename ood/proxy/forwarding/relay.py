@@ -9,12 +9,12 @@ from ood.proxy import limits
 from ood.proxy.connections import NEVER
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import forward
-from ood.proxy.core.framing import CHUNKED, Body, CloseBody, encode_chunk
+from ood.proxy.core.framing import CHUNKED, Body, CloseDelimitedBody, encode_chunk
 from ood.proxy.core.grammar import MalformedError
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.minrate import BodyRate
-from ood.proxy.core.routed import BodyFilter, RoutedRequest, filtered, replaces_body
+from ood.proxy.core.minrate import BodyLimits
+from ood.proxy.core.routed import BodyFilter, RoutedRequest, apply_filters, replaces_body
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.upstream.connection import UpstreamConnection
 
@@ -39,7 +39,7 @@ class RequestRelay:
         self._downstream = downstream
         self._upstream = upstream
         self._chunked = routed.request.length == CHUNKED
-        self._rate = BodyRate(routed.body_bytes_max, context.live.now)
+        self._rate = BodyLimits(routed.body_bytes_max, context.live.now)
         self.done = self.full = False
 
     def send(self, payload: bytes, *, waiting: bool) -> LocalReply | None:
@@ -129,7 +129,7 @@ class ResponseRelay(Handler):
         """
         body, downstream = self._body, self._downstream
         if self._filters:
-            payload = filtered(self._filters, payload, end=body.done)
+            payload = apply_filters(self._filters, payload, end=body.done)
         if body.done:
             sent = self._sending is None or self._sending.done
             self._context.counters.in_flight -= 1
@@ -166,7 +166,7 @@ class ResponseRelay(Handler):
 
     def upstream_ended(self) -> None:
         """Finish a close-delimited body; any other body is truncated."""
-        if isinstance(self._body, CloseBody):
+        if isinstance(self._body, CloseDelimitedBody):
             self._body.done = True
             self.pass_on(b"", b"")
         else:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ood.net.stream import WRITE_HIGH_BYTES
 from ood.proxy import limits
 from ood.proxy.connections import NEVER
-from ood.proxy.core.grammar import MalformedError, tokens
+from ood.proxy.core.grammar import MalformedError, split_tokens
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.upstream.connection import UpstreamConnection
@@ -119,8 +119,8 @@ def open_tunnel(
     :param data: bytes received after the 101.
     :raises MalformedError: the client did not ask for this protocol; nothing was done.
     """
-    chosen = tokens(response.upgrade)
-    if not chosen or not set(chosen) <= set(tokens(request.upgrade)):
+    chosen = split_tokens(response.upgrade)
+    if not chosen or not set(chosen) <= set(split_tokens(request.upgrade)):
         raise MalformedError(502, "it switched to a protocol that was not requested")
     downstream.tunnel(response, data)
     Tunnel(downstream, upstream).start()

@@ -6,7 +6,7 @@ import socket
 from collections.abc import Callable
 from typing import Final
 
-from ood.net.connect import keep_alive
+from ood.net.connect import enable_tcp_keepalive
 from ood.net.stream import FilePart
 from ood.proxy import limits
 from ood.proxy.clientstream import ClientStream
@@ -20,11 +20,11 @@ from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.downstream import Handler, current_date
 from ood.proxy.forwarding.exchange import Exchange
-from ood.proxy.handle import handle
+from ood.proxy.handle import handle_request
 from ood.proxy.listener import UnreadConnection
-from ood.proxy.static.files import File
+from ood.proxy.static.files import StaticFile
 from ood.proxy.upstream.connection import UpstreamConnection
-from ood.traffic.traffic import PAGE, OpenRequest
+from ood.traffic.traffic import PAGE, RequestTracker
 
 PIPELINE_BYTES_MAX: Final = 65_536
 """Size of pipelined requests after which reading stops."""
@@ -72,7 +72,7 @@ class ClientConnection(ClientStream):
         self.release: Callable[[], None] | None = None
         self.request: Request | None = None
         self.handler: Handler | None = None
-        self.stats: OpenRequest | None = None
+        self.stats: RequestTracker | None = None
         self.peer = self._peer
         self._body: Body | None = None
         self._paused = True
@@ -96,7 +96,7 @@ class ClientConnection(ClientStream):
             raise
 
     def resume_sent(
-        self, request: Request, upstream: UpstreamConnection, stats: OpenRequest
+        self, request: Request, upstream: UpstreamConnection, stats: RequestTracker
     ) -> None:
         """Take over from the fast path, which has sent the peeked request on ``upstream``."""
         self._take(request.end)
@@ -160,7 +160,7 @@ class ClientConnection(ClientStream):
             self.stats.size += len(payload)
         self.write(encode_chunk(payload) if self._chunked else payload)
 
-    def file(self, file: File, start: int, length: int) -> FilePart | None:
+    def file(self, file: StaticFile, start: int, length: int) -> FilePart | None:
         part = None if self._chunked else self.write_file(file, start, length)
         if part is not None and self.stats is not None:
             self.stats.part = part
@@ -194,7 +194,7 @@ class ClientConnection(ClientStream):
     def _send_page(self, page: LocalReply, request: Request | None, *, close: bool) -> None:
         close = close or request is None or not request.keep_alive
         fields, method = (b"", b"") if request is None else (request.fields, request.method)
-        accept, to_head = localreply.accepted(fields), method == b"HEAD"
+        accept, to_head = localreply.accept_field(fields), method == b"HEAD"
         data = localreply.render(
             page, date=current_date(), accept=accept, to_head=to_head, close=close
         )
@@ -269,7 +269,7 @@ class ClientConnection(ClientStream):
 
     def watch(self) -> None:
         """Keep reading, to detect a disconnection (and pipelined requests)."""
-        keep_alive(self.sock)
+        enable_tcp_keepalive(self.sock)
         if not self.at_end and len(self.input) <= PIPELINE_BYTES_MAX:
             self.resume_reading()
 
@@ -462,7 +462,7 @@ class ClientConnection(ClientStream):
                 self._repeat(cached.data, request)
                 return
         self._open(request)
-        handle(self._context, self, self._entry, request, self._peer)
+        handle_request(self._context, self, self._entry, request, self._peer)
 
     def _repeat(self, data: bytes, request: Request) -> None:
         """Repeat the previous response to the same request."""

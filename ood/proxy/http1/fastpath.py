@@ -17,7 +17,7 @@ from ood.proxy.core.heads import Request, Response
 from ood.proxy.http1.client import ClientConnection
 from ood.proxy.listener import UnreadConnection
 from ood.proxy.upstream.connection import UpstreamConnection
-from ood.traffic.traffic import OpenRequest
+from ood.traffic.traffic import RequestTracker
 
 
 def serve_fast(
@@ -60,7 +60,7 @@ def serve_fast(
     if upstream.broken:
         upstream.close()
         return False
-    stats = OpenRequest(context.traffic, app, request, peer.address, "1.1")
+    stats = RequestTracker(context.traffic, app, request, peer.address, "1.1")
     stats.via, stats.worker = upstream.via, upstream.worker.instance
     FastPath(context, incoming, request, upstream, stats)
     return True
@@ -109,7 +109,7 @@ class FastPath:
         incoming: UnreadConnection,
         request: Request,
         upstream: UpstreamConnection,
-        stats: OpenRequest,
+        stats: RequestTracker,
     ) -> None:
         self._context = context
         self._incoming = incoming

@@ -25,7 +25,7 @@ EntryOf = Callable[[int], EntryPoint]
 """``entry_of(port)`` returns the entry point for a local port."""
 
 
-class HandedBackStream(ClientConnection):
+class MisroutedStream(ClientConnection):
     """A stream of one client's requests, which begins with the client's socket.
 
     Guards of the last release send ``X-Ood-Peer`` instead of a socket, and use one stream for

@@ -7,7 +7,7 @@ import os
 from dataclasses import replace
 from typing import Final
 
-from ood.net.connect import keep_alive
+from ood.net.connect import enable_tcp_keepalive
 from ood.proxy import limits
 from ood.proxy.cache.repeated import RepeatedResponse
 from ood.proxy.clientstream import ClientStream
@@ -17,21 +17,21 @@ from ood.proxy.core.grammar import MalformedError
 from ood.proxy.core.h2 import StreamError
 from ood.proxy.core.h2frames import FrameReader
 from ood.proxy.core.heads import Request
-from ood.proxy.core.minrate import BODY_CREDIT, HEAD_CREDIT_BYTES, FrameFlood, ReadDeadline
-from ood.proxy.handle import handle
-from ood.proxy.http2.fast import FastSession
+from ood.proxy.core.minrate import BODY_CREDIT, HEAD_CREDIT_BYTES, FrameFloodLimit, ReadDeadline
+from ood.proxy.handle import handle_request
+from ood.proxy.http2.fast import ServerSession
 from ood.proxy.http2.session import (
     RESET_BURST,
     RESETS_PER_SECOND,
     STREAM_WINDOW_BYTES,
-    Closed,
-    Data,
-    Ended,
-    Head,
+    ConnectionEnded,
+    DataReceived,
+    HeadReceived,
     Http2Error,
     Http2Session,
     SessionEvent,
-    Trailers,
+    StreamClosed,
+    TrailersReceived,
 )
 from ood.proxy.http2.stream import PROTOCOL_ERROR, Http2Stream
 from ood.proxy.listener import UnreadConnection
@@ -51,7 +51,7 @@ class Http2Connection(ClientStream):
 
     :ivar session: encodes and decodes frames.
     :ivar read_rate: the client's reading rate over all streams.
-    :ivar flood_guard: detects abuse.
+    :ivar flood_limit: detects abuse.
     :ivar has_pending_body: whether a request's body is waiting for its app.
     """
 
@@ -69,7 +69,7 @@ class Http2Connection(ClientStream):
         "_streams",
         "_waiting",
         "context",
-        "flood_guard",
+        "flood_limit",
         "has_pending_body",
         "peer",
         "read_rate",
@@ -98,11 +98,11 @@ class Http2Connection(ClientStream):
         self.session = session
         self.context = context
         self.read_rate = ReadDeadline(context.live.now)
-        self.flood_guard = FrameFlood(context.live.now)
+        self.flood_limit = FrameFloodLimit(context.live.now)
         context.live.add(self)
 
     def start(self) -> None:
-        keep_alive(self.sock)
+        enable_tcp_keepalive(self.sock)
         self.resume_reading()
         self.schedule()
 
@@ -116,7 +116,7 @@ class Http2Connection(ClientStream):
 
     def _schedule_write(self) -> None:
         """Schedule a call of :meth:`doWrite`."""
-        if not self._writing and not self.context.reactor.soon(self):
+        if not self._writing and not self.context.reactor.write_after_batch(self):
             self._start_writing()
 
     def wrote(self, stream: Http2Stream) -> None:
@@ -148,7 +148,7 @@ class Http2Connection(ClientStream):
             return
         if self._frames.late:
             self._count_late()
-        if self.flood_guard.flood(len(data), self.live.now):
+        if self.flood_limit.is_exceeded_by(len(data), self.live.now):
             self._enhance_your_calm()
         if not self.closed:
             self.schedule()
@@ -162,7 +162,7 @@ class Http2Connection(ClientStream):
         """
         late, self._frames.late = min(self._frames.late, self._in_transit), 0
         self._in_transit -= late
-        self.flood_guard.credit += late * BODY_CREDIT
+        self.flood_limit.credit += late * BODY_CREDIT
 
     def ended(self) -> None:
         """Close: a client that can't acknowledge anything can't be served."""
@@ -239,18 +239,18 @@ class Http2Connection(ClientStream):
         for event in events:
             if self.closed or self._ending:
                 return
-            if isinstance(event, Head):
+            if isinstance(event, HeadReceived):
                 self._begin(event)
-            elif isinstance(event, Closed):
+            elif isinstance(event, StreamClosed):
                 self._closed(event)
-            elif isinstance(event, Ended):
+            elif isinstance(event, ConnectionEnded):
                 self._end()
             else:
                 self._body(event)
 
-    def _begin(self, head: Head) -> None:
+    def _begin(self, head: HeadReceived) -> None:
         number = head.stream
-        self.flood_guard.credit += HEAD_CREDIT_BYTES
+        self.flood_limit.credit += HEAD_CREDIT_BYTES
         try:
             request = self.context.heads.stream_request(head.fields, ended=head.ended, key=_key)
         except StreamError:
@@ -264,7 +264,7 @@ class Http2Connection(ClientStream):
         if self.context.repeated.by_request and head.ended and self._repeat(number, request):
             return
         stream = self._stream(number, request, ended=head.ended)
-        handle(self.context, stream, self._entry, request, self.peer)
+        handle_request(self.context, stream, self._entry, request, self.peer)
 
     def _repeat(self, number: int, request: Request) -> bool:
         """Resend the response to a recent identical request; return whether it was sent."""
@@ -295,23 +295,23 @@ class Http2Connection(ClientStream):
         self.live.add(stream)
         return stream
 
-    def _body(self, event: Data | Trailers) -> None:
+    def _body(self, event: DataReceived | TrailersReceived) -> None:
         stream = self._streams.get(event.stream)
-        if isinstance(event, Data):
-            self.flood_guard.credit += len(event.data) * BODY_CREDIT
+        if isinstance(event, DataReceived):
+            self.flood_limit.credit += len(event.data) * BODY_CREDIT
         if stream is None:
-            if isinstance(event, Data):
+            if isinstance(event, DataReceived):
                 self.consumed(event.stream, len(event.data))
-        elif isinstance(event, Data):
+        elif isinstance(event, DataReceived):
             stream.received(event.data, ended=event.ended)
         else:
             stream.trailers(event.fields)
 
-    def _closed(self, event: Closed) -> None:
+    def _closed(self, event: StreamClosed) -> None:
         stream = self._streams.pop(event.stream, None)
         cached = self._repeated.pop(event.stream, None)
         if cached is not None and not (event.code or event.by_peer):
-            self.read_rate.took(len(cached.body), self.live.now)
+            self.read_rate.record_read(len(cached.body), self.live.now)
         self._waiting.pop(event.stream, None)
         if stream is not None:
             self.live.discard(stream)
@@ -419,6 +419,6 @@ def _key() -> bytes:
 
 
 def serve_http2(context: ProxyContext, incoming: UnreadConnection) -> Http2Connection:
-    connection = Http2Connection(context, incoming, FastSession())
+    connection = Http2Connection(context, incoming, ServerSession())
     connection.start()
     return connection

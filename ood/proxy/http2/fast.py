@@ -11,7 +11,15 @@ from ngh2 import Setting
 from ood.proxy.core.h2 import Field
 from ood.proxy.core.heads import RESPONSE_FIELDS_MAX, RESPONSE_HEAD_BYTES_MAX
 from ood.proxy.http2 import session as limits
-from ood.proxy.http2.session import Closed, Data, Ended, Head, Http2Error, SessionEvent, Trailers
+from ood.proxy.http2.session import (
+    ConnectionEnded,
+    DataReceived,
+    HeadReceived,
+    Http2Error,
+    SessionEvent,
+    StreamClosed,
+    TrailersReceived,
+)
 
 _CONFIGURATION = ngh2.Configuration(
     auto_window_update=False,
@@ -38,7 +46,7 @@ _CLIENT_SETTINGS = {
 _GONE = (ngh2.StreamProtocolError, ngh2.ConnectionStateError)
 
 
-class Session:
+class BaseSession:
     """Base of client and server sessions.
 
     :param connection: new, without any data sent.
@@ -74,10 +82,10 @@ class Session:
                 self._reset_by_peer.add(event.stream_id)
         return events
 
-    def _closed(self, event: ngh2.StreamClosed) -> Closed:
+    def _closed(self, event: ngh2.StreamClosed) -> StreamClosed:
         by_peer = event.stream_id in self._reset_by_peer
         self._reset_by_peer.discard(event.stream_id)
-        return Closed(event.stream_id, event.error_code, by_peer)
+        return StreamClosed(event.stream_id, event.error_code, by_peer)
 
     def send(self, stream: int, data: bytes, *, ended: bool) -> None:
         try:
@@ -105,7 +113,7 @@ class Session:
         return self._connection.queued_body_size(stream)
 
 
-class FastSession(Session):
+class ServerSession(BaseSession):
     """A :class:`~ood.proxy.http2.session.Http2Session` with ngh2."""
 
     def __init__(self) -> None:
@@ -151,7 +159,7 @@ class FastSession(Session):
             return
 
 
-class ClientSession(Session):
+class ClientSession(BaseSession):
     """The client's side of a connection.
 
     :ivar ending: the server accepts no more requests on it.
@@ -172,20 +180,20 @@ class ClientSession(Session):
         return self._connection.send_request(fields, end_stream=ended)
 
 
-def _head(_: Session, event: Any) -> Head:
-    return Head(event.stream_id, event.headers, event.end_stream)
+def _head(_: BaseSession, event: Any) -> HeadReceived:
+    return HeadReceived(event.stream_id, event.headers, event.end_stream)
 
 
-def _interim(_: Session, event: Any) -> Head:
-    return Head(event.stream_id, event.headers, ended=False)
+def _interim(_: BaseSession, event: Any) -> HeadReceived:
+    return HeadReceived(event.stream_id, event.headers, ended=False)
 
 
 _TRANSLATED: dict[type[Any], Any] = {
     ngh2.RequestReceived: _head,
     ngh2.ResponseReceived: _head,
     ngh2.InformationalResponseReceived: _interim,
-    ngh2.DataReceived: lambda _, event: Data(event.stream_id, event.data, event.end_stream),
-    ngh2.TrailersReceived: lambda _, event: Trailers(event.stream_id, event.headers),
-    ngh2.StreamClosed: Session._closed,
-    ngh2.ConnectionClosed: lambda _, event: Ended(event.error_code),
+    ngh2.DataReceived: lambda _, event: DataReceived(event.stream_id, event.data, event.end_stream),
+    ngh2.TrailersReceived: lambda _, event: TrailersReceived(event.stream_id, event.headers),
+    ngh2.StreamClosed: BaseSession._closed,
+    ngh2.ConnectionClosed: lambda _, event: ConnectionEnded(event.error_code),
 }

@@ -34,7 +34,7 @@ RESET_BURST, RESETS_PER_SECOND = 1_000, 33
 """Streams that a client may reset at once, and per second (CVE-2023-44487), as in nghttp2."""
 
 
-class Head(msgspec.Struct, frozen=True):
+class HeadReceived(msgspec.Struct, frozen=True):
     """The head of a request, or of a response to ood.
 
     :ivar fields: unchanged, checked by the library against HTTP/2's own rules.
@@ -46,7 +46,7 @@ class Head(msgspec.Struct, frozen=True):
     ended: bool
 
 
-class Data(msgspec.Struct, frozen=True):
+class DataReceived(msgspec.Struct, frozen=True):
     """A piece of the peer's body.
 
     :ivar ended: it is the last one, and no trailers follow.
@@ -57,14 +57,14 @@ class Data(msgspec.Struct, frozen=True):
     ended: bool
 
 
-class Trailers(msgspec.Struct, frozen=True):
+class TrailersReceived(msgspec.Struct, frozen=True):
     """Trailer fields that end a body."""
 
     stream: int
     fields: Sequence[Field]
 
 
-class Closed(msgspec.Struct, frozen=True):
+class StreamClosed(msgspec.Struct, frozen=True):
     """The end of a stream.
 
     :ivar code: HTTP/2's error code; 0 after a regular end.
@@ -76,13 +76,15 @@ class Closed(msgspec.Struct, frozen=True):
     by_peer: bool
 
 
-class Ended(msgspec.Struct, frozen=True):
+class ConnectionEnded(msgspec.Struct, frozen=True):
     """The connection has to be closed after the result of :meth:`Http2Session.take` is written."""
 
     code: int
 
 
-SessionEvent: TypeAlias = Head | Data | Trailers | Closed | Ended
+SessionEvent: TypeAlias = (
+    HeadReceived | DataReceived | TrailersReceived | StreamClosed | ConnectionEnded
+)
 
 
 class Http2Error(Exception):

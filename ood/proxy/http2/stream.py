@@ -8,19 +8,26 @@ from ood.proxy import limits
 from ood.proxy.connections import NEVER
 from ood.proxy.core import forward, localreply
 from ood.proxy.core.grammar import MalformedError
-from ood.proxy.core.h2 import Field, StreamError, accepts, field_list, trailer_lines, trailer_list
+from ood.proxy.core.h2 import (
+    Field,
+    StreamError,
+    accepts_websocket_key,
+    response_to_h2,
+    trailers_to_h2,
+    trailers_to_http1,
+)
 from ood.proxy.core.heads import Request, Response, parse_response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.minrate import BODY_CREDIT, ReadDeadline
 from ood.proxy.downstream import Handler, current_date
-from ood.traffic.traffic import PAGE, OpenRequest
+from ood.traffic.traffic import PAGE, RequestTracker
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from ood.net.stream import FilePart
     from ood.proxy.http2.connection import Http2Connection
-    from ood.proxy.static.files import File
+    from ood.proxy.static.files import StaticFile
     from ood.proxy.upstream.connection import UpstreamConnection
 
 UNSENT_HIGH_BYTES = 65_536
@@ -64,7 +71,7 @@ class Http2Stream:
         self, connection: Http2Connection, number: int, request: Request, *, ended: bool
     ) -> None:
         self.handler: Handler | None = None
-        self.stats: OpenRequest | None = None
+        self.stats: RequestTracker | None = None
         self.peer = connection.peer
         self.number = number
         self.unsent = 0
@@ -103,7 +110,7 @@ class Http2Stream:
     # The response.
 
     def interim(self, response: Response) -> None:
-        fields = field_list(response.status, forward.response_fields(response))
+        fields = response_to_h2(response.status, forward.response_fields(response))
         self._connection.session.interim(self.number, fields)
         self._connection.schedule()
 
@@ -126,7 +133,7 @@ class Http2Stream:
             self.stats.size += len(payload)
         self._send(payload)
 
-    def file(self, file: File, start: int, length: int) -> FilePart | None:  # noqa: ARG002
+    def file(self, file: StaticFile, start: int, length: int) -> FilePart | None:  # noqa: ARG002
         """Return None: data has to be framed."""
         return None
 
@@ -143,7 +150,7 @@ class Http2Stream:
         if stats is not None:
             stats.via = PAGE
             page = self._connection.context.finish_page(page, stats.app, request, self.peer)
-        accept = localreply.accepted(request.fields)
+        accept = localreply.accept_field(request.fields)
         to_head = request.method == b"HEAD"
         rendered = localreply.render(
             page, date=current_date(), accept=accept, to_head=to_head, close=False
@@ -164,7 +171,7 @@ class Http2Stream:
 
     def _send(self, payload: bytes, *, end: bool = False, trailers: bytes = b"") -> None:
         session = self._connection.session
-        after = trailer_list(forward.trailer_fields(trailers)) if trailers else ()
+        after = trailers_to_h2(forward.trailer_fields(trailers)) if trailers else ()
         if payload:
             if not self.unsent:
                 self.read_rate.begin(self._connection.live.now)
@@ -205,13 +212,13 @@ class Http2Stream:
 
     def tunnel(self, response: Response, data: bytes) -> None:
         """Accept a WebSocket, with 200 instead of HTTP/1.1's 101."""
-        if not accepts(self._request, response):
+        if not accepts_websocket_key(self._request, response):
             raise MalformedError(502, "its Sec-WebSocket-Accept does not match the key")
         self._tunneling = self._paused = True
         self._connection.context.counters.statuses[101] += 1
         if self.stats is not None:
             self.stats.switched(len(data))
-        fields = field_list(200, forward.response_fields(response))
+        fields = response_to_h2(200, forward.response_fields(response))
         self._respond([field for field in fields if field[0] not in _FOR_HTTP1_ONLY], ended=False)
         if data:
             self._send(data)
@@ -276,7 +283,7 @@ class Http2Stream:
 
     def trailers(self, fields: Sequence[Field]) -> None:
         try:
-            self._trailers = trailer_lines(fields)
+            self._trailers = trailers_to_http1(fields)
         except StreamError:
             self.fail(PROTOCOL_ERROR)
             return
@@ -310,9 +317,9 @@ class Http2Stream:
         unsent = connection.session.unsent(self.number)
         taken, self.unsent = self.unsent - unsent, unsent
         if taken > 0:
-            self.read_rate.took(taken, connection.live.now)
-            connection.read_rate.took(taken, connection.live.now)
-            connection.flood_guard.credit += taken * BODY_CREDIT
+            self.read_rate.record_read(taken, connection.live.now)
+            connection.read_rate.record_read(taken, connection.live.now)
+            connection.flood_limit.credit += taken * BODY_CREDIT
         if unsent and connection.read_deadline(self) <= connection.live.now:
             self._give_up()
             return False

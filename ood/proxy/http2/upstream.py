@@ -8,10 +8,24 @@ from ood.interfaces import BackendConnection
 from ood.net.stream import DONTWAIT, READ_BYTES, WRITE_HIGH_BYTES, WRITE_LOW_BYTES
 from ood.proxy.core.framing import Body, encode_chunk, encode_end, new_body
 from ood.proxy.core.grammar import HEAD_BYTES_CEILING
-from ood.proxy.core.h2 import StreamError, request_list, response_lines, trailer_lines, trailer_list
+from ood.proxy.core.h2 import (
+    StreamError,
+    request_to_h2,
+    response_to_http1,
+    trailers_to_h2,
+    trailers_to_http1,
+)
 from ood.proxy.core.heads import parse_request
 from ood.proxy.http2.fast import ClientSession
-from ood.proxy.http2.session import Closed, Data, Ended, Head, Http2Error, SessionEvent, Trailers
+from ood.proxy.http2.session import (
+    ConnectionEnded,
+    DataReceived,
+    HeadReceived,
+    Http2Error,
+    SessionEvent,
+    StreamClosed,
+    TrailersReceived,
+)
 from ood.proxy.upstream.connection import AppConnections, UpstreamConnection
 
 _OWN_FIELDS_BYTES = 4_096
@@ -74,13 +88,13 @@ class Http2Upstream(UpstreamConnection):
         self._body = new_body(request.length)
         self._to_head = request.method == b"HEAD"
         self._response_done = False
-        fields = request_list(request, self.scheme)
+        fields = request_to_h2(request, self.scheme)
         self._stream = self._session.request(fields, ended=not request.length)
 
     def _send_body(self, data: bytes) -> None:
         payload, _ = self._body.feed(data)
         done = self._body.done
-        trailers = trailer_list(self._body.trailers) if done else ()
+        trailers = trailers_to_h2(self._body.trailers) if done else ()
         if payload:
             self._session.send(self._stream, payload, ended=done and not trailers)
         if done and (trailers or not payload):
@@ -127,10 +141,10 @@ class Http2Upstream(UpstreamConnection):
         lost = False
         try:
             for event in self._session.receive(data):
-                if isinstance(event, Ended):
+                if isinstance(event, ConnectionEnded):
                     lost = True
                 elif event.stream == self._stream and not self._response_done:
-                    lost |= isinstance(event, Closed)
+                    lost |= isinstance(event, StreamClosed)
                     out.append(self._translated(event))
         except (Http2Error, StreamError):
             lost = True
@@ -139,17 +153,21 @@ class Http2Upstream(UpstreamConnection):
 
     def _translated(self, event: SessionEvent) -> bytes:
         """Convert an event to HTTP/1.1."""
-        if isinstance(event, Head):
+        if isinstance(event, HeadReceived):
             return self._head(event)
-        if isinstance(event, Data):
+        if isinstance(event, DataReceived):
             data = encode_chunk(event.data) if self._chunked and event.data else event.data
             return data + self._end() if event.ended else data
-        return self._end(trailer_lines(event.fields)) if isinstance(event, Trailers) else b""
+        return (
+            self._end(trailers_to_http1(event.fields))
+            if isinstance(event, TrailersReceived)
+            else b""
+        )
 
-    def _head(self, head: Head) -> bytes:
+    def _head(self, head: HeadReceived) -> bytes:
         status = dict(head.fields).get(b":status", b"")
         bodiless = self._to_head or status[:1] == b"1" or status in (b"204", b"304")
-        lines = response_lines(head.fields, bodiless=bodiless)
+        lines = response_to_http1(head.fields, bodiless=bodiless)
         self._chunked = not bodiless and b"content-length" not in dict(head.fields)
         return lines + self._end() if head.ended else lines
 

@@ -11,16 +11,16 @@ from zope.interface import implementer
 
 from ood.common.clock import wall_time
 from ood.common.waiting import Waiters
-from ood.interfaces import Certificate, ICertificates, serving
+from ood.interfaces import Certificate, ICertificates, select_certificate
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.state import SIGNED, EdgeState
+from ood.proxy.ipc.state import SIGNED, ProxyState
 
 SIGNED_MAX = 512
 """Maximum number of cached certificates for local names; local users request few."""
 
 
 @implementer(ICertificates)
-class EdgeCertificates:
+class ProxyCertificates:
     """Finds the certificate for a name.
 
     :param state: holds the service's certificates; call :meth:`changed` after an update.
@@ -30,7 +30,7 @@ class EdgeCertificates:
 
     def __init__(
         self,
-        state: EdgeState,
+        state: ProxyState,
         send: Callable[[m.Sign], None],
         now: Callable[[], datetime] = wall_time,
     ) -> None:
@@ -72,7 +72,9 @@ class EdgeCertificates:
         """Return the certificate for a host, preferring an exact name to a wildcard."""
         names = self._names
         found = (
-            serving(names, server_name, self._now()) if self._wildcards else names.get(server_name)
+            select_certificate(names, server_name, self._now())
+            if self._wildcards
+            else names.get(server_name)
         )
         return found or self._signed.get(server_name)
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 from ood.proxy.ipc import messages as m
 from ood.proxy.reporting.counters import ProxyCounters, TlsCounters
 from ood.traffic.records import WRITERS, RequestRecord
@@ -21,17 +21,17 @@ HEARTBEAT_SECONDS = 1.0
 LINES_MAX = 20_000
 """Maximum buffered lines of one app's access log; any more in a tenth of a second are dropped."""
 
-Send = Callable[[m.FromEdge], None]
+Send = Callable[[m.FromProxy], None]
 
 
-class LogBuffer:
+class AccessLogBuffer:
     """Lines of an app's access log that haven't been sent to the service yet.
 
     :param due: the buffer adds itself to it with its first line.
     :ivar lost: lines that were dropped.
     """
 
-    def __init__(self, app: str, due: list[LogBuffer]) -> None:
+    def __init__(self, app: str, due: list[AccessLogBuffer]) -> None:
         self._app = app
         self._due = due
         self._lines: list[tuple[int, bytes]] = []
@@ -52,7 +52,7 @@ class LogBuffer:
         return lines
 
 
-class Reporter:
+class TrafficReporter:
     """Reports counts to the service, soon after they change.
 
     The service keeps the sums: an edge counts an app's requests from zero after each report.
@@ -65,21 +65,21 @@ class Reporter:
         self,
         clock: IReactorTime,
         send: Send,
-        totals: Callable[[], m.Totals],
+        totals: Callable[[], m.ProxyTotals],
         on_report: Callable[[], None],
     ) -> None:
         self._send = send
         self._totals = totals
         self._on_report = on_report
-        self._due: list[LogBuffer] = []
+        self._due: list[AccessLogBuffer] = []
         self._in_flight: dict[str, int] = {}
-        self._last = m.Totals()
+        self._last = m.ProxyTotals()
         self._last_at = 0.0
-        self._timer = Periodic(clock, REPORT_SECONDS, self._report)
-        self.traffic = Traffic(clock, lambda app: LogBuffer(app, self._due))
+        self._timer = PeriodicCall(clock, REPORT_SECONDS, self._report)
+        self.traffic = Traffic(clock, lambda app: AccessLogBuffer(app, self._due))
 
     def start(self) -> None:
-        self._timer.now()
+        self._timer.call_now()
 
     def stop(self) -> None:
         """Report remaining counts, and stop."""
@@ -113,12 +113,14 @@ class Reporter:
         return tuple(found)
 
 
-def _counts(counts: RequestCounts) -> m.Counts:
-    return m.Counts(tuple(counts.classes), tuple(counts.buckets), counts.seconds, counts.size)
+def _counts(counts: RequestCounts) -> m.ResponseCounts:
+    return m.ResponseCounts(
+        tuple(counts.classes), tuple(counts.buckets), counts.seconds, counts.size
+    )
 
 
-def totals_of(http: ProxyCounters, tls: TlsCounters) -> m.Totals:
-    return m.Totals(
+def totals_of(http: ProxyCounters, tls: TlsCounters) -> m.ProxyTotals:
+    return m.ProxyTotals(
         connections=http.connections,
         handed_off=http.handed_off,
         proxied=http.proxied,

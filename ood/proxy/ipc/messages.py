@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from ood.interfaces import Certificate
-from ood.model.monitoring.health import Health
+from ood.model.monitoring.health import HealthState
 from ood.model.status import AppStatus
 from ood.proxy.ipc.state import Update
 
@@ -23,7 +23,7 @@ class _Order(_Message, frozen=True):
     """A message from the service, besides :class:`~ood.proxy.ipc.state.Update`."""
 
 
-ToEdge = _Order | Update
+ToProxy = _Order | Update
 
 
 class Begin(_Order, frozen=True):
@@ -133,11 +133,11 @@ class Stop(_Order, frozen=True):
     """Exit once all responses are sent."""
 
 
-class FromEdge(_Message, frozen=True):
+class FromProxy(_Message, frozen=True):
     """A message from an edge."""
 
 
-class Done(FromEdge, frozen=True):
+class Done(FromProxy, frozen=True):
     """A numbered request has completed or failed.
 
     :ivar error: the reason for a failure.
@@ -148,25 +148,25 @@ class Done(FromEdge, frozen=True):
     hint: str = ""
 
 
-class Drained(FromEdge, frozen=True):
+class Drained(FromProxy, frozen=True):
     """A worker that stopped accepting has acknowledged every connection from this edge."""
 
     number: int
 
 
-class OutOfDescriptors(FromEdge, frozen=True):
+class OutOfDescriptors(FromProxy, frozen=True):
     """A process had no file descriptor for a connection."""
 
     number: int
 
 
-class Wake(FromEdge, frozen=True):
+class Wake(FromProxy, frozen=True):
     """A request is waiting for a sleeping app."""
 
     app: str
 
 
-class RedirectLoop(FromEdge, frozen=True):
+class RedirectLoop(FromProxy, frozen=True):
     """A proxy in front brings a site's visitors back to its redirect to HTTPS.
 
     :ivar proxy: its address; empty if trusting its headers wouldn't end the loop.
@@ -176,14 +176,14 @@ class RedirectLoop(FromEdge, frozen=True):
     proxy: str
 
 
-class Misbehaved(FromEdge, frozen=True):
+class Misbehaved(FromProxy, frozen=True):
     """A process broke the protocol."""
 
     number: int
     why: str
 
 
-class Use(FromEdge, frozen=True):
+class Use(FromProxy, frozen=True):
     """How the edge uses a process; see :class:`~ood.interfaces.Backend`."""
 
     number: int
@@ -193,7 +193,7 @@ class Use(FromEdge, frozen=True):
     waiting: int = 0
 
 
-class Counts(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class ResponseCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Answers since the last report; see :class:`~ood.traffic.traffic.RequestCounts`."""
 
     classes: tuple[int, ...]
@@ -211,12 +211,12 @@ class AppCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     app: str
     in_flight: int
-    by_via: Mapping[str, Counts]
-    workers: Mapping[int, Counts]
+    by_via: Mapping[str, ResponseCounts]
+    workers: Mapping[int, ResponseCounts]
     failing: tuple[tuple[str, int, int], ...] = ()
 
 
-class Totals(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class ProxyTotals(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Counts since the start of the edge.
 
     The names are those of :class:`~ood.proxy.reporting.counters.ProxyCounters` and
@@ -235,15 +235,15 @@ class Totals(msgspec.Struct, frozen=True, array_like=True, gc=False):
     passed_through: int = 0
 
 
-class Counted(FromEdge, frozen=True):
+class Counted(FromProxy, frozen=True):
     """New counts; also serves as a heartbeat."""
 
-    totals: Totals
+    totals: ProxyTotals
     apps: tuple[AppCounts, ...] = ()
 
 
-class CacheUse(FromEdge, frozen=True):
-    """An app's :class:`~ood.proxy.cache.store.AppUse` since the edge began."""
+class CacheUse(FromProxy, frozen=True):
+    """An app's :class:`~ood.proxy.cache.store.AppCacheStats` since the edge began."""
 
     app: str
     hits: int
@@ -252,7 +252,7 @@ class CacheUse(FromEdge, frozen=True):
     size: int
 
 
-class AccessLines(FromEdge, frozen=True):
+class AccessLines(FromProxy, frozen=True):
     """Lines of an app's access log.
 
     :ivar lines: each with the number of the worker that answered, or -1.
@@ -264,7 +264,7 @@ class AccessLines(FromEdge, frozen=True):
     lost: int
 
 
-class AppLogLine(FromEdge, frozen=True):
+class AppLogLine(FromProxy, frozen=True):
     """A line that ood writes to an app's log.
 
     :ivar kind: kind of the event to publish, too; empty for none.
@@ -275,7 +275,7 @@ class AppLogLine(FromEdge, frozen=True):
     kind: str = ""
 
 
-class Log(FromEdge, frozen=True):
+class Log(FromProxy, frozen=True):
     """A line for ood's own log."""
 
     level: str
@@ -283,27 +283,27 @@ class Log(FromEdge, frozen=True):
     text: str
 
 
-class ServerHealth(FromEdge, frozen=True):
+class ServerHealth(FromProxy, frozen=True):
     """An edge's health result for an external server, to be passed to the other edges."""
 
     app: str
     address: str
-    health: Health
+    health: HealthState
 
 
-class Servers(FromEdge, frozen=True):
+class Servers(FromProxy, frozen=True):
     """The state of an app of type proxy."""
 
     status: AppStatus
 
 
-class Sign(FromEdge, frozen=True):
+class Sign(FromProxy, frozen=True):
     """Asks the service to sign a certificate for a local name."""
 
     name: str
 
 
-class Push(FromEdge, frozen=True):
+class Push(FromProxy, frozen=True):
     """A forge's webhook request, to be answered with :class:`Answered`."""
 
     number: int
@@ -316,6 +316,6 @@ def _decoder(*kinds: type) -> msgspec.msgpack.Decoder[Any]:
     return msgspec.msgpack.Decoder(reduce(or_, kinds))
 
 
-TO_EDGE: msgspec.msgpack.Decoder[ToEdge] = _decoder(Update, *_Order.__subclasses__())
+TO_PROXY: msgspec.msgpack.Decoder[ToProxy] = _decoder(Update, *_Order.__subclasses__())
 TO_FORK_SERVER: msgspec.msgpack.Decoder[Begin | Allow] = _decoder(Begin, Allow)
-FROM_EDGE: msgspec.msgpack.Decoder[FromEdge] = _decoder(*FromEdge.__subclasses__())
+FROM_PROXY: msgspec.msgpack.Decoder[FromProxy] = _decoder(*FromProxy.__subclasses__())

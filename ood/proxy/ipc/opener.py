@@ -20,11 +20,11 @@ REQUEST_BYTES_MAX = 8500
 ANSWER_BYTES_MAX = 4200
 """Longest answer: two numbers and a path."""
 
-Kind = Literal["site", "socket", "tls"]
-Openable = Mapping[Kind, Set[str]]
+OpenKind = Literal["site", "socket", "tls"]
+Allowlist = Mapping[OpenKind, Set[str]]
 """Files for edges: the roots of static apps, unix sockets, and files for TLS."""
-Opened = tuple[int, bytes]
-"""A descriptor, and :attr:`Answer.path`."""
+OpenedFile = tuple[int, bytes]
+"""A descriptor, and :attr:`OpenReplyMessage.path`."""
 ANSWER_SECONDS = 2.0
 """Timeout of the answer, which blocks the edge: twice the time for opening, because there are other
 edges.
@@ -39,22 +39,22 @@ _CACHED_ERRORS = frozenset((errno.ENOENT, errno.EISDIR))
 """Errors that are cached; others may be transient."""
 
 
-class Request(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class OpenRequestMessage(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One request; the answer comes with a descriptor if there is no error.
 
     :ivar number: identifies the answer.
-    :ivar place: one of :data:`Openable`.
+    :ivar place: one of :data:`Allowlist`.
     :ivar path: path of a file below a root.
     """
 
     number: int
-    kind: Kind
+    kind: OpenKind
     place: str
     path: bytes = b""
 
 
-class Answer(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The helper's reply to a :class:`Request`.
+class OpenReplyMessage(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The helper's reply to a :class:`OpenRequestMessage`.
 
     :ivar error: why there is no descriptor, an ``errno``; 0 if there is one.
     :ivar path: where a site's file is below its root, without symbolic links.
@@ -66,11 +66,11 @@ class Answer(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 encode = msgspec.msgpack.Encoder().encode
-decode_request = msgspec.msgpack.Decoder(Request).decode
-decode_answer = msgspec.msgpack.Decoder(Answer).decode
+decode_request = msgspec.msgpack.Decoder(OpenRequestMessage).decode
+decode_answer = msgspec.msgpack.Decoder(OpenReplyMessage).decode
 
 
-class Opener:
+class OpenerClient:
     """Asks the helper to open files and sockets for sites. Calls block, but only briefly.
 
     Each method returns a descriptor, which belongs to the caller, or raises an ``OSError``.
@@ -82,7 +82,7 @@ class Opener:
         self._sock = sock
         self._numbers = itertools.count(1)
 
-    def site_file(self, root: str, path: bytes) -> Opened:
+    def open_static_file(self, root: str, path: bytes) -> OpenedFile:
         """Open the file at ``path`` below the root of a static app, if everybody may read it.
 
         :raises IsADirectoryError: it is a directory.
@@ -90,16 +90,16 @@ class Opener:
         """
         return self._recent.open(root, path)
 
-    def unix_socket(self, path: str) -> int:
+    def connect_unix_socket(self, path: str) -> int:
         """Connect to a server of an app of type proxy."""
         return self._ask("socket", path)[0]
 
-    def tls_file(self, path: str) -> int:
+    def open_tls_file(self, path: str) -> int:
         """Open a file for TLS to such a server."""
         return self._ask("tls", path)[0]
 
-    def _ask(self, kind: Kind, place: str, path: bytes = b"") -> Opened:
-        request = Request(next(self._numbers), kind, place, path)
+    def _ask(self, kind: OpenKind, place: str, path: bytes = b"") -> OpenedFile:
+        request = OpenRequestMessage(next(self._numbers), kind, place, path)
         data = encode(request)
         if len(data) > REQUEST_BYTES_MAX:
             raise _error(errno.ENOENT)  # no file system knows such a path
@@ -117,7 +117,7 @@ class Opener:
             raise _error(errno.EMFILE)  # the process has no free descriptor
         return descriptors[0], answer.path
 
-    def _answer(self) -> tuple[Answer, list[int]]:
+    def _answer(self) -> tuple[OpenReplyMessage, list[int]]:
         data, descriptors, _, _ = socket.recv_fds(self._sock, ANSWER_BYTES_MAX, 1)
         if not data:
             raise _error(errno.EACCES)  # the service has exited, and the helper with it
@@ -134,13 +134,13 @@ class RecentFiles:
     :param ask: opens a file by a site's root and its path below that.
     """
 
-    def __init__(self, clock: IReactorTime, ask: Callable[[str, bytes], Opened]) -> None:
+    def __init__(self, clock: IReactorTime, ask: Callable[[str, bytes], OpenedFile]) -> None:
         self._clock = clock
         self._ask = ask
-        self._cache: dict[tuple[str, bytes], Opened] = {}  # descriptors, or negated errnos
+        self._cache: dict[tuple[str, bytes], OpenedFile] = {}  # descriptors, or negated errnos
         self._timer: IDelayedCall | None = None
 
-    def open(self, root: str, path: bytes) -> Opened:
+    def open(self, root: str, path: bytes) -> OpenedFile:
         """Open a file; the descriptor belongs to the caller.
 
         :raises OSError: it can't be opened.
@@ -154,7 +154,7 @@ class RecentFiles:
             raise _error(-descriptor)
         return os.dup(descriptor), real
 
-    def _open_uncached(self, root: str, path: bytes) -> Opened:
+    def _open_uncached(self, root: str, path: bytes) -> OpenedFile:
         try:
             found = self._ask(root, path)
         except OSError as error:

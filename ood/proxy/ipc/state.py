@@ -12,9 +12,9 @@ import msgspec
 from ood.interfaces import Certificate
 from ood.model.document import App, Settings
 from ood.model.http.rules import Redirect
-from ood.model.monitoring.health import Health
-from ood.proxy.core.assets.releases import SiteAssets
-from ood.proxy.core.rules.paths import ListedRedirects
+from ood.model.monitoring.health import HealthState
+from ood.proxy.core.assets.releases import AppAssets
+from ood.proxy.core.rules.paths import FileRedirects
 
 Key = int | str | tuple[str, str]
 COMMON = ""
@@ -25,7 +25,7 @@ MACHINES = "machines"
 """Pseudo-scheme of the port on which other machines forward requests."""
 
 
-class Port(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class ListeningPort(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A listening socket.
 
     :ivar app: the app whose own port it is; empty where Host decides.
@@ -74,7 +74,7 @@ class Availability(msgspec.Struct, frozen=True, array_like=True, gc=False):
     asleep: bool = False
 
 
-class SiteFiles(msgspec.Struct, frozen=True, dict=True):
+class RuleFiles(msgspec.Struct, frozen=True, dict=True):
     """The contents of a site's files.
 
     :ivar error_pages: by their status or name.
@@ -87,11 +87,11 @@ class SiteFiles(msgspec.Struct, frozen=True, dict=True):
     client_ca: bytes = b""
 
     @cached_property
-    def listed(self) -> ListedRedirects | None:
-        return None if self.redirects is None else ListedRedirects(self.redirects)
+    def listed(self) -> FileRedirects | None:
+        return None if self.redirects is None else FileRedirects(self.redirects)
 
 
-NO_FILES = SiteFiles()
+NO_FILES = RuleFiles()
 
 
 class MachineState(msgspec.Struct, frozen=True):
@@ -128,7 +128,7 @@ class ClusterState(msgspec.Struct, frozen=True):
     machines: Mapping[str, MachineState]
 
 
-class EdgeState(msgspec.Struct, kw_only=True, omit_defaults=True):
+class ProxyState(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The whole state of an edge; in an update, only the changed parts.
 
     :ivar settings: those that the proxy needs.
@@ -153,7 +153,7 @@ class EdgeState(msgspec.Struct, kw_only=True, omit_defaults=True):
 
     settings: Settings | None = None
     sites: dict[str, App] = {}
-    files: dict[str, SiteFiles] = {}
+    files: dict[str, RuleFiles] = {}
     pushes: dict[str, tuple[bytes, ...]] = {}
     certificates: dict[str, Certificate] = {}
     names: dict[str, str] = {}
@@ -161,14 +161,14 @@ class EdgeState(msgspec.Struct, kw_only=True, omit_defaults=True):
     tokens: dict[str, bytes] = {}
     challenges: dict[str, Certificate] = {}
     cluster: ClusterState | None = None
-    health: dict[tuple[str, str], Health] = {}
+    health: dict[tuple[str, str], HealthState] = {}
     availability: dict[str, Availability] = {}
     workers: dict[int, WorkerState] = {}
     loads: dict[int, int] = {}
     peers: dict[int, None] = {}
     caches: dict[int, None] = {}
-    ports: dict[int, Port] = {}
-    assets: dict[str, SiteAssets] = {}
+    ports: dict[int, ListeningPort] = {}
+    assets: dict[str, AppAssets] = {}
 
     def apply(self, update: Update) -> None:
         """Apply an update: this state then equals the sender's."""
@@ -189,7 +189,7 @@ class Update(msgspec.Struct, frozen=True, tag=True, array_like=True):
     :ivar removed: keys by section; a key that is also in ``changed`` has moved in the order.
     """
 
-    changed: EdgeState = msgspec.field(default_factory=EdgeState)
+    changed: ProxyState = msgspec.field(default_factory=ProxyState)
     removed: Mapping[str, tuple[Key, ...]] = {}
 
     def sections(self) -> set[str]:
@@ -200,10 +200,10 @@ class Update(msgspec.Struct, frozen=True, tag=True, array_like=True):
         return changed | {section for section, keys in self.removed.items() if keys}
 
 
-SECTIONS = EdgeState.__struct_fields__
+SECTIONS = ProxyState.__struct_fields__
 
 
-def difference(old: EdgeState, new: EdgeState) -> Update:
+def diff_states(old: ProxyState, new: ProxyState) -> Update:
     """Return the update that turns ``old`` into ``new``."""
     changed: dict[str, Any] = {}
     removed: dict[str, tuple[Key, ...]] = {}
@@ -225,7 +225,7 @@ def difference(old: EdgeState, new: EdgeState) -> Update:
         gone = tuple(key for key in before if key not in now or key in moved)
         if gone:
             removed[section] = gone
-    return Update(EdgeState(**changed), removed)
+    return Update(ProxyState(**changed), removed)
 
 
 def _moved(old: dict[Any, Any], new: dict[Any, Any]) -> frozenset[Any]:

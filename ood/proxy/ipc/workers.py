@@ -13,16 +13,16 @@ from twisted.internet.interfaces import IDelayedCall, IReactorFDSet, IReactorTim
 from twisted.internet.task import deferLater
 from zope.interface import implementer
 
-from ood.common.waiting import AVAILABLE_SECONDS, Obstacle, WaitingRequests
+from ood.common.waiting import AVAILABLE_SECONDS, UnavailableReason, WaitingRequests
 from ood.errors import UnavailableError
-from ood.interfaces import Backend, BackendConnection, IBackends, IBackendsByApp, Refused
-from ood.net.connect import accepts, connect_local
+from ood.interfaces import Backend, BackendConnection, IBackends, IBackendsByApp, OnRefused
+from ood.net.connect import connect_local, is_listening
 from ood.net.fdchannel import FdChannel
-from ood.net.handoff import BLOCKED, REST_SECONDS, TRIES_MAX, Entry, HandoffChannel
+from ood.net.handoff import BLOCKED, REST_SECONDS, TRIES_MAX, HandoffChannel, PendingHandoff
 from ood.net.handoffmessages import decode
 from ood.net.listen import RawSocket
-from ood.net.returned import untouched
-from ood.proxy.core.balance import by_key
+from ood.net.returned import is_unread
+from ood.proxy.core.balance import pick_by_hash
 from ood.proxy.ipc import messages as m
 from ood.proxy.ipc.state import Availability, Update, WorkerState
 
@@ -32,12 +32,12 @@ SETTLE_SECONDS_MAX = 2.0
 """Time for workers to accept connections from an edge that exits; they need 5 ms."""
 SETTLE_PAUSE_SECONDS = 0.01
 
-Send = Callable[[m.FromEdge], None]
+Send = Callable[[m.FromProxy], None]
 _load = attrgetter("channel.load")
 _pipes = attrgetter("pipes")
 
 
-class Worker(Backend):
+class WorkerBackend(Backend):
     """A process of an app.
 
     It either listens on a port or receives connections over a channel from this edge.
@@ -74,7 +74,7 @@ class Worker(Backend):
         self.http2, self.head_bytes = state.http2, state.head_bytes
         self.own_ports = state.own_ports
         if self.channel is not None:
-            self.channel.aim(state.server)
+            self.channel.select_server(state.server)
         self._update_accepting()
 
     def open(self, reactor: IReactorFDSet, sock: socket.socket) -> None:
@@ -93,7 +93,7 @@ class Worker(Backend):
         for sock, _, _ in self._release():
             sock.close()
 
-    def _release(self) -> list[Entry]:
+    def _release(self) -> list[PendingHandoff]:
         """Close the channel; return the unacknowledged connections."""
         if self._pause is not None:
             self._pause.cancel()
@@ -134,7 +134,7 @@ class Worker(Backend):
         self._pause = None
         port = self._state.port
         # The service may not have noticed its death yet.
-        if port and not accepts(port, self._state.owner):
+        if port and not is_listening(port, self._state.owner):
             self._pause_for(REFUSED_RETRY_SECONDS)
         self._update_accepting()
 
@@ -151,7 +151,7 @@ class Worker(Backend):
 
     # -- connections
 
-    def give(self, sock: socket.socket, refused: Refused | None, tries: int = 0) -> bool:
+    def give(self, sock: socket.socket, refused: OnRefused | None, tries: int = 0) -> bool:
         """Hand ``sock`` over; return False if that is impossible, and nothing happened."""
         return self.channel is not None and self.channel.give(sock, refused, tries)
 
@@ -181,7 +181,7 @@ class Worker(Backend):
         else:
             self._update_accepting()
 
-    def refused(self, entry: Entry, *, full: bool) -> None:
+    def refused(self, entry: PendingHandoff, *, full: bool) -> None:
         if full:
             self._pause_for(REST_SECONDS)
             self._update_accepting()
@@ -206,16 +206,16 @@ class WorkerPool:
         self.name = name
         self._send = send
         self._asleep = False
-        self.all: list[Worker] = []
-        self._accepting: list[Worker] = []
-        self._sockets: list[Worker] = []
-        self._obstacle: Obstacle | None = None
+        self.all: list[WorkerBackend] = []
+        self._accepting: list[WorkerBackend] = []
+        self._sockets: list[WorkerBackend] = []
+        self._obstacle: UnavailableReason | None = None
         self._waiting = WaitingRequests(clock, AVAILABLE_SECONDS, self._unavailable)
 
     def update(self, availability: Availability) -> None:
         """Set whether requests may wait for a worker, and if not, why."""
         reason = availability.obstacle
-        self._obstacle = Obstacle(reason, availability.retry_seconds) if reason else None
+        self._obstacle = UnavailableReason(reason, availability.retry_seconds) if reason else None
         self._waiting.seconds = availability.seconds
         self._asleep = availability.asleep
         if reason and not self._accepting:
@@ -223,18 +223,18 @@ class WorkerPool:
         elif self._asleep and len(self._waiting):
             self._send(m.Wake(self.name))
 
-    def remove(self, worker: Worker, entries: Iterable[Entry]) -> None:
+    def remove(self, worker: WorkerBackend, entries: Iterable[PendingHandoff]) -> None:
         """Remove a worker; others get the connections that it had not acknowledged."""
         if worker in self.all:
             self.all.remove(worker)
         self.accept(worker, False)
         for sock, refused, tries in entries:
-            if refused is None or not untouched(sock):
+            if refused is None or not is_unread(sock):
                 sock.close()  # a request that was begun is lost with its worker
             else:
                 self.give_again((sock, refused, tries), worker)
 
-    def accept(self, worker: Worker, accepting: bool) -> None:
+    def accept(self, worker: WorkerBackend, accepting: bool) -> None:
         worker.accepting = accepting
         self._accepting = [worker for worker in self.all if worker.accepting]
         self._sockets = [worker for worker in self._accepting if worker.channel is not None]
@@ -253,7 +253,7 @@ class WorkerPool:
 
     # -- workers
 
-    def workers(self) -> list[Worker]:
+    def workers(self) -> list[WorkerBackend]:
         return [worker for worker in self.all if worker.accepting or worker.lingers]
 
     def choose(self, tried: Collection[Backend]) -> Backend | None:  # noqa: ARG002
@@ -284,7 +284,7 @@ class WorkerPool:
             return not self._sockets[0].http2
         return not self._accepting and any(worker.awaits_channel for worker in self.all)
 
-    def hand_off(self, sock: socket.socket, refused: Refused, key: bytes | None = None) -> bool:
+    def hand_off(self, sock: socket.socket, refused: OnRefused, key: bytes | None = None) -> bool:
         """Give ``sock`` to the worker for ``key``, or else to the least loaded one.
 
         A connection that was returned to even out the load goes to its ``preferred_worker``.
@@ -298,13 +298,13 @@ class WorkerPool:
             preferred = None if type(sock) is RawSocket else getattr(sock, "preferred_worker", None)
             worker = preferred if preferred in workers else min(workers, key=_load)
         else:
-            worker = by_key(workers, key)
+            worker = pick_by_hash(workers, key)
         if worker.give(sock, refused):
             return True
         self._failed(worker)
         return self._give((sock, refused, 0), worker)
 
-    def _give(self, entry: Entry, without: Worker) -> bool:
+    def _give(self, entry: PendingHandoff, without: WorkerBackend) -> bool:
         for worker in sorted(
             (worker for worker in self._sockets if worker is not without), key=_load
         ):
@@ -313,7 +313,7 @@ class WorkerPool:
             self._failed(worker)
         return False
 
-    def _failed(self, worker: Worker) -> None:
+    def _failed(self, worker: WorkerBackend) -> None:
         """Handle a failed hand-off to ``worker``.
 
         Unless it is just slow, its process has exited, which the end of its socket will show soon.
@@ -322,7 +322,7 @@ class WorkerPool:
         if worker.channel is not None and worker.channel.load < BLOCKED:
             self.accept(worker, False)
 
-    def give_again(self, entry: Entry, without: Worker) -> None:
+    def give_again(self, entry: PendingHandoff, without: WorkerBackend) -> None:
         """Reassign an unread connection that a worker did not take."""
         sock, refused, tries = entry
         if tries < TRIES_MAX and self._give((sock, refused, tries + 1), without):
@@ -366,7 +366,7 @@ class WorkerPools:
         self._send = send
         self._others = others
         self._apps: dict[str, WorkerPool] = {}
-        self._workers: dict[int, Worker] = {}
+        self._workers: dict[int, WorkerBackend] = {}
 
     def backends(self, name: str) -> IBackends:
         """Return the workers or servers of an app; none if there is no such app."""
@@ -376,7 +376,7 @@ class WorkerPools:
             found.update(Availability(f"{name} has no responding process", 0))
         return found
 
-    def worker(self, number: int) -> Worker | None:
+    def worker(self, number: int) -> WorkerBackend | None:
         """Return a worker; None if it has exited."""
         return self._workers.get(number)
 
@@ -409,7 +409,9 @@ class WorkerPools:
         worker = self._workers.get(number)
         if worker is None:
             pool = self._pool(state.app)
-            worker = self._workers[number] = Worker(self._clock, pool, number, state, self._send)
+            worker = self._workers[number] = WorkerBackend(
+                self._clock, pool, number, state, self._send
+            )
             pool.all.append(worker)
         worker.update(state)
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ood.health import is_check
+from ood.health import is_monitoring_request
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.grammar import HEAD_BYTES_CEILING, HEAD_BYTES_MAX
 from ood.proxy.core.heads import Request
-from ood.proxy.core.passedon import BODY_WANTED_HEAD, declined, read_passed_on
+from ood.proxy.core.passedon import BODY_WANTED_HEAD, declined_reply, read_envelope
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.handle import handler_of
 from ood.proxy.http1.client import ClientConnection
 from ood.proxy.listener import UnreadConnection
-from ood.traffic.traffic import OpenRequest
+from ood.traffic.traffic import RequestTracker
 
 
 class MachineConnection(ClientConnection):
@@ -44,7 +44,7 @@ class MachineConnection(ClientConnection):
     def _start(self, request: Request) -> None:
         if request.upgrade or self._last:  # what follows an upgrade may be the visitor's
             request = replace(request, keep_alive=False)
-        routed = read_passed_on(request)
+        routed = read_envelope(request)
         if routed is None:
             page = localreply.malformed(400, "the client's address is missing")
             self._send_page(page, request, close=True)
@@ -58,15 +58,15 @@ class MachineConnection(ClientConnection):
         context, app, request = self._context, routed.app, routed.request
         is_served = app in context.statics or context.apps.backends(app).workers()
         if not (is_served or context.wakes_for_others(app)):
-            self.page(declined(app))
+            self.page(declined_reply(app))
             return
         if app in context.asleep and not request.upgrade:
             health_path = context.asleep[app]
-            if is_check(request.method, request.target, request.fields, health_path):
+            if is_monitoring_request(request.method, request.target, request.fields, health_path):
                 self.page(localreply.asleep())
                 return
         self.peer = peer = routed.peer
-        self.stats = OpenRequest(
+        self.stats = RequestTracker(
             context.traffic, app, request, peer.address, self.version, logged=False
         )
         if request.end > HEAD_BYTES_MAX and request.end > context.longest_head(app):

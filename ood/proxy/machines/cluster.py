@@ -7,13 +7,13 @@ from OpenSSL import SSL
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.handshake import Handshake
-from ood.model.http.upstreams import Tls
+from ood.model.http.upstreams import UpstreamTlsOptions
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.clienthello import ClientHello
 from ood.proxy.ipc.state import ClusterState, MachinesCertificate
 from ood.proxy.listener import UnreadConnection
 from ood.proxy.machines.client import MachineConnection
-from ood.proxy.machines.registry import Machines
+from ood.proxy.machines.registry import RemoteMachines
 from ood.proxy.reporting.counters import TlsCounters
 from ood.proxy.tls.contexts import HTTP1, common_context, use_certificate
 from ood.proxy.tls.handshake import TlsHandshake, TlsServer
@@ -35,7 +35,9 @@ class MachineAcceptor(TlsServer):
         super().__init__(context, TlsCounters())  # not reported: these aren't visitors
         self._certificate = certificate
         self._settings = server_context(certificate)
-        self._machines = Machines(context.clock, MachineHandshakes(context.clock, certificate))
+        self._machines = RemoteMachines(
+            context.clock, MachineHandshakes(context.clock, certificate)
+        )
         context.machines = self._machines
         context.sticky.extend(self._machines, certificate.naming)
 
@@ -82,14 +84,14 @@ class MachineHandshakes(UpstreamTlsContexts):
         use_certificate(context, certificate.certificate_pem, certificate.key_pem)
         self._machines: dict[str, UpstreamTls] = {}
 
-    def context(self, tls: Tls) -> SSL.Context:  # noqa: ARG002 - the same for all
+    def context(self, tls: UpstreamTlsOptions) -> SSL.Context:  # noqa: ARG002 - the same for all
         return self._context
 
     def __call__(self, machine: str) -> Handshake:
         """Return the handshake for a new connection to ``machine``."""
         tls = self._machines.get(machine)
         if tls is None:
-            tls = self._machines[machine] = self.upstream_tls(Tls(SERVER_NAME))
+            tls = self._machines[machine] = self.upstream_tls(UpstreamTlsOptions(SERVER_NAME))
         return tls.handshake()
 
 

@@ -14,7 +14,7 @@ from ood.common.handshake import Handshake
 from ood.interfaces import Backend, BackendConnection, IBackends
 from ood.net.connect import connecting_socket
 from ood.proxy.core import balance, cookie
-from ood.proxy.core.balance import by_key
+from ood.proxy.core.balance import pick_by_hash
 from ood.proxy.core.forward import client_key
 from ood.proxy.ipc.state import MachineState
 
@@ -37,7 +37,7 @@ class MachineBackend(Backend):
     :ivar until: monotonic time until which it is avoided for this app.
     """
 
-    def __init__(self, machine: Machine, app: str) -> None:
+    def __init__(self, machine: RemoteMachine, app: str) -> None:
         super().__init__(app, -1, http2=False, elsewhere=True, remote=True)
         self.machine = machine
         self.until = 0.0
@@ -70,19 +70,19 @@ class MachineBackend(Backend):
         self.until = self.machine.clock.seconds() + DECLINED_SECONDS
 
 
-class Machine:
+class RemoteMachine:
     """:ivar state: its last reported state.
     :ivar until: monotonic time until which it is avoided for all apps.
     """
 
     def __init__(
-        self, name: str, clock: IReactorTime, state: MachineState, registry: Machines
+        self, name: str, clock: IReactorTime, state: MachineState, registry: RemoteMachines
     ) -> None:
         self.name = name
         self.clock = clock
         self.registry = registry
         self._backends: dict[str, MachineBackend] = {}
-        self._places: dict[str, frozenset[bytes]] = {}
+        self._slots: dict[str, frozenset[bytes]] = {}
         self.state = state
         self.until = 0.0
 
@@ -90,7 +90,7 @@ class Machine:
         if state != self.state:
             self.state = state
             self.until = 0.0
-            self._places.clear()
+            self._slots.clear()
 
     def backend(self, app: str) -> MachineBackend:
         found = self._backends.get(app)
@@ -99,16 +99,16 @@ class Machine:
         found.weight = self.state.apps.get(app, 1)
         return found
 
-    def has_place(self, app: str, wanted: bytes) -> bool:
+    def has_slot(self, app: str, wanted: bytes) -> bool:
         """Whether a cookie names one of its workers, or the predecessor of one."""
-        places = self._places.get(app)
-        if places is None:
+        slots = self._slots.get(app)
+        if slots is None:
             count = self.state.apps.get(app, 0)
-            places = self._places[app] = cookie.places(self.state.secret, app, count)
-        return cookie.place_of(wanted) in places
+            slots = self._slots[app] = cookie.slot_hashes(self.state.secret, app, count)
+        return cookie.slot_of(wanted) in slots
 
 
-class Machines:
+class RemoteMachines:
     """The other machines of the cluster.
 
     :ivar handshakes: returns the handshake for a new connection to a machine.
@@ -119,7 +119,7 @@ class Machines:
         self.handshakes = handshakes
         self._me = b""
         self._here: MachineState | None = None
-        self._others: dict[str, Machine] = {}
+        self._others: dict[str, RemoteMachine] = {}
         self._waiting: dict[Deferred[None], str] = {}
         self._timer: IDelayedCall | None = None
 
@@ -132,7 +132,7 @@ class Machines:
             if name in self._others:
                 self._others[name].update(state)
             elif name != me:
-                self._others[name] = Machine(name, self._clock, state, self)
+                self._others[name] = RemoteMachine(name, self._clock, state, self)
         self._resume_waiting()
 
     # -- choosing a worker
@@ -145,7 +145,7 @@ class Machines:
                 if backend.until <= now and backend not in tried:
                     yield backend
 
-    def have(self, app: str) -> bool:
+    def can_serve(self, app: str) -> bool:
         """Whether another machine serves ``app``."""
         return any(True for _ in self._ready(app))
 
@@ -159,7 +159,7 @@ class Machines:
     ) -> MachineBackend | None:
         """Return the machine that runs the worker named in a cookie."""
         for backend in self._ready(app, tried):
-            if backend.machine.has_place(app, wanted):
+            if backend.machine.has_slot(app, wanted):
                 return backend
         return None
 
@@ -167,17 +167,17 @@ class Machines:
         self, app: str, address: str, tried: Collection[Backend] = ()
     ) -> MachineBackend | None:
         """Return the machine for a client's address; None if it is this one."""
-        ready: list[MachineBackend | Here] = [*self._ready(app, tried)]
+        ready: list[MachineBackend | LocalMachine] = [*self._ready(app, tried)]
         if ready and self._here is not None and app in self._here.apps:
-            ready.append(Here(self._me, self._here.apps[app]))
-        found = by_key(ready, client_key(address)) if ready else None
+            ready.append(LocalMachine(self._me, self._here.apps[app]))
+        found = pick_by_hash(ready, client_key(address)) if ready else None
         return found if isinstance(found, MachineBackend) else None
 
     # -- waiting requests
 
     def when_available(self, app: str, here: IBackends) -> Deferred[None]:
         """Fire when a worker is available here or elsewhere; fail as ``here`` does."""
-        if self.have(app):
+        if self.can_serve(app):
             return succeed(None)
         waiting = here.when_available()
         if not waiting.called:
@@ -207,11 +207,11 @@ class Machines:
     def _resume_waiting(self) -> None:
         """Resume waiting requests whose app now has a machine."""
         for waiting, app in [*self._waiting.items()]:
-            if waiting in self._waiting and self.have(app):
+            if waiting in self._waiting and self.can_serve(app):
                 waiting.cancel()
 
 
-class Here(NamedTuple):
+class LocalMachine(NamedTuple):
     """Stands for this machine when hashing a client's address over the machines."""
 
     place: bytes

@@ -12,23 +12,23 @@ from twisted.logger import Logger
 from ood.common.background import Background
 from ood.errors import OodError
 from ood.model.document import Document, Settings
-from ood.net.closing import held
-from ood.net.link import Link
-from ood.net.returned import returned_socket
-from ood.proxy.cache.neighbours import CacheNeighbours
+from ood.net.closing import as_untrusted
+from ood.net.link import MessageLink
+from ood.net.returned import verify_returned_socket
+from ood.proxy.cache.neighbours import CacheReplicator
 from ood.proxy.context import ProxyContext
 from ood.proxy.external.loadbalancer import ExternalApps
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.certificates import EdgeCertificates
-from ood.proxy.ipc.counts import Reporter, totals_of
-from ood.proxy.ipc.opener import Opener
-from ood.proxy.ipc.state import MACHINES, EdgeState, Update
+from ood.proxy.ipc.certificates import ProxyCertificates
+from ood.proxy.ipc.counts import TrafficReporter, totals_of
+from ood.proxy.ipc.opener import OpenerClient
+from ood.proxy.ipc.state import MACHINES, ProxyState, Update
 from ood.proxy.ipc.workers import WorkerPools
-from ood.proxy.pushes import EdgePushes
+from ood.proxy.pushes import PushForwarder
 from ood.proxy.reverseproxy import ReverseProxy
 
 
-class Edge:
+class ProxyRuntime:
     """Runs the reverse proxy under the service's control.
 
     :param sock: connects to the service.
@@ -48,23 +48,23 @@ class Edge:
         begin: m.Begin,
         ended: Callable[[], None],
         *,
-        opener: Opener | None = None,
+        opener: OpenerClient | None = None,
     ) -> None:
         self._ended = ended
         self._background = Background()
         self._retiring = self._stopping = False
         self._statuses: dict[str, m.Servers] = {}
         self._ports = set(begin.ports)
-        self._state = state = EdgeState()
-        self._link: Link[m.FromEdge, m.ToEdge] = Link(
-            reactor, clock, sock, decoder=m.TO_EDGE, received=self._received, lost=self._lost
+        self._state = state = ProxyState()
+        self._link: MessageLink[m.FromProxy, m.ToProxy] = MessageLink(
+            reactor, clock, sock, decoder=m.TO_PROXY, received=self._received, lost=self._lost
         )
         self.send = send = self._link.send
-        self._reporter = Reporter(clock, send, self._totals, self._report_state)
+        self._reporter = TrafficReporter(clock, send, self._totals, self._report_state)
         self._external = ExternalApps(reactor, clock, send, begin.secret, opener=opener)
         self._workers = WorkerPools(reactor, clock, send, lambda: self._external.apps)
-        self._certificates = EdgeCertificates(state, send)
-        self._pushes = EdgePushes(state.pushes, send)
+        self._certificates = ProxyCertificates(state, send)
+        self._pushes = PushForwarder(state.pushes, send)
         self._context = ProxyContext(
             reactor,
             clock,
@@ -79,13 +79,13 @@ class Edge:
         self._proxy = ReverseProxy(reactor, self._context, begin.open_files, begin.number)
         self._context.loops.report = lambda app, proxy: send(m.RedirectLoop(app, proxy))
         self._context.pushes = self._pushes
-        self._caches = CacheNeighbours(reactor, clock, begin.number, self._context.cache)
+        self._caches = CacheReplicator(reactor, clock, begin.number, self._context.cache)
         self._cache_uses: dict[str, m.CacheUse] = {}
         self._followers: tuple[tuple[set[str], Callable[[Update], None]], ...] = (
             ({"cluster"}, self._join),
             ({"certificates", "names", "signer"}, lambda _: self._certificates.changed()),
             ({"settings", "sites"}, self._converge),
-            ({"files"}, lambda _: self._context.sites.use_files(state.files)),
+            ({"files"}, lambda _: self._context.rules.use_files(state.files)),
             ({"assets"}, lambda _: self._context.assets.use(state.assets)),
             ({"health"}, self._update_health),
             ({"availability", "workers", "loads"}, self._workers.update),
@@ -99,13 +99,13 @@ class Edge:
         self._reporter.start()
         self._link.start()
 
-    def _totals(self) -> m.Totals:
+    def _totals(self) -> m.ProxyTotals:
         return totals_of(self._context.counters, self._context.tls_counters)
 
     def _report_state(self) -> None:
         """Report how processes and caches are used, and the state of external servers."""
         self._workers.report_use()
-        for name, use in self._context.cache.uses.items():
+        for name, use in self._context.cache.stats.items():
             report = m.CacheUse(name, use.hits, use.misses, use.entries, use.size)
             if report != self._cache_uses.get(name):
                 self._cache_uses[name] = report
@@ -147,7 +147,7 @@ class Edge:
 
     # -- messages from the service
 
-    def _received(self, message: m.ToEdge, sock: socket.socket | None) -> None:
+    def _received(self, message: m.ToProxy, sock: socket.socket | None) -> None:
         if isinstance(message, Update):
             self._update(message, sock)
         elif sock is None:
@@ -173,7 +173,7 @@ class Edge:
         if sock is not None:
             self._use_socket(update.changed, sock)
 
-    def _use_socket(self, owner: EdgeState, sock: socket.socket) -> None:
+    def _use_socket(self, owner: ProxyState, sock: socket.socket) -> None:
         """Use the socket of a port, a worker or another edge."""
         for port in owner.ports.values():
             if port.scheme == MACHINES:
@@ -212,33 +212,33 @@ class Edge:
     def _update_asleep(self, _update: Update) -> None:
         """Record the sleeping apps whose health checks are answered without waking them."""
         availability = self._state.availability
-        sites = ((name, app) for name, app in self._state.sites.items() if name in availability)
+        apps = ((name, app) for name, app in self._state.sites.items() if name in availability)
         self._context.asleep = {
             name: app.health_path
-            for name, app in sites
+            for name, app in apps
             if availability[name].asleep and not app.wake_on_checks
         }
 
     def _update_resting(self, _update: Update) -> None:
         """Record the apps that sleep, until their first worker is up or has failed to start."""
-        sites, apps = self._context.cached_sites, self._context.apps
-        sites.resting = {
+        cached, apps = self._context.cached_apps, self._context.apps
+        cached.resting = {
             name
             for name, state in self._state.availability.items()
             if state.asleep
-            or (name in sites.resting and not state.obstacle and not apps.backends(name).workers())
+            or (name in cached.resting and not state.obstacle and not apps.backends(name).workers())
         }
 
     def _leave_peers(self, update: Update) -> None:
         for number in update.removed.get("peers", ()):
             self._proxy.peers.remove(cast(int, number))
 
-    def _handle_with_socket(self, message: m.ToEdge, sock: socket.socket) -> None:
+    def _handle_with_socket(self, message: m.ToProxy, sock: socket.socket) -> None:
         match message:
             case m.Adopt(preferred_worker=preferred_worker):
-                returned = returned_socket(sock, self._ports)
+                returned = verify_returned_socket(sock, self._ports)
                 if returned is None:
-                    held(sock).close()
+                    as_untrusted(sock).close()
                 else:
                     returned.preferred_worker = self._workers.worker(preferred_worker)
                     self._proxy.adopt(returned)
@@ -248,7 +248,7 @@ class Edge:
             case _:
                 sock.close()
 
-    def _handle(self, message: m.ToEdge) -> None:
+    def _handle(self, message: m.ToProxy) -> None:
         match message:
             case m.Signed():
                 self._certificates.on_signed(message)

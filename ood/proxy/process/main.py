@@ -14,25 +14,27 @@ from zope.interface import provider
 
 from ood.common.clock import MonotonicClock
 from ood.proxy.ipc import messages as m
-from ood.proxy.ipc.opener import Opener
-from ood.proxy.process.edge import Edge
-from ood.proxy.process.privileges import edge_user, give_up_privileges
+from ood.proxy.ipc.opener import OpenerClient
+from ood.proxy.process.edge import ProxyRuntime
+from ood.proxy.process.privileges import drop_privileges, proxy_user
 
 
-def run(sock: socket.socket, begin: m.Begin, asking: socket.socket | None) -> None:
+def run_proxy_process(
+    sock: socket.socket, begin: m.Begin, opener_sock: socket.socket | None
+) -> None:
     """Run an edge until the service stops it, or exits.
 
     :param sock: connects to the service.
-    :param asking: connects to the opener of files and sockets; None if the edge has the service's
+    :param opener_sock: connects to the opener of files and sockets; None if the edge has the service's
         rights.
     """
-    give_up_privileges(edge_user())
+    drop_privileges(proxy_user())
     sys.modules.pop("twisted.internet.reactor", None)  # exists if another program embeds ood
     reactor: Any = epollreactor.EPollReactor()  # type: ignore[no-untyped-call]
     installReactor(reactor)  # type: ignore[no-untyped-call]
     clock = MonotonicClock(reactor)
-    opener = None if asking is None else Opener(clock, asking)
-    edge = Edge(reactor, clock, sock, begin, reactor.stop, opener=opener)
+    opener = None if opener_sock is None else OpenerClient(clock, opener_sock)
+    runtime = ProxyRuntime(reactor, clock, sock, begin, reactor.stop, opener=opener)
 
     @provider(ILogObserver)
     def observe(event: LogEvent) -> None:
@@ -40,8 +42,8 @@ def run(sock: socket.socket, begin: m.Begin, asking: socket.socket | None) -> No
         failure = event.get("log_failure")
         trace = f"\n{failure.getTraceback()}" if isinstance(failure, Failure) else ""
         source = str(event.get("log_namespace", ""))
-        edge.send(m.Log(event["log_level"].name, source, (formatEvent(event) or "") + trace))
+        runtime.send(m.Log(event["log_level"].name, source, (formatEvent(event) or "") + trace))
 
     globalLogBeginner.beginLoggingTo([observe], redirectStandardIO=False, discardBuffer=True)
-    reactor.callWhenRunning(edge.start)
+    reactor.callWhenRunning(runtime.start)
     reactor.run(installSignalHandlers=False)

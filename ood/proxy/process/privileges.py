@@ -7,7 +7,7 @@ import os
 import pwd
 
 from ood.common import landlock
-from ood.common.system import EDGE_USER
+from ood.common.system import PROXY_USER
 
 NOBODY = "nobody"
 """Fallback user for edges if ood's own user doesn't exist."""
@@ -17,11 +17,11 @@ _PR_SET_DUMPABLE = 4
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def edge_user() -> pwd.struct_passwd | None:
+def proxy_user() -> pwd.struct_passwd | None:
     """Return the edges' user; None: the service's own."""
     if os.geteuid() != 0:
         return None
-    for name in (EDGE_USER, NOBODY):
+    for name in (PROXY_USER, NOBODY):
         try:
             return pwd.getpwnam(name)
         except KeyError:
@@ -29,7 +29,7 @@ def edge_user() -> pwd.struct_passwd | None:
     return None
 
 
-def give_up_privileges(user: pwd.struct_passwd | None) -> None:
+def drop_privileges(user: pwd.struct_passwd | None) -> None:
     """Switch to ``user``, set no_new_privs, and forbid writing to files.
 
     :raises OSError: root's rights can't be given up.

@@ -25,7 +25,7 @@ _FORWARDED = re.compile(
 _TRUSTABLE = re.compile(rb'x-forwarded-proto:[ \t]*https|proto="?https', re.I)
 
 
-class RedirectLoops:
+class RedirectLoopDetector:
     """:ivar report: called with the app and the proxy; see ``messages.RedirectLoop``."""
 
     def __init__(self, clock: IReactorTime) -> None:

@@ -15,30 +15,30 @@ from ood.model.http.urlpath import ROOT, UrlPath, is_below, read_target
 from ood.proxy.core import localreply
 from ood.proxy.core.forward import NO_ADDRESS, UNCERTIFIED, Peer, keeps_forwarding_fields
 from ood.proxy.core.heads import Request
-from ood.proxy.core.localreply import LocalReply, accepted
-from ood.proxy.core.route import normalise
+from ood.proxy.core.localreply import LocalReply, accept_field
+from ood.proxy.core.route import normalise_host
 from ood.proxy.core.routed import ResponseChange, RoutedRequest
 from ood.proxy.core.rules.basicauth import (
     BasicAuth,
     PasswordCache,
     PasswordCheck,
-    credentials,
+    parse_credentials,
     without_credentials,
 )
-from ood.proxy.core.rules.bypath import ByExtension, ByPath
+from ood.proxy.core.rules.bypath import ExtensionHeaders, PathSettings
 from ood.proxy.core.rules.forwarded import real_peer
 from ood.proxy.core.rules.headers import (
     FieldChange,
-    Fresh,
     HeaderChange,
     PathRestore,
+    RandomHex,
     with_request_id,
 )
-from ood.proxy.core.rules.networks import AccessRules, RateLimit, among
-from ood.proxy.core.rules.paths import ListedRedirects, Redirects, Rewrites, RouteMatch, Routes
+from ood.proxy.core.rules.networks import AddressRules, RateLimit, network_matcher
+from ood.proxy.core.rules.paths import FileRedirects, Redirects, Rewrites, RouteMatch, Routes
 from ood.proxy.core.rules.preflight import (
-    GrantedPreflight,
-    PreflightAnswer,
+    PreflightFilter,
+    PreflightGrant,
     grants_preflights,
     is_preflight,
 )
@@ -53,7 +53,7 @@ _PLAIN_HOST = re.compile(rb"(?:[A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(?::[0-9]*)?")
 """A Host that ends where the path begins if an app joins the two to a URL."""
 
 
-class Hold(msgspec.Struct, frozen=True):
+class MaintenanceHold(msgspec.Struct, frozen=True):
     """A request that waits for the end of maintenance.
 
     :ivar app: whose maintenance it is.
@@ -66,7 +66,7 @@ class Hold(msgspec.Struct, frozen=True):
     page: LocalReply
 
 
-class Pending(msgspec.Struct, frozen=True):
+class PendingLogin(msgspec.Struct, frozen=True):
     """A request whose password has to be checked.
 
     :ivar page: the response if too many checks are pending.
@@ -76,7 +76,7 @@ class Pending(msgspec.Struct, frozen=True):
     page: LocalReply
 
 
-Verdict = RoutedRequest | LocalReply | Hold | Pending
+Verdict = RoutedRequest | LocalReply | MaintenanceHold | PendingLogin
 
 
 class RuleContext(msgspec.Struct, frozen=True):
@@ -88,16 +88,16 @@ class RuleContext(msgspec.Struct, frozen=True):
 
     now: float
     verdicts: PasswordCache
-    fresh: Fresh
+    random_hex: RandomHex
     again: bool = False
 
 
-class SiteRules:
+class AppRules:
     """The compiled rules of one app.
 
     :ivar app: the app's settings.
-    :ivar part_of: the site whose guards cover the app too; empty if there are none.
-    :ivar guards_paths: access depends on the path, or may do so through ``part_of``.
+    :ivar parent: the site whose guards cover the app too; empty if there are none.
+    :ivar restricts_paths: access depends on the path, or may do so through ``parent``.
     :ivar by_address: access depends on the client's address.
     :ivar every_request: some rule must see every request of the app.
     :ivar redirected_hosts: the host names whose requests ood answers itself.
@@ -110,23 +110,23 @@ class SiteRules:
     """
 
     def __init__(
-        self, name: str, app: App, before: SiteRules | None = None, part_of: str = ""
+        self, name: str, app: App, before: AppRules | None = None, parent: str = ""
     ) -> None:
         self.name = self.certification = name
         self.app = app
-        self.part_of = part_of
-        self.guards_paths = bool(part_of) or app.guards_paths
-        self.every_request = bool(part_of or app.proxied_because())
+        self.parent = parent
+        self.restricts_paths = bool(parent) or app.restricts_paths
+        self.every_request = bool(parent or app.proxied_because())
         self.redirected_hosts = frozenset(app.redirected_hosts)
         self.error_pages: Mapping[str, bytes] = {} if before is None else before.error_pages
-        self.listed: ListedRedirects | None = None if before is None else before.listed
-        self._access = AccessRules(app.allow, app.deny) if app.allow or app.deny else None
+        self.listed: FileRedirects | None = None if before is None else before.listed
+        self._access = AddressRules(app.allow, app.deny) if app.allow or app.deny else None
         self.rate = _rate(app, before)
         self.by_address = bool(
             app.allow or app.deny or app.rate_limit or (app.maintenance and app.maintenance_allow)
         )
-        self._bypass = among(app.maintenance_allow)
-        self._unlimited = among(app.rate_limit_allow)
+        self._bypass = network_matcher(app.maintenance_allow)
+        self._unlimited = network_matcher(app.rate_limit_allow)
         self._basic_auth = (
             BasicAuth(app.basic_auth, app.basic_auth_paths) if app.basic_auth else None
         )
@@ -134,10 +134,10 @@ class SiteRules:
         self._rewrites = Rewrites(app.rewrites) if app.rewrites else None
         self._routes = Routes(app.routes) if app.routes else None
         self.changes = (HeaderChange(app.headers),) if app.headers else ()
-        self.by_extension = ByExtension(app.rules)
-        self.below = self._parts(before)
+        self.by_extension = ExtensionHeaders(app.rules)
+        self.below = self._path_rules(before)
         self._ceilings = self._admin_limits()
-        self._by_path = ByPath(self.below.items(), self)
+        self._by_path = PathSettings(self.below.items(), self)
         self.response_seconds = app.response_timeout / 1000 if app.response_timeout else math.inf
         fields = app.request_headers
         self._request_change = FieldChange(fields, underscores=True) if fields else None
@@ -148,7 +148,7 @@ class SiteRules:
             or app.rewrites
             or app.basic_auth_paths
             or app.rules
-            or part_of
+            or parent
         )
         hosts = (host for host in app.hosts(name) if not host.startswith("*"))
         self._own_host = next(hosts, name).encode()
@@ -162,9 +162,9 @@ class SiteRules:
             or app.request_id
         )
 
-    def _parts(self, before: SiteRules | None) -> dict[str, SiteRules]:
+    def _path_rules(self, before: AppRules | None) -> dict[str, AppRules]:
         """Return the rules for each path that has its own."""
-        found: dict[str, SiteRules] = {}
+        found: dict[str, AppRules] = {}
         if not self.app.rules:
             return found
         earlier = {} if before is None else before.with_own_limit()
@@ -175,44 +175,46 @@ class SiteRules:
             above = found[up[-1]] if up else self
             app = above.app.with_rule(path, self.app)
             shares = self.app.rules[path].rate_limit is None
-            found[path] = SiteRules(self.name, app, above if shares else earlier.get(path))
+            found[path] = AppRules(self.name, app, above if shares else earlier.get(path))
         return found
 
-    def _admin_limits(self) -> dict[SiteRules, SiteRules]:
+    def _admin_limits(self) -> dict[AppRules, AppRules]:
         """Return, for rules with a project's rate limit, the same with the administrator's.
 
         Each limit counts separately, so a project could otherwise multiply the administrator's.
         """
-        found: dict[SiteRules, SiteRules] = {}
+        found: dict[AppRules, AppRules] = {}
         origins = self.app.origins
         own = [
-            (path.rstrip("/").encode(), part)
-            for path, part in reversed(list(self.below.items()))
+            (path.rstrip("/").encode(), scope)
+            for path, scope in reversed(list(self.below.items()))
             if self.app.rules[path].rate_limit is not None
             and origins.get(f"rules.{path}", BY_HAND) == BY_HAND
         ]
         if origins.get("rateLimit", BY_HAND) == BY_HAND:
             own.append((b"", self))
-        for path, part in self.below.items():
-            limit = next((rules for prefix, rules in own if is_below(path.encode(), prefix)), part)
-            if limit.rate is not None and limit.rate is not part.rate:
+        for path, scope in self.below.items():
+            limit = next((rules for prefix, rules in own if is_below(path.encode(), prefix)), scope)
+            if limit.rate is not None and limit.rate is not scope.rate:
                 rate, burst = _limit(limit.app)
-                app = msgspec.structs.replace(part.app, rate_limit=rate, rate_limit_burst=burst)
-                found[part] = SiteRules(self.name, app, limit)
+                app = msgspec.structs.replace(scope.app, rate_limit=rate, rate_limit_burst=burst)
+                found[scope] = AppRules(self.name, app, limit)
         return found
 
-    def with_own_limit(self) -> dict[str, SiteRules]:
+    def with_own_limit(self) -> dict[str, AppRules]:
         """Return the rules for each path whose requests are counted separately."""
-        return {path: part for path, part in self.below.items() if self.app.rules[path].rate_limit}
+        return {
+            path: scope for path, scope in self.below.items() if self.app.rules[path].rate_limit
+        }
 
     def use_files(
-        self, error_pages: Mapping[str, bytes], listed: ListedRedirects | None, certification: str
+        self, error_pages: Mapping[str, bytes], listed: FileRedirects | None, certification: str
     ) -> None:
         for rules in (self, *self.below.values(), *self._ceilings.values()):
             rules.error_pages, rules.listed = error_pages, listed
             rules.certification = certification
 
-    def at(self, path: UrlPath) -> list[SiteRules]:
+    def rules_at(self, path: UrlPath) -> list[AppRules]:
         """Return the rules for a path, then those that may concern it, which only restrict."""
         found = self._by_path.find(path) if self.below else [self]
         if self._ceilings:
@@ -221,7 +223,9 @@ class SiteRules:
 
     # Access control, which also applies to requests that another app's routes forward here.
 
-    def admit(self, peer: Peer, *, counted: bool, now: float) -> LocalReply | Hold | None:
+    def admit(
+        self, peer: Peer, *, counted: bool, now: float
+    ) -> LocalReply | MaintenanceHold | None:
         """Return the response that refuses a client, if it has no access.
 
         :param counted: the rate limit has already counted this request.
@@ -243,30 +247,30 @@ class SiteRules:
             return None
         page = self.customize_page(localreply.maintenance(maintenance.message, RETRY_SECONDS))
         if maintenance.hold:
-            return Hold(self.name, maintenance.hold / 1000, page)
+            return MaintenanceHold(self.name, maintenance.hold / 1000, page)
         return page
 
     def needs_password(self, paths: Sequence[UrlPath]) -> bool:
-        return self._basic_auth is not None and self._basic_auth.guards(paths)
+        return self._basic_auth is not None and self._basic_auth.protects(paths)
 
     def authenticate(
         self, request: Request, paths: Sequence[UrlPath], context: RuleContext
-    ) -> tuple[str, LocalReply | Pending | None]:
+    ) -> tuple[str, LocalReply | PendingLogin | None]:
         """Return the authenticated user, and the refusal or pending password check, if any.
 
         :param paths: every path by which the request reaches the site.
         """
-        if self._basic_auth is None or not self._basic_auth.guards(paths):
+        if self._basic_auth is None or not self._basic_auth.protects(paths):
             return "", None
         if is_preflight(request):
             return "", None
         page = self.customize_page(localreply.unauthorized(self.name))
-        given = credentials(request.fields)
+        given = parse_credentials(request.fields)
         if given is None:
             return "", page
         verdict = self._basic_auth.check(given, context.verdicts)
         if isinstance(verdict, PasswordCheck):
-            return "", Pending(verdict, self.customize_page(localreply.busy()))
+            return "", PendingLogin(verdict, self.customize_page(localreply.too_many_logins()))
         return (given.user, None) if verdict else ("", page)
 
     def body_limit(self, request: Request) -> LocalReply | None:
@@ -289,7 +293,7 @@ class SiteRules:
     def redirect(self, request: Request, peer: Peer, path: UrlPath) -> LocalReply | None:
         """Return the redirect for a request, if there is one."""
         if keeps_forwarding_fields(request, peer):
-            peer = real_peer(peer, request.fields, among(()))
+            peer = real_peer(peer, request.fields, network_matcher(()))
         asked = request.host, peer.scheme, path
         found = None if self._redirects is None else self._redirects.find(*asked)
         if found is None and self.listed is not None:
@@ -302,7 +306,7 @@ class SiteRules:
             localreply.redirect(*found, cacheable=found[0] in LASTING_STATUSES)
         )
 
-    def rewritten(self, path: UrlPath) -> UrlPath | LocalReply:
+    def rewrite(self, path: UrlPath) -> UrlPath | LocalReply:
         """Return the rewritten path, or ``path`` itself if no rule matches."""
         target = None if self._rewrites is None else self._rewrites.apply(path)
         return path if target is None else self._read(target)
@@ -318,14 +322,16 @@ class SiteRules:
         found = None if self._routes is None else self._routes.find(path)
         return RouteMatch(self.name, path.sent + path.rest) if found is None else found
 
-    def sent(self, request: Request, target: bytes, peer: Peer, context: RuleContext) -> Request:
+    def request_for_app(
+        self, request: Request, target: bytes, peer: Peer, context: RuleContext
+    ) -> Request:
         """Return the request as the app sees it."""
         if self._paths and not request.host:
             # In http:///x/admin, x is the host.
             request = replace(request, host=self._own_host)
         fields = request.fields
         if self.app.request_id:
-            fields = with_request_id(fields, trusted=peer.from_proxy, fresh=context.fresh)
+            fields = with_request_id(fields, trusted=peer.from_proxy, random_hex=context.random_hex)
         if self._request_change is not None:
             fields = self._request_change.apply(fields)
         if fields is request.fields and target == request.target:
@@ -336,7 +342,7 @@ class SiteRules:
         """Whether any rule applies to the requests for ``host``."""
         if self.every_request or not self.redirected_hosts:
             return self.every_request
-        return normalise(host or b"") in self.redirected_hosts
+        return normalise_host(host or b"") in self.redirected_hosts
 
     def decide_uniform(self, request: Request, peer: Peer) -> RoutedRequest | LocalReply | None:
         """Return the verdict if the site's rules are the same for all requests; else None."""
@@ -361,7 +367,7 @@ class SiteRules:
         return msgspec.structs.replace(page, html=html, own_fields=self.app.headers)
 
 
-def _rate(app: App, before: SiteRules | None) -> RateLimit | None:
+def _rate(app: App, before: AppRules | None) -> RateLimit | None:
     """Return the app's rate limit; keep the previous one if it is the same."""
     if app.rate_limit is None:
         return None
@@ -375,44 +381,44 @@ def _limit(app: App) -> tuple[str | None, int | None]:
     return app.rate_limit, app.rate_limit_burst
 
 
-def decide(
-    sites: Mapping[str, SiteRules], name: str, request: Request, peer: Peer, context: RuleContext
+def apply_rules(
+    by_app: Mapping[str, AppRules], name: str, request: Request, peer: Peer, context: RuleContext
 ) -> Verdict:
-    """Apply all rules of an app for which :meth:`SiteRules.decide_uniform` has no verdict."""
-    site = sites[name]
-    path = site.path(request)
+    """Apply all rules of an app for which :meth:`AppRules.decide_uniform` has no verdict."""
+    app_rules = by_app[name]
+    path = app_rules.path(request)
     if isinstance(path, LocalReply):
         return path
-    rewritten = site.rewritten(path)
+    rewritten = app_rules.rewrite(path)
     if isinstance(rewritten, LocalReply):
         return rewritten
-    paths, parts = [path], site.at(path)
-    here, limiting = parts[0], parts
+    paths, scopes = [path], app_rules.rules_at(path)
+    here, limiting = scopes[0], scopes
     if rewritten is not path:
         paths.append(rewritten)
-        behind = [rules for rules in site.at(rewritten) if rules not in parts]
+        behind = [rules for rules in app_rules.rules_at(rewritten) if rules not in scopes]
         # A limit that a rule has raised for a path stays raised if that path is rewritten.
-        limiting = parts + [rules for rules in behind if rules is not site]
-        parts = parts + behind
-    stop = _access_refusal(parts, peer, context) or here.redirect(request, peer, path)
+        limiting = scopes + [rules for rules in behind if rules is not app_rules]
+        scopes = scopes + behind
+    stop = _access_refusal(scopes, peer, context) or here.redirect(request, peer, path)
     if stop is not None:
         return stop
-    user, refused = _authenticate(parts, request, paths, context)
+    user, refused = _authenticate(scopes, request, paths, context)
     if refused is not None:
         return refused
-    route = site.route_of(rewritten)
+    route = app_rules.route_of(rewritten)
     if route.below == path.exact and _wants_page(request):
         # Links in the page are relative to its directory, as the browser sees it.
         return here.customize_page(localreply.redirect(302, route.below + b"/" + path.rest))
     app = route.app
-    if app != name and app in sites:
-        target_parts, target_user, refusal = _check_routed(
-            sites[app], request, route.target, peer, context
+    if app != name and app in by_app:
+        target_scopes, target_user, refusal = _check_routed(
+            by_app[app], request, route.target, peer, context
         )
         if refusal is not None:
             return refusal
         user = user or target_user
-        parts, limiting = parts + target_parts, limiting + target_parts
+        scopes, limiting = scopes + target_scopes, limiting + target_scopes
     longest: int | None = None
     latest, buffered = math.inf, False
     for rules in limiting:
@@ -427,33 +433,33 @@ def decide(
         request = request.changed(fields=without_credentials(request.fields))
     preflight: tuple[ResponseChange, ...] = ()
     if is_preflight(request):
-        preflight = (PreflightAnswer(),) if any(rules.app.basic_auth for rules in parts) else ()
-        preflight += (GrantedPreflight(),) if grants_preflights(here.app.headers) else ()
+        preflight = (PreflightFilter(),) if any(rules.app.basic_auth for rules in scopes) else ()
+        preflight += (PreflightGrant(),) if grants_preflights(here.app.headers) else ()
     restored = (PathRestore(route.below, request.host or b""),) if route.restore else ()
     return RoutedRequest(
         app,
-        site.sent(request, route.target, peer, context),
+        app_rules.request_for_app(request, route.target, peer, context),
         msgspec.structs.replace(peer, prefix=peer.prefix + route.below) if route.below else peer,
-        changes=(*preflight, *restored, *here.changes, *site.by_extension.find(path.exact)),
+        changes=(*preflight, *restored, *here.changes, *app_rules.by_extension.find(path.exact)),
         body_bytes_max=longest,
         response_seconds=latest,
         buffered=buffered,
-        site=name,
+        host_app=name,
         below=route.below,
         user=user,
     )
 
 
 def _wants_page(request: Request) -> bool:
-    return request.method in (b"GET", b"HEAD") and b"text/html" in accepted(request.fields)
+    return request.method in (b"GET", b"HEAD") and b"text/html" in accept_field(request.fields)
 
 
 def _access_refusal(
-    parts: list[SiteRules], peer: Peer, context: RuleContext
-) -> LocalReply | Hold | None:
+    scopes: list[AppRules], peer: Peer, context: RuleContext
+) -> LocalReply | MaintenanceHold | None:
     """Return the response that refuses a client, if it has no access."""
-    for index, rules in enumerate(parts):
-        counted = index > 0 and any(other.rate is rules.rate for other in parts[:index])
+    for index, rules in enumerate(scopes):
+        counted = index > 0 and any(other.rate is rules.rate for other in scopes[:index])
         stop = rules.admit(peer, counted=counted or context.again, now=context.now)
         if stop is not None:
             return stop
@@ -461,14 +467,14 @@ def _access_refusal(
 
 
 def _authenticate(
-    parts: list[SiteRules],
+    scopes: list[AppRules],
     request: Request,
     paths: Sequence[UrlPath],
     context: RuleContext,
-) -> tuple[str, LocalReply | Pending | None]:
+) -> tuple[str, LocalReply | PendingLogin | None]:
     """Return the user that ood authenticated, and the refusal, if any."""
     user = ""
-    for rules in parts:
+    for rules in scopes:
         found, refusal = rules.authenticate(request, paths, context)
         if refusal is not None:
             return "", refusal
@@ -477,18 +483,18 @@ def _authenticate(
 
 
 def _check_routed(
-    site: SiteRules, request: Request, target: bytes, peer: Peer, context: RuleContext
-) -> tuple[list[SiteRules], str, LocalReply | Hold | Pending | None]:
+    app_rules: AppRules, request: Request, target: bytes, peer: Peer, context: RuleContext
+) -> tuple[list[AppRules], str, LocalReply | MaintenanceHold | PendingLogin | None]:
     """Apply the access control of an app reached through another app's route.
 
     Return its rules for the path, and the result of :func:`_authenticate`.
     """
     moved = request.changed(target=target)
-    path = site.path(moved)
+    path = app_rules.path(moved)
     if isinstance(path, LocalReply):
-        return [site], "", path
-    parts = site.at(path)
-    stop = _access_refusal(parts, peer, context)
+        return [app_rules], "", path
+    scopes = app_rules.rules_at(path)
+    stop = _access_refusal(scopes, peer, context)
     if stop is not None:
-        return parts, "", stop
-    return parts, *_authenticate(parts, moved, [path], context)
+        return scopes, "", stop
+    return scopes, *_authenticate(scopes, moved, [path], context)

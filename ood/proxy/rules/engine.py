@@ -24,11 +24,11 @@ from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.core.rules.basicauth import PasswordCache, PasswordCheck
 from ood.proxy.core.rules.forwarded import real_peer
-from ood.proxy.core.rules.networks import among
+from ood.proxy.core.rules.networks import network_matcher
 from ood.proxy.core.static.paths import FileName
-from ood.proxy.ipc.state import COMMON, NO_FILES, SiteFiles
-from ood.proxy.rules.app_rules import RuleContext, SiteRules, Verdict, decide
-from ood.proxy.rules.content_access import guard_file, guard_part
+from ood.proxy.ipc.state import COMMON, NO_FILES, RuleFiles
+from ood.proxy.rules.app_rules import AppRules, RuleContext, Verdict, apply_rules
+from ood.proxy.rules.content_access import check_component_access, check_file_access
 
 _PEM_CONTENT = re.compile(rb"-----BEGIN [A-Z0-9 ]+-----([^-]+)")
 
@@ -51,19 +51,19 @@ class RuleEngine:
         self._clock = clock
         self._background = background
         self._in_thread = in_thread
-        self._sites: Mapping[str, SiteRules] = {}
-        self._parts: frozenset[str] = frozenset()
+        self._by_app: Mapping[str, AppRules] = {}
+        self._components: frozenset[str] = frozenset()
         self.renamed: dict[str, str] = {}
         self._verdicts = PasswordCache(secrets.token_bytes(32))
-        self._trusted = among(())
-        self._proxy_protocol_peers = among(())
+        self._trusted = network_matcher(())
+        self._proxy_protocol_peers = network_matcher(())
         self.behind_proxy = False
-        self._proxies_only = False
+        self._trusted_only = False
         self._holding: dict[str, set[Deferred[None]]] = {}
         self._checks = DeferredSemaphore(limits.PASSWORD_THREADS)
         self._checking: Counter[bytes] = Counter()
         self._warning = Throttle(clock, limits.PROXY_HEADER_WARNING_SECONDS)
-        self._files: Mapping[str, SiteFiles] = {}
+        self._files: Mapping[str, RuleFiles] = {}
         self.client_cas: dict[str | None, bytes] = {}
         self._withdrawals: dict[str | None, int] = {}
 
@@ -72,14 +72,14 @@ class RuleEngine:
     def converge(self, document: Document) -> None:
         """Apply ``document``; requests that waited for the end of maintenance continue."""
         settings = document.settings
-        self._trusted = among(settings.trusted_proxies)
-        self._proxy_protocol_peers = among(settings.proxy_protocol)
+        self._trusted = network_matcher(settings.trusted_proxies)
+        self._proxy_protocol_peers = network_matcher(settings.proxy_protocol)
         self.behind_proxy = bool(settings.trusted_proxies or settings.proxy_protocol)
-        self._proxies_only = settings.trusted_proxies_only
-        sites = {name: self._rules(name, document) for name in document.apps}
-        missing = {site.part_of for site in sites.values() if site.part_of} - set(sites)
-        self._sites = sites | {name: SiteRules(name, CLOSED) for name in missing}
-        self._parts = frozenset(name for name, site in self._sites.items() if site.part_of)
+        self._trusted_only = settings.trusted_proxies_only
+        by_app = {name: self._rules(name, document) for name in document.apps}
+        missing = {rules.parent for rules in by_app.values() if rules.parent} - set(by_app)
+        self._by_app = by_app | {name: AppRules(name, CLOSED) for name in missing}
+        self._components = frozenset(name for name, rules in self._by_app.items() if rules.parent)
         self.renamed = document.former_names()
         for name in list(self._holding):
             app = document.apps.get(name)
@@ -88,34 +88,34 @@ class RuleEngine:
                     waiting.callback(None)
         self.use_files(self._files)
 
-    def _rules(self, name: str, document: Document) -> SiteRules:
-        app, before = document.apps[name], self._sites.get(name)
-        part_of = (app.part_of or "") if document.inherits_guards(name) else ""
-        if before is not None and before.app == app and before.part_of == part_of:
+    def _rules(self, name: str, document: Document) -> AppRules:
+        app, before = document.apps[name], self._by_app.get(name)
+        parent = (app.part_of or "") if document.inherits_access_rules(name) else ""
+        if before is not None and before.app == app and before.parent == parent:
             return before
         try:
-            return SiteRules(name, app, before, part_of)
+            return AppRules(name, app, before, parent)
         except Exception:
             # Otherwise this site would be open, and no other would get its rules.
             self.log.failure(
                 "{app} refuses all requests because its rules can't be loaded", app=name
             )
-            return SiteRules(name, CLOSED)
+            return AppRules(name, CLOSED)
 
-    def use_files(self, files: Mapping[str, SiteFiles]) -> None:
+    def use_files(self, files: Mapping[str, RuleFiles]) -> None:
         """Use the contents of the sites' files, by app."""
         self._files, before = files, self.client_cas
         self.client_cas = {
-            app: site.client_ca for app, site in self._files.items() if site.client_ca
+            app: entry.client_ca for app, entry in self._files.items() if entry.client_ca
         }
         for app, old in before.items():
             new = self.client_cas.get(app, b"")
             if new != old and set(_PEM_CONTENT.findall(old)) - set(_PEM_CONTENT.findall(new)):
                 self._withdrawals[app] = self._withdrawals.get(app, 0) + 1
         common = self._files.get(COMMON, NO_FILES).error_pages
-        for name, site in self._sites.items():
+        for name, entry in self._by_app.items():
             own = self._files.get(name, NO_FILES)
-            site.use_files({**common, **own.error_pages}, own.listed, self.certification(name))
+            entry.use_files({**common, **own.error_pages}, own.listed, self.certification(name))
 
     def certification(self, app: str) -> str:
         """Return the mark of connections with a client certificate for ``app``.
@@ -126,10 +126,10 @@ class RuleEngine:
 
     # For the dispatcher.
 
-    def every_request(self, app: str, host: bytes | None = None) -> bool:
+    def needs_every_request(self, app: str, host: bytes | None = None) -> bool:
         """Whether ood must see all requests of ``app`` for ``host``, so none may be handed off."""
-        site = self._sites.get(app)
-        return site is not None and site.needs_rules(host)
+        rules = self._by_app.get(app)
+        return rules is not None and rules.needs_rules(host)
 
     def expects_proxy_header(self, address: str) -> bool:
         """Whether a peer's connections begin with the PROXY protocol."""
@@ -141,7 +141,7 @@ class RuleEngine:
 
     def refuses(self, address: str) -> bool:
         """Whether ``trustedProxiesOnly`` closes the HTTP and HTTPS ports to a peer."""
-        return self._proxies_only and not self.trusts(address)
+        return self._trusted_only and not self.trusts(address)
 
     def log_bad_proxy_header(self, address: str, why: str) -> None:
         """Log that a peer did not begin with the PROXY protocol."""
@@ -160,40 +160,44 @@ class RuleEngine:
         return peer
 
     def decide(self, app: str, request: Request, peer: Peer, *, again: bool = False) -> Verdict:
-        site = self._sites.get(app)
+        rules = self._by_app.get(app)
         uniform = (
             RoutedRequest(app, request, peer)
-            if site is None
-            else site.decide_uniform(request, peer)
+            if rules is None
+            else rules.decide_uniform(request, peer)
         )
         if uniform is not None:
             return uniform
         context = self._context(again)
-        verdict = decide(self._sites, app, request, peer, context)
-        parts = self._parts
-        if parts and isinstance(verdict, RoutedRequest) and (app in parts or verdict.app in parts):
-            return guard_part(self._sites, verdict, request, context)
+        verdict = apply_rules(self._by_app, app, request, peer, context)
+        components = self._components
+        if (
+            components
+            and isinstance(verdict, RoutedRequest)
+            and (app in components or verdict.app in components)
+        ):
+            return check_component_access(self._by_app, verdict, request, context)
         return verdict
 
-    def guards_files(self, routed: RoutedRequest) -> bool:
+    def restricts_files(self, routed: RoutedRequest) -> bool:
         """Whether a file may have other guards than the URL for which it is sent."""
-        sites = (self._sites.get(routed.site), self._sites.get(routed.app))
-        return any(site is not None and site.guards_paths for site in sites)
+        involved = (self._by_app.get(routed.host_app), self._by_app.get(routed.app))
+        return any(rules is not None and rules.restricts_paths for rules in involved)
 
     def decide_file(
         self, routed: RoutedRequest, original: Request, names: Iterable[FileName], *, again: bool
     ) -> Verdict:
         """Decide whether a file with these names may be sent for an admitted request."""
-        return guard_file(self._sites, routed, original, names, self._context(again))
+        return check_file_access(self._by_app, routed, original, names, self._context(again))
 
     def _context(self, again: bool) -> RuleContext:
         return RuleContext(self._clock.seconds(), self._verdicts, secrets.token_hex, again)
 
     def customize_page(self, page: LocalReply, app: str) -> LocalReply:
         """Apply a site's error page and headers to a local reply; ``app`` may be empty."""
-        site = self._sites.get(app)
-        if site is not None:
-            return site.customize_page(page)
+        rules = self._by_app.get(app)
+        if rules is not None:
+            return rules.customize_page(page)
         common = self._files.get(COMMON, NO_FILES).error_pages
         html = common.get(page.name or str(page.status), b"")
         return msgspec.structs.replace(page, html=html) if html else page
@@ -242,4 +246,4 @@ class RuleEngine:
         if self._verdicts.find(check.key) is not None:
             return None  # another connection just checked the same password
         verdict: Deferred[bool] = self._in_thread(check.verify)
-        return verdict.addCallback(lambda right: self._verdicts.remember(check.key, right))
+        return verdict.addCallback(lambda is_valid: self._verdicts.remember(check.key, is_valid))

@@ -14,16 +14,28 @@ from ood.model.apps.types import STATIC
 from ood.model.document import App, Document
 from ood.model.http.rules import index_names
 from ood.proxy.core import localreply
-from ood.proxy.core.compress import compressible, packers, ranked
+from ood.proxy.core.compress import file_compressors, is_compressible, rank_codings
 from ood.proxy.core.heads import Request, Response, without_length
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.rules.preflight import is_preflight
 from ood.proxy.core.static import conditional, media
-from ood.proxy.core.static.conditional import Piece, Version
+from ood.proxy.core.static.conditional import FileVersion, SelectedRange
 from ood.proxy.core.static.media import SNIFFED_BYTES, charset_of
-from ood.proxy.core.static.paths import PAGE_SUFFIX, SUFFIXES, FileName, StaticPath, place_of
-from ood.proxy.ipc.opener import Opener
-from ood.proxy.static.files import Ask, Buffer, File, Root, UnreadableError
+from ood.proxy.core.static.paths import (
+    PAGE_SUFFIX,
+    SUFFIXES,
+    FileName,
+    StaticPath,
+    parse_static_path,
+)
+from ood.proxy.ipc.opener import OpenerClient
+from ood.proxy.static.files import (
+    DocumentRoot,
+    MemoryFile,
+    OpenByHelper,
+    StaticFile,
+    UnreadableError,
+)
 
 CHARSET = "; charset=utf-8"
 """Added to text types that don't specify another encoding."""
@@ -68,10 +80,10 @@ class StaticSite(msgspec.Struct, frozen=True):
     precompressed: bool = True
     cache_control: bytes | None = None
     running: bool = True
-    ask: Ask | None = None
+    ask: OpenByHelper | None = None
 
 
-class Answer(msgspec.Struct, frozen=True):
+class FileResponse(msgspec.Struct, frozen=True):
     """A file, or a part of it, to send.
 
     :ivar file: None without a body.
@@ -80,22 +92,22 @@ class Answer(msgspec.Struct, frozen=True):
     """
 
     response: Response
-    file: File | None = None
+    file: StaticFile | None = None
     start: int = 0
     length: int = 0
     names: tuple[FileName, ...] = ()
     coding: str = ""
 
-    def compressed(self, body: bytes) -> Answer:
+    def compressed(self, body: bytes) -> FileResponse:
         """Return the answer with ``body`` in the place of its file."""
         fields = without_length(self.response.fields) + b"Content-Length: %d\r\n" % len(body)
         length = len(body) if self.length else 0
-        return Answer(
-            self.response.changed(fields, length), Buffer(body) if length else None, 0, length
+        return FileResponse(
+            self.response.changed(fields, length), MemoryFile(body) if length else None, 0, length
         )
 
 
-class Treatment(msgspec.Struct, frozen=True):
+class FilePolicy(msgspec.Struct, frozen=True):
     """What ood adds to files by itself.
 
     :ivar compresses: tells whether to compress a file of the given size.
@@ -108,14 +120,14 @@ class Treatment(msgspec.Struct, frozen=True):
     audience: bytes = b"private"
 
 
-UNTREATED = Treatment()
+DEFAULT_POLICY = FilePolicy()
 
 
-def statics(document: Document, opener: Opener | None = None) -> dict[str, StaticSite]:
+def static_sites(document: Document, opener: OpenerClient | None = None) -> dict[str, StaticSite]:
     return {name: _site(app, opener) for name, app in document.apps.items() if app.type == STATIC}
 
 
-def frontends(document: Document, opener: Opener | None = None) -> dict[str, StaticSite]:
+def frontend_sites(document: Document, opener: OpenerClient | None = None) -> dict[str, StaticSite]:
     """Return the files that are served in front of apps."""
     front = {name: app for name, app in document.apps.items() if app.frontend}
     return {
@@ -124,7 +136,7 @@ def frontends(document: Document, opener: Opener | None = None) -> dict[str, Sta
     }
 
 
-def _site(app: App, opener: Opener | None) -> StaticSite:
+def _site(app: App, opener: OpenerClient | None) -> StaticSite:
     fallback = app.fallback.encode() if app.fallback else None
     return StaticSite(
         app.cwd,
@@ -133,18 +145,18 @@ def _site(app: App, opener: Opener | None) -> StaticSite:
         app.precompressed,
         app.cache_control.encode("ascii") if app.cache_control else None,
         app.running,
-        None if opener is None else partial(opener.site_file, app.cwd),
+        None if opener is None else partial(opener.open_static_file, app.cwd),
     )
 
 
-def answer_to(
+def find_response(
     request: Request,
     site: StaticSite,
     now: float,
     *,
     below: bytes = b"",
-    treatment: Treatment = UNTREATED,
-) -> Answer | LocalReply:
+    policy: FilePolicy = DEFAULT_POLICY,
+) -> FileResponse | LocalReply:
     """Find the requested file; the caller has to close it.
 
     :param now: seconds since the epoch.
@@ -152,18 +164,18 @@ def answer_to(
     """
     if request.method not in {b"GET", b"HEAD"}:
         return _preflight(request) if is_preflight(request) else _METHOD
-    place = place_of(request.target)
-    if place is None:
+    requested = parse_static_path(request.target)
+    if requested is None:
         return _MISSING
     try:
-        root = Root(site.root, site.ask)
+        root = DocumentRoot(site.root, site.ask)
     except OSError:
         return _NO_ROOT
     with root:
-        return _Search(request, site, root, now, below, treatment).find(place)
+        return _Search(request, site, root, now, below, policy).find(requested)
 
 
-def _preflight(request: Request) -> Answer:
+def _preflight(request: Request) -> FileResponse:
     """Allow cross-origin requests for files.
 
     Browsers only show them the answer if the site's ``headers`` have Access-Control-Allow-Origin.
@@ -172,7 +184,7 @@ def _preflight(request: Request) -> Answer:
     fields = b"Access-Control-Allow-Methods: GET, HEAD\r\n"
     if wanted is not None:
         fields += b"Access-Control-Allow-Headers: %b\r\n" % wanted[1]
-    return Answer(Response(204, b"No Content", fields, 0))
+    return FileResponse(Response(204, b"No Content", fields, 0))
 
 
 class _Search(msgspec.Struct, frozen=True):
@@ -180,20 +192,20 @@ class _Search(msgspec.Struct, frozen=True):
 
     request: Request
     site: StaticSite
-    root: Root
+    root: DocumentRoot
     now: float
     below: bytes
-    treatment: Treatment
+    policy: FilePolicy
 
-    def find(self, place: StaticPath) -> Answer | LocalReply:
-        path = place.path
+    def find(self, requested: StaticPath) -> FileResponse | LocalReply:
+        path = requested.path
         try:
             file = self.root.open(path)
-            if file is None and not place.directory:
-                return self._directory(place)
+            if file is None and not requested.directory:
+                return self._directory(requested)
             if file is None:
-                path, file = self._index(place)
-            elif place.directory:
+                path, file = self._index(requested)
+            elif requested.directory:
                 file.close()
                 file = None
         except FileNotFoundError:
@@ -202,47 +214,47 @@ class _Search(msgspec.Struct, frozen=True):
             return _UNREADABLE
         except OSError:
             return _NO_ROOT
-        return self._fallback(place) if file is None else self._answer(path, file)
+        return self._fallback(requested) if file is None else self._answer(path, file)
 
-    def _directory(self, place: StaticPath) -> Answer | LocalReply:
+    def _directory(self, requested: StaticPath) -> FileResponse | LocalReply:
         """Serve a directory requested without a slash; a page may have the same name."""
         try:
-            _, index = self._index(place)
+            _, index = self._index(requested)
         except FileNotFoundError:
-            page = self._page(place)
+            page = self._page(requested)
             if page is not None:
                 return page
         else:
             if index is not None:
                 index.close()
-        location = b"Location: %b\r\n" % place.as_directory(self.below)
+        location = b"Location: %b\r\n" % requested.as_directory(self.below)
         return LocalReply(301, "This page's address ends in a slash.", fields=location)
 
-    def _page(self, place: StaticPath) -> Answer | None:
+    def _page(self, requested: StaticPath) -> FileResponse | None:
         """Serve the page requested without its extension, if it exists."""
-        if place.directory or not place.names:
+        if requested.directory or not requested.names:
             return None
-        path = place.path + PAGE_SUFFIX
+        path = requested.path + PAGE_SUFFIX
         try:
             file = self.root.open(path)
         except OSError:
             return None
         return None if file is None else self._answer(path, file)
 
-    def _index(self, place: StaticPath) -> tuple[bytes, File | None]:
+    def _index(self, requested: StaticPath) -> tuple[bytes, StaticFile | None]:
         """Open a directory's index file, by any of its names."""
-        paths = [b"/".join((*place.names, name)) for name in self.site.indexes]
+        paths = [b"/".join((*requested.names, name)) for name in self.site.indexes]
         for path in paths[:-1]:
             with suppress(FileNotFoundError):
                 return path, self.root.open(path)
         return paths[-1], self.root.open(paths[-1])
 
-    def _fallback(self, place: StaticPath) -> Answer | LocalReply:
+    def _fallback(self, requested: StaticPath) -> FileResponse | LocalReply:
         """Return the response for a missing file, which may be a client-side route."""
-        page, fallback = self._page(place), self.site.fallback
+        page, fallback = self._page(requested), self.site.fallback
         if page is not None:
             return page
-        is_file = place.extension and not _NAVIGATION.search(b"\n" + self.request.fields)
+        is_file = requested.extension and not _NAVIGATION.search(b"\n" + self.request.fields)
         if fallback is None or is_file:
             return _MISSING
         try:
@@ -251,11 +263,11 @@ class _Search(msgspec.Struct, frozen=True):
             file = None
         return _MISSING if file is None else self._answer(fallback, file, derived=False)
 
-    def _answer(self, path: bytes, file: File, *, derived: bool = True) -> Answer:
+    def _answer(self, path: bytes, file: StaticFile, *, derived: bool = True) -> FileResponse:
         """:param derived: whether ``path`` follows from the requested one."""
         request, now = self.request, int(self.now)
         found = file.path
-        conditions = conditional.asked(request.fields)
+        conditions = conditional.conditional_fields(request.fields)
         kind = media.media_type(path)
         if kind.endswith(CHARSET):
             kind = kind.removesuffix(CHARSET)
@@ -263,19 +275,21 @@ class _Search(msgspec.Struct, frozen=True):
             kind += f"; charset={charset}" if charset else ""
         accepted, stored = conditions.get(b"accept-encoding"), ""
         caching = self._cache_control(path, found)
-        compresses = self.treatment.compresses(file.size) and b"no-transform" not in caching.lower()
-        varies = (self.site.precompressed or compresses) and compressible(kind)
+        compresses = self.policy.compresses(file.size) and b"no-transform" not in caching.lower()
+        varies = (self.site.precompressed or compresses) and is_compressible(kind)
         if varies and self.site.precompressed:
-            wanted = ranked(accepted, tuple(SUFFIXES))
-            stored = self.root.variants(path, file, [(name, SUFFIXES[name]) for name in wanted])
+            wanted = rank_codings(accepted, tuple(SUFFIXES))
+            stored = self.root.use_precompressed(
+                path, file, [(name, SUFFIXES[name]) for name in wanted]
+            )
         coding = stored
         if varies and compresses and not stored and b"range" not in conditions:
-            coding = next(iter(ranked(accepted, tuple(packers()))), "")
+            coding = next(iter(rank_codings(accepted, tuple(file_compressors()))), "")
         etag = conditional.entity_tag(file.version_ns, file.size, coding)
         # A time in the future would hide changes until then.
         modified = min(file.version_ns // 1_000_000_000, now)
-        version = Version(etag, modified, file.size)
-        piece = conditional.decide(version, conditions, get=request.method == b"GET")
+        version = FileVersion(etag, modified, file.size)
+        piece = conditional.select_range(version, conditions, get=request.method == b"GET")
         fields = [
             b"Date: %b\r\n" % conditional.http_date(now),
             *_content_fields(piece, version, kind, coding),
@@ -299,18 +313,20 @@ class _Search(msgspec.Struct, frozen=True):
         if found != path or file.path != names[-1].path:  # symbolic links
             names += (FileName(found), FileName(file.path))
         body = file if length or pending else None
-        return Answer(response, body, piece.start, length, tuple(names), pending)
+        return FileResponse(response, body, piece.start, length, tuple(names), pending)
 
     def _cache_control(self, path: bytes, real: bytes) -> bytes:
         """:param real: the file's path without links, which can lead elsewhere tomorrow."""
         if self.site.cache_control is not None:
             return self.site.cache_control
-        if real == path and self.treatment.is_hashed(path):
-            return b"%b, %b" % (self.treatment.audience, IMMUTABLE)
+        if real == path and self.policy.is_hashed(path):
+            return b"%b, %b" % (self.policy.audience, IMMUTABLE)
         return REVALIDATE
 
 
-def _content_fields(piece: Piece, version: Version, kind: str, coding: str) -> list[bytes]:
+def _content_fields(
+    piece: SelectedRange, version: FileVersion, kind: str, coding: str
+) -> list[bytes]:
     """Return the header fields about the body."""
     if piece.status not in (200, 206):
         unsatisfied = b"Content-Range: bytes */%d\r\n" % version.size

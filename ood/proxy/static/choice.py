@@ -17,11 +17,11 @@ from ood.proxy.core.assets.names import is_hashed
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import BodyFilter, ReplacedBody, RoutedRequest
-from ood.proxy.core.static.paths import FileName, with_shorter
+from ood.proxy.core.static.paths import FileName, with_suffixless_names
 from ood.proxy.downstream import Downstream, Handler, epoch_seconds
 from ood.proxy.paused import PausedRequest
-from ood.proxy.rules.app_rules import Hold, Pending, Verdict
-from ood.proxy.static.answers import Answer, StaticSite, Treatment, answer_to
+from ood.proxy.rules.app_rules import MaintenanceHold, PendingLogin, Verdict
+from ood.proxy.static.answers import FilePolicy, FileResponse, StaticSite, find_response
 from ood.proxy.static.handler import StaticHandler
 
 PAGE_BYTES_MAX = 4 << 20
@@ -79,11 +79,11 @@ class _Choice:
         found = self._kept(self._routed.request.changed(fields=self._original.fields), None)
         return self._to_app(self._routed) if found is None else self._file(found)
 
-    def _find(self, request: Request, site: StaticSite) -> Answer | LocalReply:
+    def _find(self, request: Request, site: StaticSite) -> FileResponse | LocalReply:
         """Find a file in the current release, or else in a kept one."""
-        treatment = self._treatment(self._is_hashed)
+        policy = self._policy(self._is_hashed)
         below = self._routed.below
-        found = answer_to(request, site, epoch_seconds(), below=below, treatment=treatment)
+        found = find_response(request, site, epoch_seconds(), below=below, policy=policy)
         if isinstance(found, LocalReply) and found.status == 404:
             return self._kept(request, site.cache_control) or found
         return found
@@ -91,30 +91,30 @@ class _Choice:
     def _is_hashed(self, path: bytes) -> bool:
         """A release's files are known; elsewhere only the name can tell."""
         assets, app = self._context.assets, self._routed.app
-        if app in assets.sites:
+        if app in assets.by_app:
             return assets.is_hashed(app, FileName(path).target)
         return is_hashed(path.decode("latin-1"))
 
-    def _treatment(self, hashed: Callable[[bytes], bool]) -> Treatment:
+    def _policy(self, hashed: Callable[[bytes], bool]) -> FilePolicy:
         routed, restricted = self._routed, self._context.assets.restricted
         audience = (
-            b"private" if routed.app in restricted or routed.site in restricted else b"public"
+            b"private" if routed.app in restricted or routed.host_app in restricted else b"public"
         )
         if self._compresses:
-            return Treatment(self._context.compressed.takes, hashed, audience)
-        return Treatment(is_hashed=hashed, audience=audience)
+            return FilePolicy(self._context.compressed.accepts_size, hashed, audience)
+        return FilePolicy(is_hashed=hashed, audience=audience)
 
-    def _kept(self, request: Request, cache_control: bytes | None) -> Answer | None:
+    def _kept(self, request: Request, cache_control: bytes | None) -> FileResponse | None:
         """Find a hashed file of another release. It has no other name than its URL."""
-        site, opener = self._context.assets.sites.get(self._routed.app), self._context.opener
-        place = None if site is None else site.kept.get(request.target.partition(b"?")[0])
-        if place is None:
+        index, opener = self._context.assets.by_app.get(self._routed.app), self._context.opener
+        location = None if index is None else index.kept.get(request.target.partition(b"?")[0])
+        if location is None:
             return None
-        root, name = place
-        ask = None if opener is None else partial(opener.site_file, root)
+        root, name = location
+        ask = None if opener is None else partial(opener.open_static_file, root)
         files = StaticSite(root, precompressed=False, cache_control=cache_control, ask=ask)
         request = request.changed(target=FileName(name).target)
-        found = answer_to(request, files, epoch_seconds(), treatment=self._treatment(name.__eq__))
+        found = find_response(request, files, epoch_seconds(), policy=self._policy(name.__eq__))
         if isinstance(found, LocalReply):
             return None
         if all(known.path == name for known in found.names):
@@ -130,7 +130,7 @@ class _Choice:
             return self._page(localreply.unavailable(f"{routed.app} is stopped", hint, 0))
         request = routed.request.changed(fields=self._original.fields)
         found = self._find(request, site)
-        return self._file(found) if isinstance(found, Answer) else self._page(found)
+        return self._file(found) if isinstance(found, FileResponse) else self._page(found)
 
     def _from_frontend(self, site: StaticSite) -> Handler:
         routed, request = self._routed, self._routed.request
@@ -138,7 +138,7 @@ class _Choice:
             return self._to_app(routed)
         files = structs.replace(site, fallback=None)
         found = self._find(request, files)
-        if isinstance(found, Answer):
+        if isinstance(found, FileResponse):
             return self._file(found)
         if site.fallback is None or not _WANTS_PAGE.search(b"\n" + request.fields):
             return self._to_app(routed)
@@ -147,13 +147,13 @@ class _Choice:
         if isinstance(verdict, RoutedRequest):
             changes = (_FrontendFallback(request, site), *verdict.changes)
             return self._to_app(structs.replace(verdict, changes=changes))
-        return self._wait(verdict) if isinstance(verdict, Pending) else self._to_app(routed)
+        return self._wait(verdict) if isinstance(verdict, PendingLogin) else self._to_app(routed)
 
     def _names(self, site: StaticSite) -> Sequence[FileName]:
         """Return the names of the file that ``site`` would send, if a guard may depend on them."""
-        if not self._context.sites.guards_files(self._routed):
+        if not self._context.rules.restricts_files(self._routed):
             return ()
-        found = answer_to(self._routed.request, site, epoch_seconds())
+        found = find_response(self._routed.request, site, epoch_seconds())
         if isinstance(found, LocalReply):
             return ()
         if found.file is not None:
@@ -161,12 +161,14 @@ class _Choice:
         return found.names
 
     def _decide(self, names: Sequence[FileName], *, counted: bool) -> Verdict:
-        sites, routed = self._context.sites, self._routed
-        if not (names and sites.guards_files(routed)):
+        rules, routed = self._context.rules, self._routed
+        if not (names and rules.restricts_files(routed)):
             return routed
-        return sites.decide_file(routed, self._original, with_shorter(names), again=counted)
+        return rules.decide_file(
+            routed, self._original, with_suffixless_names(names), again=counted
+        )
 
-    def _file(self, found: Answer) -> Handler:
+    def _file(self, found: FileResponse) -> Handler:
         verdict = self._decide(found.names, counted=bool(self._checked) or self._compressed)
         if isinstance(verdict, RoutedRequest):
             if self._downstream.stats is not None:
@@ -176,11 +178,11 @@ class _Choice:
             return StaticHandler(self._context, self._downstream, verdict, found)
         if found.file is not None:
             found.file.close()
-        if isinstance(verdict, Pending):
+        if isinstance(verdict, PendingLogin):
             return self._wait(verdict)
-        return self._page(verdict.page if isinstance(verdict, Hold) else verdict)
+        return self._page(verdict.page if isinstance(verdict, MaintenanceHold) else verdict)
 
-    def _compressed_file(self, routed: RoutedRequest, found: Answer) -> Handler:
+    def _compressed_file(self, routed: RoutedRequest, found: FileResponse) -> Handler:
         """Send a file compressed; if that hasn't been done yet, wait for it, once."""
         bodies, file = self._context.compressed, found.file
         assert file is not None
@@ -204,11 +206,11 @@ class _Choice:
             resume=self._resume,
         )
 
-    def _wait(self, pending: Pending) -> Handler:
+    def _wait(self, pending: PendingLogin) -> Handler:
         """Check a password, once, and then choose again."""
-        check, sites = pending.check, self._context.sites
+        check, rules = pending.check, self._context.rules
         again = check.key in self._checked
-        ready = None if again else sites.check_password(check, self._routed.peer.address)
+        ready = None if again else rules.check_password(check, self._routed.peer.address)
         if ready is None:
             return self._page(pending.page)
         self._checked.add(check.key)
@@ -242,7 +244,7 @@ class _FrontendFallback:
         """Replace the app's "not found"."""
         if response.status != 404:
             return response, None
-        found = answer_to(self._request, self._site, epoch_seconds())
+        found = find_response(self._request, self._site, epoch_seconds())
         if isinstance(found, LocalReply):
             return response, None
         page = b""

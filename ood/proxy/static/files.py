@@ -30,14 +30,14 @@ _SETTINGS_KEY = re.compile(rb'"\0?o\0?o\0?d\0?"[\s\0]*:')
 _IN_RELEASE = re.compile(rb"(.*?)/releases/\d{8}-\d{6}-")
 """Finds an app's directory in the path of one of its releases."""
 
-Ask = Callable[[bytes], tuple[int, bytes]]
+OpenByHelper = Callable[[bytes], tuple[int, bytes]]
 
 
 class UnreadableError(OSError):
     """The file exists, but isn't world-readable."""
 
 
-class File:
+class StaticFile:
     """An open regular file.
 
     :ivar descriptor: to read from; -1 once it is closed.
@@ -79,7 +79,7 @@ class File:
             os.close(descriptor)
 
 
-class Buffer(File):
+class MemoryFile(StaticFile):
     """A file's compressed content, in memory."""
 
     __slots__ = ("_data",)
@@ -91,18 +91,18 @@ class Buffer(File):
         return self._data[start : start + length]
 
 
-class Root:
+class DocumentRoot:
     """A context manager with the root directory for one request.
 
     The directory remains the same one while the last part of its path (a link to the release) is
     replaced.
 
     :param ask: opens a file below the root if this process may not enter it; see
-        :meth:`ood.proxy.ipc.opener.Opener.site_file`.
+        :meth:`ood.proxy.ipc.opener.OpenerClient.open_static_file`.
     :raises OSError: it can't be entered.
     """
 
-    def __init__(self, path: str, ask: Ask | None = None) -> None:
+    def __init__(self, path: str, ask: OpenByHelper | None = None) -> None:
         self._ask = ask
         self._handle = -1
         try:
@@ -114,20 +114,20 @@ class Root:
             return
         try:
             self._real = _real(self._handle).rstrip(b"/")
-            if not open_to_all(path, self._real or b"/"):
+            if not is_world_accessible(path, self._real or b"/"):
                 raise PermissionError(path)
         except OSError:
             os.close(self._handle)
             raise
 
-    def __enter__(self) -> Root:
+    def __enter__(self) -> DocumentRoot:
         return self
 
     def __exit__(self, *_: object) -> None:
         if self._handle >= 0:
             os.close(self._handle)
 
-    def open(self, path: bytes) -> File | None:
+    def open(self, path: bytes) -> StaticFile | None:
         """Open the regular file at ``path`` below the root; return None for a directory.
 
         :raises FileNotFoundError: there is none, or links lead outside or to a hidden name.
@@ -140,7 +140,7 @@ class Root:
             raise FileNotFoundError(path)
         return file
 
-    def _open_directly(self, path: bytes) -> File | None:
+    def _open_directly(self, path: bytes) -> StaticFile | None:
         try:
             handle = os.open(path or b".", os.O_PATH | os.O_CLOEXEC, dir_fd=self._handle)
         except PermissionError:
@@ -168,9 +168,9 @@ class Root:
             raise UnreadableError(path) from None
         finally:
             os.close(handle)
-        return File(descriptor, status, below)
+        return StaticFile(descriptor, status, below)
 
-    def _open_by_helper(self, path: bytes) -> File | None:
+    def _open_by_helper(self, path: bytes) -> StaticFile | None:
         assert self._ask is not None, "__init__ raises without a helper"
         try:
             descriptor, real = self._ask(path)
@@ -178,9 +178,11 @@ class Root:
             return None
         except PermissionError:
             raise UnreadableError(path) from None
-        return File(descriptor, os.fstat(descriptor), real)
+        return StaticFile(descriptor, os.fstat(descriptor), real)
 
-    def variants(self, path: bytes, file: File, codings: Sequence[tuple[str, bytes]]) -> str:
+    def use_precompressed(
+        self, path: bytes, file: StaticFile, codings: Sequence[tuple[str, bytes]]
+    ) -> str:
         """Replace ``file`` by the first existing precompressed variant that isn't older.
 
         :param codings: names of codings, each with the suffix of its files.
@@ -211,7 +213,7 @@ def _is_hidden(path: bytes) -> bool:
     return b".git" in names or names[-1].startswith(b".") or path == SETTINGS
 
 
-def _has_settings(file: File) -> bool:
+def _has_settings(file: StaticFile) -> bool:
     """Whether it is the site's ``package.json``, with settings that may include secrets."""
     return file.path == b"package.json" and (
         file.size > PACKAGE_BYTES_MAX
@@ -219,7 +221,7 @@ def _has_settings(file: File) -> bool:
     )
 
 
-def _is_older(variant: File, original: File) -> bool:
+def _is_older(variant: StaticFile, original: StaticFile) -> bool:
     """Compare modification times; ``brotli`` and ``pigz`` copy only whole seconds."""
     seconds, fraction = divmod(variant.modified_ns, 1_000_000_000)
     if fraction:
@@ -227,7 +229,7 @@ def _is_older(variant: File, original: File) -> bool:
     return seconds < original.modified_ns // 1_000_000_000
 
 
-def open_to_all(path: str, real: bytes) -> bool:
+def is_world_accessible(path: str, real: bytes) -> bool:
     """Whether links in ``path`` only led through directories that everybody may enter.
 
     The app's user may have created them, which must not publish what only root can reach. Nor

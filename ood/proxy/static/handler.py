@@ -7,10 +7,10 @@ from twisted.internet.interfaces import IDelayedCall
 from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.routed import BodyFilter, RoutedRequest, changed, filtered
+from ood.proxy.core.routed import BodyFilter, RoutedRequest, apply_changes, apply_filters
 from ood.proxy.downstream import Downstream, Handler
-from ood.proxy.static.answers import Answer
-from ood.proxy.static.files import Buffer, File
+from ood.proxy.static.answers import FileResponse
+from ood.proxy.static.files import MemoryFile, StaticFile
 
 VIA = "static"
 """Value of ``via`` in logs."""
@@ -42,14 +42,14 @@ class StaticHandler(Handler):
         context: ProxyContext,
         downstream: Downstream,
         routed: RoutedRequest,
-        found: Answer | LocalReply,
+        found: FileResponse | LocalReply,
     ) -> None:
         self._context = context
         self._timer: IDelayedCall | None = None
         self._downstream = downstream
         self._routed = routed
         self._found = found
-        self._file: File | None = None
+        self._file: StaticFile | None = None
         self._filters: list[BodyFilter] = []
         self._position = 0
         self._left = 0
@@ -65,11 +65,11 @@ class StaticHandler(Handler):
 
     def _page(self, page: LocalReply) -> None:
         """Send an error page, the site's own if it has one."""
-        site = self._routed.site or self._routed.app
-        self._downstream.page(self._context.sites.customize_page(page, site))
+        host_app = self._routed.host_app or self._routed.app
+        self._downstream.page(self._context.rules.customize_page(page, host_app))
 
-    def _send(self, answer: Answer) -> None:
-        response, self._filters = changed(answer.response, self._routed.changes)
+    def _send(self, answer: FileResponse) -> None:
+        response, self._filters = apply_changes(answer.response, self._routed.changes)
         file = answer.file
         if file is None:
             self._downstream.reply(response, b"", end=True)
@@ -83,10 +83,10 @@ class StaticHandler(Handler):
             )
         elif not self._left:
             self._close_file()
-            self._downstream.reply(response, filtered(self._filters, data, end=True), end=True)
+            self._downstream.reply(response, apply_filters(self._filters, data, end=True), end=True)
         else:
             self._downstream.watch()
-            self._downstream.reply(response, filtered(self._filters, data, end=False))
+            self._downstream.reply(response, apply_filters(self._filters, data, end=False))
             self._send_more()
 
     def _read(self) -> bytes | None:
@@ -118,9 +118,9 @@ class StaticHandler(Handler):
                 return
             if not self._left:
                 self._close_file()
-                downstream.end(filtered(self._filters, data, end=True))
+                downstream.end(apply_filters(self._filters, data, end=True))
                 return
-            payload = filtered(self._filters, data, end=False)
+            payload = apply_filters(self._filters, data, end=False)
             if payload:
                 downstream.data(payload)
         if not self._left and not downstream.full:
@@ -134,7 +134,7 @@ class StaticHandler(Handler):
     def _try_sendfile(self) -> None:
         """Send the rest with sendfile, if possible."""
         file = self._file
-        if file is None or isinstance(file, Buffer):
+        if file is None or isinstance(file, MemoryFile):
             return
         if self._downstream.file(file, self._position, self._left) is not None:
             self._file = None

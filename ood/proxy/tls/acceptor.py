@@ -17,7 +17,7 @@ from ood.model.document import Document
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.clienthello import NO_APPLICATION_PROTOCOL, UNRECOGNIZED_NAME, ClientHello
-from ood.proxy.core.rules.networks import Networks, among
+from ood.proxy.core.rules.networks import NetworkTable, network_matcher
 from ood.proxy.dispatch import Dispatcher
 from ood.proxy.http1.client import ClientConnection
 from ood.proxy.http2.connection import serve_http2
@@ -30,11 +30,11 @@ from ood.proxy.tls.contexts import (
     CONTEXTS_MAX,
     HTTP1,
     HTTP2,
-    Chooser,
+    AlpnSelector,
     make_context,
 )
 from ood.proxy.tls.handshake import TlsHandshake, TlsServer
-from ood.proxy.tls.kernel import Support, describe, keep_secrets, probe
+from ood.proxy.tls.kernel import KtlsSupport, describe_support, keep_secrets, probe_ktls
 from ood.proxy.tls.passthrough import TlsPassthrough
 from ood.proxy.tls.socket import TlsSocket, as_raw
 
@@ -55,33 +55,33 @@ class TlsAcceptor(TlsServer):
         self._certificates = context.certificates
         self._warning = Throttle(context.clock, WARNING_SECONDS)
         self._default_hosts: tuple[str, ...] = ()
-        self._passthrough_apps: dict[str, Networks | None] = {}  # in maintenance: for whom
+        self._passthrough_apps: dict[str, NetworkTable | None] = {}  # in maintenance: for whom
 
     @cached_property
-    def _kernel(self) -> Support | None:
+    def _kernel(self) -> KtlsSupport | None:
         """The kernel's supported ciphers; probing them takes a few connections."""
-        support = probe()
-        self.log.info("{text}", text=describe(support))
+        support = probe_ktls()
+        self.log.info("{text}", text=describe_support(support))
         return support if support.ciphers else None
 
     @cached_property
-    def _contexts(self) -> Contexts:
+    def _contexts(self) -> TlsContextCache:
         keylog = None if self._kernel is None else keep_secrets
-        return Contexts(self.context.clock, PROTOCOLS, keylog)
+        return TlsContextCache(self.context.clock, PROTOCOLS, keylog)
 
     def converge(self, document: Document) -> None:
         default = self.context.routes.default
         self._default_hosts = () if default is None else document.apps[default].hosts(default)
         # No guard would apply to a connection that is passed through, so it is refused instead.
         self._passthrough_apps = {
-            name: None if app.maintenance is None else among(app.maintenance_allow)
+            name: None if app.maintenance is None else network_matcher(app.maintenance_allow)
             for name, app in document.apps.items()
             if app.tls == "passthrough" and {*document.proxied_because(name)} <= {"maintenance"}
         }
 
     def accepted(self, incoming: UnreadConnection) -> None:
-        sites = self.context.sites
-        if sites.behind_proxy and sites.expects_proxy_header(incoming.address[0]):
+        rules = self.context.rules
+        if rules.behind_proxy and rules.expects_proxy_header(incoming.address[0]):
             ProxyProtocolConnection(
                 self.context, self.limiter, incoming, self._after_proxy_header
             ).wait(0)
@@ -101,7 +101,7 @@ class TlsAcceptor(TlsServer):
             admitted = self._passthrough_apps[app]
             address = handshake.incoming.address[0]
             is_admitted = admitted is None or admitted.find(address)
-            if is_admitted and not self.context.sites.refuses(address):
+            if is_admitted and not self.context.rules.refuses(address):
                 self._pass_through(handshake, app)
             else:
                 handshake.refuse(UNRECOGNIZED_NAME, counters.UNKNOWN_NAME)
@@ -122,9 +122,9 @@ class TlsAcceptor(TlsServer):
             handshake.refuse(NO_APPLICATION_PROTOCOL, counters.NO_PROTOCOL)
         else:
             kernel = self._kernel_for(app, hello, handshake.incoming)
-            client_ca = self.context.sites.client_cas.get(app, b"")
+            client_ca = self.context.rules.client_cas.get(app, b"")
             if client_ca:
-                handshake.request_certificate(self.context.sites.certification(app or ""))
+                handshake.request_certificate(self.context.rules.certification(app or ""))
             find = partial(self._contexts.find, client_ca=client_ca)
             self._begin(handshake, certificate, find, kernel)
 
@@ -133,7 +133,7 @@ class TlsAcceptor(TlsServer):
         handshake: TlsHandshake,
         certificate: Certificate,
         context_for: Callable[[Certificate], SSL.Context],
-        kernel: Support | None = None,
+        kernel: KtlsSupport | None = None,
     ) -> None:
         try:
             settings = context_for(certificate)
@@ -146,7 +146,7 @@ class TlsAcceptor(TlsServer):
 
     def _kernel_for(
         self, app: str | None, hello: ClientHello, incoming: UnreadConnection
-    ) -> Support | None:
+    ) -> KtlsSupport | None:
         """Return the kernel's support if it should take over the connection, for a hand-off."""
         if self._kernel is None or app is None or HTTP2 in hello.protocols:
             return None
@@ -195,7 +195,7 @@ class TlsAcceptor(TlsServer):
 KeyLog = Callable[[SSL.Connection, bytes], None]
 
 
-class Contexts:
+class TlsContextCache:
     """An LRU cache of TLS contexts.
 
     :param protocols: supported by ALPN, in order of preference.
@@ -241,7 +241,7 @@ def challenge_context(certificate: Certificate) -> SSL.Context:
     return make_context(certificate, _chooser((ACME,)))
 
 
-def _chooser(protocols: tuple[bytes, ...]) -> Chooser:
+def _chooser(protocols: tuple[bytes, ...]) -> AlpnSelector:
     def choose(_connection: SSL.Connection, offered: list[bytes]) -> bytes:
         for protocol in protocols:
             if protocol in offered:

@@ -46,10 +46,12 @@ _MODES = (
 )
 
 
-Chooser = Callable[[SSL.Connection, list[bytes]], bytes]
+AlpnSelector = Callable[[SSL.Connection, list[bytes]], bytes]
 
 
-def make_context(certificate: Certificate, choose: Chooser, client_ca: bytes = b"") -> SSL.Context:
+def make_context(
+    certificate: Certificate, choose: AlpnSelector, client_ca: bytes = b""
+) -> SSL.Context:
     """Return a server's context.
 
     :param client_ca: clients are asked for a certificate of these CAs, and may have none.

@@ -38,7 +38,7 @@ from ood.proxy.listener import PendingLimiter, UnreadConnection, peek
 from ood.proxy.reporting import counters
 from ood.proxy.reporting.counters import TlsCounters
 from ood.proxy.tls.contexts import ACME, HTTP1
-from ood.proxy.tls.kernel import KernelHandshake, Support
+from ood.proxy.tls.kernel import KernelHandshake, KtlsSupport
 from ood.proxy.tls.socket import RECORD_BYTES, PendingCloseNotify, TlsSocket, cork
 
 TURN_SECONDS = 0.002
@@ -267,7 +267,7 @@ class TlsHandshake:
         entry = replace(self.incoming.entry, certified=certified)
         self.incoming = msgspec.structs.replace(self.incoming, entry=entry)
 
-    def begin(self, settings: SSL.Context, kernel: Support | None = None) -> None:
+    def begin(self, settings: SSL.Context, kernel: KtlsSupport | None = None) -> None:
         """Start OpenSSL's handshake, which reads the ClientHello that was only peeked at.
 
         :param kernel: takes over afterwards, if it can.

@@ -21,7 +21,7 @@ from ood.proxy.core.ktls import (
     SERVER_SECRET,
     Cipher,
     KtlsKeys,
-    sample,
+    dummy_keys,
     tls12_keys,
     tls13_keys,
 )
@@ -44,7 +44,7 @@ _PROBED: Mapping[str, str] = {
 }
 
 
-class Support:
+class KtlsSupport:
     """The kernel's kTLS capabilities.
 
     :ivar ciphers: numbers of the supported ciphers.
@@ -59,7 +59,7 @@ class Support:
         return bool(self.ciphers)
 
 
-def probe() -> Support:
+def probe_ktls() -> KtlsSupport:
     """Test the kernel's support with a connection of this process to itself.
 
     For root the kernel loads its module.
@@ -72,9 +72,9 @@ def probe() -> Support:
                 supported.add(cipher.number)
     except OSError as error:
         if error.errno == errno.ENOENT:
-            return Support(frozenset(), "the tls module is not loaded, or was not built")
-        return Support(frozenset(), error.strerror or str(error))
-    return Support(frozenset(supported), "" if supported else "it supports none of the ciphers")
+            return KtlsSupport(frozenset(), "the tls module is not loaded, or was not built")
+        return KtlsSupport(frozenset(), error.strerror or str(error))
+    return KtlsSupport(frozenset(supported), "" if supported else "it supports none of the ciphers")
 
 
 def _supports(cipher: Cipher) -> bool:
@@ -84,7 +84,7 @@ def _supports(cipher: Cipher) -> bool:
         closing(socket.create_connection(listening.getsockname(), 1)) as ours,
     ):
         ours.setsockopt(socket.IPPROTO_TCP, _TCP_ULP, b"tls")
-        keys = sample(cipher)
+        keys = dummy_keys(cipher)
         try:
             _set_keys(ours, KtlsKeys(keys, keys))
         except OSError:
@@ -92,7 +92,7 @@ def _supports(cipher: Cipher) -> bool:
         return True
 
 
-def describe(support: Support) -> str:
+def describe_support(support: KtlsSupport) -> str:
     """Return a human-readable summary of ``support``."""
     if not support:
         return (
@@ -121,7 +121,7 @@ class KernelHandshake:
     :param settings: its keylog callback must be :func:`keep_secrets`.
     """
 
-    def __init__(self, settings: SSL.Context, sock: RawSocket, support: Support) -> None:
+    def __init__(self, settings: SSL.Context, sock: RawSocket, support: KtlsSupport) -> None:
         self._sock = sock
         self._support = support
         self._secrets: dict[bytes, bytes] = {}

@@ -167,7 +167,7 @@ class TlsSocket:
         self._skip_close_notify = True
         if isinstance(error, SSL.SysCallError) and error.args[0] > 0:
             return OSError(error.args[0], os.strerror(error.args[0]))
-        return OSError(errno.EPROTO, f"{OPENSSL}{explain(error)}")
+        return OSError(errno.EPROTO, f"{OPENSSL}{openssl_reason(error)}")
 
     def shutdown(self, how: int) -> None:
         """Send close_notify, and close the TCP connection for writing.
@@ -233,7 +233,7 @@ def as_raw(sock: TlsSocket) -> RawSocket:
     return cast(RawSocket, sock)
 
 
-def explain(error: SSL.Error) -> str:
+def openssl_reason(error: SSL.Error) -> str:
     """Return OpenSSL's description of ``error``."""
     if isinstance(error, SSL.SysCallError):
         return str(error.args[1]) if len(error.args) > 1 else "the connection broke"

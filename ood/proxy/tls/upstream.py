@@ -22,13 +22,13 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.certs.formats import read_certificates, read_key
 from ood.common.handshake import Steppable, WriteFirstError
-from ood.model.http.upstreams import Tls
+from ood.model.http.upstreams import UpstreamTlsOptions
 from ood.net.listen import RawSocket
 from ood.proxy.core import trust
-from ood.proxy.ipc.opener import Opener
+from ood.proxy.ipc.opener import OpenerClient
 from ood.proxy.tls.contexts import CONTEXTS_MAX, HTTP1, HTTP2, common_context, use_certificate
 from ood.proxy.tls.handshake import HandshakeQueue
-from ood.proxy.tls.socket import TlsSocket, as_raw, explain
+from ood.proxy.tls.socket import TlsSocket, as_raw, openssl_reason
 
 CONTEXT_SECONDS = 43_200.0
 """Lifetime of a context with the system's CAs; changes to users' own files apply at once."""
@@ -63,16 +63,16 @@ class UpstreamTlsContexts:
     :ivar handshake_queue: the queue of handshakes.
     """
 
-    def __init__(self, clock: IReactorTime, opener: Opener | None = None) -> None:
+    def __init__(self, clock: IReactorTime, opener: OpenerClient | None = None) -> None:
         self.clock = clock
-        self._files = NamedFiles(opener)
+        self._files = TlsFileReader(opener)
         self.handshake_queue = HandshakeQueue(clock)
-        self._contexts: OrderedDict[Tls, _CachedContext] = OrderedDict()
+        self._contexts: OrderedDict[UpstreamTlsOptions, _CachedContext] = OrderedDict()
 
-    def upstream_tls(self, tls: Tls) -> UpstreamTls:
+    def upstream_tls(self, tls: UpstreamTlsOptions) -> UpstreamTls:
         return UpstreamTls(self, tls)
 
-    def context(self, tls: Tls) -> SSL.Context:
+    def context(self, tls: UpstreamTlsOptions) -> SSL.Context:
         """Return the context for servers with the same options.
 
         :raises ValueError: a file can't be used; with its name and the reason.
@@ -95,7 +95,7 @@ class UpstreamTlsContexts:
         self.handshake_queue.flush()
 
 
-def _stamp(tls: Tls, files: NamedFiles) -> _Stamp:
+def _stamp(tls: UpstreamTlsOptions, files: TlsFileReader) -> _Stamp:
     found = []
     for key, path in tls.named_files().items():
         try:
@@ -106,7 +106,7 @@ def _stamp(tls: Tls, files: NamedFiles) -> _Stamp:
     return tuple(found)
 
 
-def make_client_context(tls: Tls, files: NamedFiles) -> SSL.Context:
+def make_client_context(tls: UpstreamTlsOptions, files: TlsFileReader) -> SSL.Context:
     """Return a client's context.
 
     :raises ValueError: a file can't be used; with its name and the reason.
@@ -140,7 +140,7 @@ def trust_only(context: SSL.Context, certificates: Iterable[bytes]) -> None:
     store.set_flags(crypto.X509StoreFlags.PARTIAL_CHAIN)
 
 
-def _read(key: str, path: str, read: Callable[[bytes], T], files: NamedFiles) -> T:
+def _read(key: str, path: str, read: Callable[[bytes], T], files: TlsFileReader) -> T:
     try:
         return read(files.read(path))
     except OSError as error:
@@ -154,7 +154,7 @@ class _Verification:
 
     __slots__ = ("problem", "tls")
 
-    def __init__(self, tls: Tls) -> None:
+    def __init__(self, tls: UpstreamTlsOptions) -> None:
         self.tls = tls
         self.problem = ""
 
@@ -194,7 +194,7 @@ def _name_mismatch(found: x509.Certificate, wanted: str) -> str:
         with suppress(VerificationError):
             verify_service_identity(extract_patterns(found), [identity], [])
             return ""
-    return trust.mismatch(names, wanted)
+    return trust.explain_name_mismatch(names, wanted)
 
 
 def _names(found: x509.Certificate) -> list[str]:
@@ -209,7 +209,7 @@ def _names(found: x509.Certificate) -> list[str]:
 class UpstreamTls:
     """TLS state for a server: its options, and a session to resume."""
 
-    def __init__(self, contexts: UpstreamTlsContexts, tls: Tls) -> None:
+    def __init__(self, contexts: UpstreamTlsContexts, tls: UpstreamTlsOptions) -> None:
         self._contexts = contexts
         self._session: tuple[SSL.Context, SSL.Session, float] | None = None
         self.tls = tls
@@ -310,7 +310,7 @@ class ClientHandshake:
         verification = None if connection is None else connection.get_app_data()
         if verification is not None and verification.problem:
             return str(verification.problem)
-        return trust.explain_reason(explain(error))
+        return trust.explain_reason(openssl_reason(error))
 
     def keep(self) -> None:
         """Store the session, whose ticket came with the first response."""
@@ -318,10 +318,10 @@ class ClientHandshake:
             self._upstream_tls.keep(self._connection)
 
 
-class NamedFiles:
+class TlsFileReader:
     """:param opener: opens files that this process may not; None if there is none."""
 
-    def __init__(self, opener: Opener | None = None) -> None:
+    def __init__(self, opener: OpenerClient | None = None) -> None:
         self._opener = opener
 
     def status(self, path: str) -> os.stat_result:
@@ -334,7 +334,7 @@ class NamedFiles:
         except PermissionError:
             if self._opener is None:
                 raise
-        with open(self._opener.tls_file(path), "rb") as file:
+        with open(self._opener.open_tls_file(path), "rb") as file:
             return os.fstat(file.fileno())
 
     def read(self, path: str) -> bytes:
@@ -343,5 +343,5 @@ class NamedFiles:
         except PermissionError:
             if self._opener is None:
                 raise
-        with open(self._opener.tls_file(path), "rb") as file:
+        with open(self._opener.open_tls_file(path), "rb") as file:
             return file.read()

@@ -173,7 +173,7 @@ class UpstreamConnection(Stream):
         mark = self.worker.loop_mark
         if mark and mark in request.fields:
             self.worker.looped()
-            return localreply.loop(self.worker.app)
+            return localreply.loop_detected(self.worker.app)
         if self.pipe or may_forward(request):
             return None
         return localreply.no_forwards_left(request.method)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, cast
 from twisted.internet.interfaces import IReactorFDSet
 
 from ood.interfaces import Backend, BackendConnection, IBackendsByApp
-from ood.net.connect import keep_alive
+from ood.net.connect import enable_tcp_keepalive
 from ood.proxy import limits
 from ood.proxy.connections import NEVER, ConnectionRegistry
 from ood.proxy.http2.upstream import Http2Upstream
@@ -151,7 +151,7 @@ class UpstreamPool:
             if upstream.sock.family != socket.AF_UNIX:
                 upstream.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if upstream.worker.remote:
-                keep_alive(upstream.sock)
+                enable_tcp_keepalive(upstream.sock)
             near = upstream.worker.elsewhere
             seconds = limits.MACHINE_CONNECT_SECONDS if near else limits.CONNECT_SECONDS
             connection.deadline = self.live.now + seconds

@@ -10,19 +10,19 @@ from ood.interfaces import Backend, IBackends
 from ood.model.document import App
 from ood.net.listen import RawSocket
 from ood.proxy.core import cookie
-from ood.proxy.core.balance import by_key
+from ood.proxy.core.balance import pick_by_hash
 from ood.proxy.core.forward import client_key
 from ood.proxy.core.heads import Response
 from ood.proxy.core.routed import RoutedRequest
 
 if TYPE_CHECKING:
-    from ood.proxy.machines.registry import Machines
+    from ood.proxy.machines.registry import RemoteMachines
 
 SECRET_BYTES = 32
 """Length of the key for the cookies' hashes: that of the hash itself."""
 
 
-class ByAddress:
+class AddressAffinity:
     """Affinity by the client's address.
 
     :param machines: other machines whose workers are included; None without a cluster.
@@ -30,7 +30,7 @@ class ByAddress:
 
     __slots__ = ("_address", "_key", "_machines")
 
-    def __init__(self, address: str, machines: Machines | None) -> None:
+    def __init__(self, address: str, machines: RemoteMachines | None) -> None:
         self._address = address
         self._machines = machines
         self._key = client_key(address)
@@ -43,10 +43,10 @@ class ByAddress:
         ready = [
             worker for worker in backends.workers() if worker.accepting and worker not in tried
         ]
-        return by_key(ready, self._key) if ready else None
+        return pick_by_hash(ready, self._key) if ready else None
 
 
-class ByCookie:
+class CookieAffinity:
     """Affinity by cookie, which holds even while the worker drains.
 
     :param secret: key for the cookies' values; ``naming`` is the key for their names.
@@ -56,21 +56,21 @@ class ByCookie:
     __slots__ = ("_machines", "_name", "_routed", "_secret", "_sent")
 
     def __init__(
-        self, secret: bytes, naming: bytes, routed: RoutedRequest, machines: Machines | None
+        self, secret: bytes, naming: bytes, routed: RoutedRequest, machines: RemoteMachines | None
     ) -> None:
         self._secret = secret
         self._machines = machines
         self._routed = routed
-        is_routed = routed.site not in ("", routed.app)
+        is_routed = routed.host_app not in ("", routed.app)
         self._name = cookie.routed_name(naming, routed.app) if is_routed else cookie.NAME
-        self._sent = cookie.sent(routed.request.fields, self._name)
+        self._sent = cookie.read_value(routed.request.fields, self._name)
 
     def worker(self, backends: IBackends, tried: Collection[Backend]) -> Backend | None:
         """Return the worker that the cookie names, if there is one."""
         if not self._sent:
             return None
         untried = [worker for worker in backends.workers() if worker not in tried]
-        found = cookie.find(self._secret, untried, self._sent)
+        found = cookie.find_worker(self._secret, untried, self._sent)
         if found is None and self._machines is not None:
             return self._machines.by_cookie(backends.name, self._sent, tried)
         return found
@@ -80,11 +80,11 @@ class ByCookie:
         if worker.elsewhere:
             return response
         worker.visited = now
-        value = cookie.value(self._secret, worker)
+        value = cookie.make_value(self._secret, worker)
         if value == self._sent:
             return response
         request, peer = self._routed.request, self._routed.peer
-        field = cookie.set_field(
+        field = cookie.set_cookie_field(
             value,
             secure=peer.scheme == b"https",
             cross_site=cookie.is_cross_site(request.fields, peer.host or request.host or b""),
@@ -93,7 +93,7 @@ class ByCookie:
         return response.changed(response.fields + field)
 
 
-class Stickiness:
+class SessionAffinity:
     """Tracks which apps use session affinity.
 
     :param secret: the key of the cookies' hashes; should survive a restart.
@@ -102,9 +102,9 @@ class Stickiness:
     def __init__(self, secret: bytes | None = None) -> None:
         self._secret = self._naming = secret or secrets.token_bytes(SECRET_BYTES)
         self._modes: dict[str, str] = {}
-        self._machines: Machines | None = None
+        self._machines: RemoteMachines | None = None
 
-    def extend(self, machines: Machines, naming: bytes) -> None:
+    def extend(self, machines: RemoteMachines, naming: bytes) -> None:
         """Include workers of other machines.
 
         :param naming: key for the cookies' names, shared by all machines.
@@ -131,12 +131,12 @@ class Stickiness:
             return False
         return self._machines.by_address(app, address) is not None
 
-    def affinity(self, routed: RoutedRequest) -> ByAddress | ByCookie | None:
+    def affinity(self, routed: RoutedRequest) -> AddressAffinity | CookieAffinity | None:
         """Return the affinity for a request; None if its app has none."""
         mode = self._modes.get(routed.app)
         if mode is None:
             return None
         machines = None if routed.passed_on else self._machines
         if mode == "ip":
-            return ByAddress(routed.peer.address, machines)
-        return ByCookie(self._secret, self._naming, routed, machines)
+            return AddressAffinity(routed.peer.address, machines)
+        return CookieAffinity(self._secret, self._naming, routed, machines)

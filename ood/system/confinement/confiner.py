@@ -34,12 +34,17 @@ from ood.model.document import App, Document
 from ood.model.values.node_versions import SYSTEM as KEPT_NODE
 from ood.model.values.placeholders import DATA
 from ood.system import sealing
-from ood.system.accounts import SystemUser, find
+from ood.system.accounts import SystemUser, find_account
 from ood.system.confinement import overlayroot, privatetmp
 from ood.system.confinement.messages import INIT
-from ood.system.confinement.policy import Confinement, is_within, overlaps
-from ood.system.confinement.ports import NeighbourPorts, Occupant, debugger_port, friends_of
-from ood.system.confinement.refusals import Examiner
+from ood.system.confinement.policy import Sandbox, is_within, overlaps
+from ood.system.confinement.ports import (
+    AppFirewall,
+    FirewallSubject,
+    connectable_apps,
+    debugger_port,
+)
+from ood.system.confinement.refusals import RefusalExaminer
 from ood.system.mounts import remote_mounts
 
 SYSTEM = (
@@ -47,7 +52,7 @@ SYSTEM = (
     *("/etc", "/etc/resolv.conf", "/run", "/sys", "/var/lib", "/var/cache"),
 )
 """The system's programs, settings and data. resolv.conf may be a link to anywhere."""
-LINKED_SITES = ("/opt", "/var/lib", "/var/cache", "/usr/local", "/usr/share", "/usr/src")
+APP_LINK_ROOTS = ("/opt", "/var/lib", "/var/cache", "/usr/local", "/usr/share", "/usr/src")
 """Where a link to a site's directory hides its target: its owner must not hide the system."""
 KERNEL_FILES = (
     *(f"/dev/{name}" for name in ("null", "zero", "full", "random", "urandom")),
@@ -74,7 +79,7 @@ _FILE_URL = re.compile(r"(?:git\+)?file://[^/]*(/.*)")
 
 
 @dataclass(frozen=True)
-class BuildConfinement:
+class BuildSandboxes:
     """The rights of a build's commands.
 
     :ivar fetching: for ood's commands that copy the sources, which may be anywhere.
@@ -83,15 +88,15 @@ class BuildConfinement:
     :ivar env: variables that keep commands from the settings in the site's home, with which a
         site that was broken into could put its code into the next release.
     :ivar examiner: explains the errors of the project's own commands.
-    :ivar opened: lets a clone's package managers connect to further ports within a block.
+    :ivar open_ports: lets a clone's package managers connect to further ports within a block.
     """
 
-    fetching: Confinement
-    installing: Confinement
-    building: Confinement
+    fetching: Sandbox
+    installing: Sandbox
+    building: Sandbox
     env: Mapping[str, str]
-    examiner: Examiner
-    opened: Callable[[frozenset[int]], AbstractContextManager[None]]
+    examiner: RefusalExaminer
+    open_ports: Callable[[frozenset[int]], AbstractContextManager[None]]
 
 
 def allowed_paths(apps: str, name: str, app: App, paths: Iterable[str]) -> tuple[str, ...]:
@@ -113,7 +118,7 @@ def task_limit(app: App) -> int:
     return app.process_limit or max(TASKS_MIN, TASKS_PER_WORKER * app.worker_count())
 
 
-class Confiner:
+class Sandboxer:
     """Makes the confinement of each process of a site.
 
     :param apps: the directory with all apps' files.
@@ -132,7 +137,7 @@ class Confiner:
         self._configured = Document()
         self._hidden: Mapping[str, tuple[str, ...]] | None = None
         self.modules = ""
-        self.ports = NeighbourPorts(str(self._home), self._user_of)
+        self.ports = AppFirewall(str(self._home), self._user_of)
 
     def converge(self, document: Document) -> None:
         """:param document: with the apps' real working directories."""
@@ -143,15 +148,15 @@ class Confiner:
         """:param document: as configured, where ``cwd`` is an app's directory before releases."""
         self._configured, self._hidden = document, None
 
-    def occupant(self, name: str, app: App, port: int | None = None) -> Occupant:
-        user, friends, debugger = self._user_of(app), friends_of(app), debugger_port(app)
-        return Occupant(
+    def firewall_subject(self, name: str, app: App, port: int | None = None) -> FirewallSubject:
+        user, friends, debugger = self._user_of(app), connectable_apps(app), debugger_port(app)
+        return FirewallSubject(
             name, user, app.confine, port, friends, debugger, app.allow_outgoing, app.clone_of
         )
 
     def isolation_fault(self) -> str:
         """Return why this machine can't keep clones from production; empty if it can."""
-        return self.ports.outgoing.clone_fault() or overlayroot.fault()
+        return self.ports.outgoing.clone_fault() or overlayroot.unavailable_reason()
 
     def is_own(self, account: SystemUser) -> bool:
         """Whether ood made this user for a site, so that a limit on it affects nothing else."""
@@ -159,14 +164,14 @@ class Confiner:
 
     def _user_of(self, app: App) -> int | None:
         try:
-            account = find(app.user, app.group)
+            account = find_account(app.user, app.group)
         except WorkerError:
             return None
         return account.uid if self.is_own(account) else None
 
     # -- workers and jobs
 
-    def for_program(self, name: str, app: App, account: SystemUser, node: str = "") -> Confinement:
+    def for_program(self, name: str, app: App, account: SystemUser, node: str = "") -> Sandbox:
         """Return the confinement of an app's program, and create its temporary directories.
 
         :param app: with its real working directory.
@@ -174,10 +179,10 @@ class Confiner:
         :raises WorkerError: a directory can't be created.
         """
         self.make_temporary(name, account)
-        rights = self.rights_of(name, app, account, node)
-        for directory in rights.private.values():
+        sandbox = self.sandbox_of(name, app, account, node)
+        for directory in sandbox.private.values():
             _make_private(Path(directory), account)
-        return rights
+        return sandbox
 
     def make_temporary(self, name: str, account: SystemUser) -> Path:
         """Create an app's own temporary directory.
@@ -188,11 +193,11 @@ class Confiner:
         _make_private(directory, account)
         return directory
 
-    def rights_of(self, name: str, app: App, account: SystemUser, node: str = "") -> Confinement:
+    def sandbox_of(self, name: str, app: App, account: SystemUser, node: str = "") -> Sandbox:
         """Like :meth:`for_program`, but without changing anything."""
         temporary = temporary_directory(self.apps, name)
         code = self.code_directory(name, app)
-        sealed = self.programs(name, app)
+        programs = self.programs(name, app)
         base = self._with_settings(name, app, self._base(name, app, account, node))
         env = {**dict.fromkeys(TEMPORARY_VARIABLES, temporary), **_trusting_git(code)}
         if os.path.lexists(os.path.join(code, BROWSERS)):
@@ -200,12 +205,12 @@ class Confiner:
         managers = f"{cache_directory(self.apps, name, account.uid)}/managers"
         sendmail = self._modules("sendmail.cjs") if self._sendmail_needs_privileges() else ()
         # No version of Landlock lets a file move to where it could be executed.
-        copies = bool(base.preloads or sealed is None or app.allow_run)
+        copies = bool(base.preloads or programs is None or app.allow_run)
         copies |= bool(base.own_sockets and app.allow_write)  # these are separate mounts
         with acting_as(account.identity):
             sockets = tuple(filter(privatetmp.may_be_socket, app.allow_read))
         granted = (*base.system, *{*base.read} - {*sockets}, *base.write, *base.run, code)
-        can_mount = base.own_sockets or not privatetmp.fault()
+        can_mount = base.own_sockets or not privatetmp.unavailable_reason()
         private = self._private(name, account, granted) if can_mount else {}
         if private:
             env["OOD_RENAMES"] = json.dumps({"mounts": private, "copies": copies})
@@ -213,8 +218,8 @@ class Confiner:
         return replace(
             base,
             write=(*base.write, code, temporary, *private.values()),
-            run=(*base.run, managers, *([code] if sealed is None else [])),
-            programs=tuple(sealed or ()),
+            run=(*base.run, managers, *([code] if programs is None else [])),
+            programs=tuple(programs or ()),
             private=private,
             sockets=() if base.own_sockets else sockets,
             umask=UMASK,
@@ -235,23 +240,23 @@ class Confiner:
             if os.path.isdir(shared) and not os.path.islink(shared) and not overlaps(shared, needed)
         }
 
-    def examiner(self, name: str, app: App) -> Examiner:
+    def examiner(self, name: str, app: App) -> RefusalExaminer:
         """Return the examiner for errors of an app's program.
 
         :raises WorkerError: the app's user doesn't exist.
         """
-        account = find(app.user, app.group)
-        rights, data = self.rights_of(name, app, account), data_directory(self.apps, name)
+        account = find_account(app.user, app.group)
+        sandbox, data = self.sandbox_of(name, app, account), data_directory(self.apps, name)
         code, neighbour_at = self.code_directory(name, app), partial(self.ports.neighbour_at, name)
         closed = self.ports.is_production_port
-        return Examiner(
-            name, app, account, rights, data, code, neighbour_at, is_production_port=closed
+        return RefusalExaminer(
+            name, app, account, sandbox, data, code, neighbour_at, is_production_port=closed
         )
 
     def programs(self, name: str, app: App) -> list[str] | None:
         """Return the programs of an app's release; None unless its code is root's."""
         code = Path(self.code_directory(name, app))
-        return None if app.release is None else sealing.programs(code)
+        return None if app.release is None else sealing.recorded_programs(code)
 
     def code_directory(self, name: str, app: App) -> str:
         return app.cwd if app.release is None else release_directory(self.apps, name, app.release)
@@ -266,7 +271,7 @@ class Confiner:
 
     def for_build(
         self, name: str, app: App, account: SystemUser, *, target: str, cache: str
-    ) -> BuildConfinement:
+    ) -> BuildSandboxes:
         """Return the confinement of a build, which runs the programs that it downloads.
 
         :param target: the new release's directory.
@@ -293,13 +298,13 @@ class Confiner:
         }
         neighbour_at = partial(self.ports.neighbour_at, name)
         then = "deploy" if name in self._document.apps else INIT
-        occupant = self.occupant(name, app)
-        return BuildConfinement(
+        subject = self.firewall_subject(name, app)
+        return BuildSandboxes(
             fetching=replace(base, read=("/",), own_sockets=()),
             installing=replace(installing, read=(*installing.read, keys)),
             building=replace(building, read=(*building.read, keys)),
             env=_unless_set(env, app),
-            examiner=Examiner(
+            examiner=RefusalExaminer(
                 name,
                 app,
                 account,
@@ -310,19 +315,19 @@ class Confiner:
                 then,
                 self.ports.is_production_port,
             ),
-            opened=lambda ports: self.ports.occupied(replace(occupant, registries=ports)),
+            open_ports=lambda ports: self.ports.applied_to(replace(subject, registries=ports)),
         )
 
     # -- both
 
-    def _base(self, name: str, app: App, account: SystemUser, node: str = "") -> Confinement:
+    def _base(self, name: str, app: App, account: SystemUser, node: str = "") -> Sandbox:
         """Return the rights that every process of a site has."""
         inherited = self._inherited
         nodes = self._home / NODES_DIRECTORY
         directories = [*inherited.get("PATH", "").split(":"), node, str(nodes / KEPT_NODE / "bin")]
         renames = self._modules(RENAMES) if 0 < landlock.version() < landlock.REFER_SINCE else ()
-        is_isolated = app.clone_of and not overlayroot.fault()
-        return Confinement(
+        is_isolated = app.clone_of and not overlayroot.unavailable_reason()
+        return Sandbox(
             system=(*SYSTEM, sys.prefix, sys.base_prefix, *_installations(directories)),
             hidden=(str(self._home), self.apps, *self._neighbours(name)),
             read=(
@@ -337,7 +342,7 @@ class Confiner:
             preloads=renames,
         )
 
-    def _with_settings(self, name: str, app: App, base: Confinement) -> Confinement:
+    def _with_settings(self, name: str, app: App, base: Sandbox) -> Sandbox:
         """Add a site's data directory, and the exceptions in its settings."""
         read, write, run = (
             allowed_paths(self.apps, name, app, paths)
@@ -374,7 +379,7 @@ def _among_system(app: App) -> Iterator[str]:
         if path.startswith("/"):
             if is_within(path, SYSTEM):
                 yield path
-            if is_within(real := os.path.realpath(path), LINKED_SITES):
+            if is_within(real := os.path.realpath(path), APP_LINK_ROOTS):
                 yield real
 
 
@@ -386,14 +391,14 @@ def _installations(directories: Iterable[str]) -> set[str]:
     return (found | {str(prefix) for prefix in prefixes}) - {"/"}
 
 
-def _outside(rights: Confinement, directory: str) -> Confinement:
-    """Return ``rights`` without those in ``directory``."""
+def _outside(sandbox: Sandbox, directory: str) -> Sandbox:
+    """Return ``sandbox`` without those in ``directory``."""
 
     def kept(paths: Iterable[str]) -> tuple[str, ...]:
         return tuple(path for path in paths if not is_within(path, (directory,)))
 
-    write, run, create = kept(rights.write), kept(rights.run), kept(rights.create)
-    return replace(rights, read=kept(rights.read), write=write, run=run, create=create)
+    write, run, create = kept(sandbox.write), kept(sandbox.run), kept(sandbox.create)
+    return replace(sandbox, read=kept(sandbox.read), write=write, run=run, create=create)
 
 
 def _unless_set(env: Mapping[str, str], app: App) -> dict[str, str]:

@@ -12,65 +12,65 @@ from contextlib import suppress
 from ood.common import landlock
 from ood.system.accounts import SystemUser
 from ood.system.confinement import mounting, overlayroot, privatetmp
-from ood.system.confinement.paths import opened, pinned, resolved
-from ood.system.confinement.policy import Confinement, is_within
+from ood.system.confinement.paths import open_path, open_without_links, resolve_trusted_links
+from ood.system.confinement.policy import Sandbox, is_within
 
 
-def mount(confinement: Confinement, account: SystemUser) -> None:
-    """Set up the mounts of ``confinement``, while the process is still root's.
+def mount(sandbox: Sandbox, account: SystemUser) -> None:
+    """Set up the mounts of ``sandbox``, while the process is still root's.
 
     :raises OSError: the kernel refused.
     """
-    if confinement.private or confinement.own_sockets:
+    if sandbox.private or sandbox.own_sockets:
         mounting.unshare()
-    if confinement.own_sockets:
-        overlayroot.enter(confinement, account)
-    privatetmp.mount(confinement)
-    mounting.withhold_capability()
+    if sandbox.own_sockets:
+        overlayroot.enter(sandbox, account)
+    privatetmp.mount(sandbox)
+    mounting.drop_mount_capability()
 
 
-def enter(confinement: Confinement, *, own_links: bool) -> None:
-    """Apply ``confinement`` for good, as far as the kernel can.
+def enter(sandbox: Sandbox, *, own_links: bool) -> None:
+    """Apply ``sandbox`` for good, as far as the kernel can.
 
     :param own_links: whether to follow this user's symbolic links to the granted paths. A site
         could otherwise replace such a path with a link, and gain its rights anywhere.
     :raises OSError: the kernel refused something that it supports.
     """
-    if confinement.umask is not None:
-        os.umask(confinement.umask)
-    if confinement.tasks is not None:
+    if sandbox.umask is not None:
+        os.umask(sandbox.umask)
+    if sandbox.tasks is not None:
         _, most = resource.getrlimit(resource.RLIMIT_NPROC)
-        limit = confinement.tasks if most < 0 else min(confinement.tasks, most)
+        limit = sandbox.tasks if most < 0 else min(sandbox.tasks, most)
         resource.setrlimit(resource.RLIMIT_NPROC, (limit, limit))
-    for directory in confinement.create:
+    for directory in sandbox.create:
         with suppress(OSError):  # it is a file, or the program reports that it is missing
             os.makedirs(directory, 0o700, exist_ok=True)
-    sockets = list(privatetmp.host_sockets(confinement))
+    sockets = list(privatetmp.host_sockets(sandbox))
     landlock.forbid_new_privileges()
     if abi := landlock.version():
         rules = landlock.Ruleset(abi, ~0, scoped=True)
-        for path, rights in _grants(confinement, -1 if own_links else os.getuid()):
-            _allow(rules, path, rights)
-        for program in confinement.programs:
+        for path, permissions in _grants(sandbox, -1 if own_links else os.getuid()):
+            _allow(rules, path, permissions)
+        for program in sandbox.programs:
             _allow_program(rules, program)
         rules.enforce()
     for socket, link in sockets:  # only now, because the app's own links may lead anywhere
         privatetmp.link(socket, link)
 
 
-def _grants(confinement: Confinement, distrusted: int) -> Iterator[tuple[str, int]]:
+def _grants(sandbox: Sandbox, distrusted: int) -> Iterator[tuple[str, int]]:
     """Yield paths without symbolic links, with their rights."""
 
     def real(paths: Collection[str]) -> set[str]:
-        return {resolved(path, distrusted) for path in paths}
+        return {resolve_trusted_links(path, distrusted) for path in paths}
 
-    write = real(confinement.write)
-    excepted = write | real(confinement.hidden)
-    for root in real(confinement.system):
+    write = real(sandbox.write)
+    excepted = write | real(sandbox.hidden)
+    for root in real(sandbox.system):
         yield from ((path, landlock.RUN) for path in _without(root, excepted))
-    yield from ((path, landlock.READ) for path in real(confinement.read))
+    yield from ((path, landlock.READ) for path in real(sandbox.read))
     yield from ((path, landlock.WRITE) for path in write)
-    yield from ((path, landlock.RUN) for path in real(confinement.run))
+    yield from ((path, landlock.RUN) for path in real(sandbox.run))
 
 
 def _without(root: str, excepted: Collection[str]) -> Iterator[str]:
@@ -86,19 +86,19 @@ def _without(root: str, excepted: Collection[str]) -> Iterator[str]:
                 yield from _without(path, below)
 
 
-def _allow(rules: landlock.Ruleset, path: str, rights: int) -> None:
+def _allow(rules: landlock.Ruleset, path: str, permissions: int) -> None:
     """Grant rights on ``path``, unless it is missing or leads through a symbolic link."""
-    with pinned(path) as descriptor:
+    with open_without_links(path) as descriptor:
         try:
             if descriptor is not None:
-                rules.allow(descriptor, rights)
+                rules.allow(descriptor, permissions)
         except OSError as error:
             if error.errno != errno.EBADFD:  # a namespace's file: Landlock doesn't restrict these
                 raise
 
 
 def _allow_program(rules: landlock.Ruleset, path: str) -> None:
-    with opened(path) as descriptor:
+    with open_path(path) as descriptor:
         if descriptor is None:
             return
         status = os.fstat(descriptor)

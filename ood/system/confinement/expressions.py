@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import struct
 
-from ood.common.netlink import attribute
+from ood.common.netlink import encode_attribute
 from ood.model.values.networks import Network
 
 USER, GROUP = 10, 11
@@ -103,7 +103,7 @@ def reset() -> bytes:
 
 
 def unreachable() -> bytes:
-    return _expression("reject", number(1, 2), attribute(2, b"\1"))
+    return _expression("reject", number(1, 2), encode_attribute(2, b"\1"))
 
 
 def change_set(operation: int, name: str) -> bytes:
@@ -123,16 +123,16 @@ def _expression(name: str, *attributes: bytes) -> bytes:
 
 
 def nested(kind: int, *attributes: bytes) -> bytes:
-    return attribute(kind | _NESTED, b"".join(attributes))
+    return encode_attribute(kind | _NESTED, b"".join(attributes))
 
 
 def value(kind: int, data: bytes) -> bytes:
-    return nested(kind, attribute(1, data))
+    return nested(kind, encode_attribute(1, data))
 
 
 def number(kind: int, integer: int) -> bytes:
-    return attribute(kind, struct.pack("!I", integer))
+    return encode_attribute(kind, struct.pack("!I", integer))
 
 
 def text(kind: int, string: str) -> bytes:
-    return attribute(kind, string.encode() + b"\0")
+    return encode_attribute(kind, string.encode() + b"\0")

@@ -19,7 +19,7 @@ INIT = "init"
 ONLY_IF = "only if the app is meant to do that"
 """A refusal may as well be an intruder's attempt."""
 
-SIGNS = re.compile(
+DENIAL_MARKERS = re.compile(
     r"EACCES|EPERM|EROFS|ECONNREFUSED|connect ENOENT|EAGAIN|Permission denied|uv_thread_create"
 )
 """A quick test for output that is worth reading line by line."""
@@ -47,33 +47,33 @@ _ATTEMPTS = {
 }
 
 
-class Attempt(NamedTuple):
+class FailedAttempt(NamedTuple):
     """:ivar target: a path as the program has named it, or a port."""
 
     action: str
     target: str
 
 
-def attempts(line: str) -> Iterator[Attempt]:
+def failed_attempts(line: str) -> Iterator[FailedAttempt]:
     """Yield what a line says has failed."""
     line = line[:LINE_LENGTH_MAX]
     if call := _CALL.search(line):
         name, path, second = call.groups()
         if second is not None:
-            yield Attempt(WRITE, second)
+            yield FailedAttempt(WRITE, second)
         if name not in ("symlink", "link"):
             reads = name in _READING or name == "copyfile"
-            yield Attempt(READ if reads else OPEN if name == "open" else WRITE, path)
+            yield FailedAttempt(READ if reads else OPEN if name == "open" else WRITE, path)
     for action, pattern in _PATTERNS:
         if found := pattern.search(line):
-            yield Attempt(action, found[1])
+            yield FailedAttempt(action, found[1])
 
 
-def describe(action: str, target: str) -> str:
+def describe_refusal(action: str, target: str) -> str:
     return f"the sandbox did not allow the app to {_ATTEMPTS[action].format(target)}"
 
 
-def advise(app: str, key: str, values: Sequence[str], then: str = "restart") -> str:
+def setting_advice(app: str, key: str, values: Sequence[str], then: str = "restart") -> str:
     """Return the command that gives a setting ``values``.
 
     :param then: the command that makes it take effect, if any; :data:`INIT` for a new app.

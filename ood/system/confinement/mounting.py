@@ -6,7 +6,7 @@ import ctypes
 import os
 from collections.abc import Callable
 
-from ood.common.landlock import checked
+from ood.common.landlock import check_libc_result
 
 READ_ONLY, NOSUID, NODEV, NOEXEC = 1, 2, 4, 8
 """Flags of a mount, as in ``statvfs``."""
@@ -18,7 +18,7 @@ _PR_CAPBSET_DROP, _CAP_SYS_ADMIN = 24, 21
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def works(attempt: Callable[[], object]) -> bool:
+def works_in_namespace(attempt: Callable[[], object]) -> bool:
     """Try it in a child's namespace: seccomp or AppArmor may refuse what the capability allows."""
     if child := os.fork():
         return os.waitpid(child, 0)[1] == 0
@@ -32,7 +32,7 @@ def works(attempt: Callable[[], object]) -> bool:
 
 def unshare() -> None:
     """Enter a namespace that receives the host's later mounts, and passes none back."""
-    checked(_libc.unshare(_CLONE_NEWNS), "unshare")
+    check_libc_result(_libc.unshare(_CLONE_NEWNS), "unshare")
     mount("none", "/", _SLAVE | _RECURSIVE)
 
 
@@ -48,17 +48,19 @@ def bind_restricted(source: str, target: str, flags: int) -> None:
 
 def mount(source: str, target: str, flags: int, kind: str = "", options: str = "") -> None:
     names = map(os.fsencode, (source, target, kind))
-    checked(_libc.mount(*names, ctypes.c_ulong(flags), options.encode() or None), f"mount {target}")
+    check_libc_result(
+        _libc.mount(*names, ctypes.c_ulong(flags), options.encode() or None), f"mount {target}"
+    )
 
 
 def change_root(directory: str) -> None:
     """Drop all mounts outside ``directory``. After a chroot, Chromium's sandbox wouldn't start."""
     os.chdir(directory)
-    checked(_libc.pivot_root(b".", b"."), "pivot_root")
-    checked(_libc.umount2(b".", _DETACH), "umount")
+    check_libc_result(_libc.pivot_root(b".", b"."), "pivot_root")
+    check_libc_result(_libc.umount2(b".", _DETACH), "umount")
     os.chdir("/")
 
 
-def withhold_capability() -> None:
+def drop_mount_capability() -> None:
     """Keep the programs that this process starts from mounting."""
     _libc.prctl(_PR_CAPBSET_DROP, _CAP_SYS_ADMIN, 0, 0, 0)  # a container may lack CAP_SETPCAP

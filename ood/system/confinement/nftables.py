@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Generic, TypeVar
 
 from ood.common import netlink
-from ood.common.netlink import attribute
+from ood.common.netlink import encode_attribute
 from ood.system.confinement.expressions import nested, number, text, value
 
 ELEMENTS_MAX = 1000
@@ -43,7 +43,7 @@ _HOST_BYTE_ORDER = struct.pack("=BBI", 0, 4, 1)
 Rules = TypeVar("Rules")
 
 
-class Table(ABC, Generic[Rules]):
+class NftTable(ABC, Generic[Rules]):
     """The table outlives this process, as workers do.
 
     :cvar priority: the position of :data:`OUTPUT` among the kernel's hooks.
@@ -115,10 +115,10 @@ class Table(ABC, Generic[Rules]):
         """:param timeout_ms: for a set that rules fill, the lifetime of its elements."""
         fields = text(2, name) + number(4, key[0]) + number(5, key[1]) + number(10, 0)
         if key == USER_KEY:
-            fields += attribute(13, _HOST_BYTE_ORDER)
+            fields += encode_attribute(13, _HOST_BYTE_ORDER)
         if timeout_ms:
             fields += number(3, _EXPIRING_AND_DYNAMIC)
-            fields += attribute(11, struct.pack("!Q", timeout_ms))
+            fields += encode_attribute(11, struct.pack("!Q", timeout_ms))
         return _message(_NEW_SET, self._named + fields)
 
     def _elements(self, name: str, old: set[bytes], new: set[bytes]) -> Iterator[bytes]:
@@ -133,13 +133,16 @@ class Table(ABC, Generic[Rules]):
     def _read_generation(self) -> int:
         """Return the number of transactions that have changed any table."""
         (answer,) = _checked(self._exchange(_message(_GET_GENERATION, b"", 0)))
-        return int.from_bytes(netlink.attributes(answer.payload)[1], "big")
+        return int.from_bytes(netlink.decode_attributes(answer.payload)[1], "big")
 
     def _read_listing(self) -> list[bytes]:
         listing = [*self._dump(_GET_TABLE), *self._dump(_GET_CHAIN), *self._dump(_GET_RULE)]
         for name in self.static_sets:
-            lists = (netlink.attributes(one)[3] for one in self._dump(_GET_ELEMENTS, text(2, name)))
-            elements = (element for one in lists for _, element in netlink.attribute_list(one))
+            lists = (
+                netlink.decode_attributes(one)[3]
+                for one in self._dump(_GET_ELEMENTS, text(2, name))
+            )
+            elements = (element for one in lists for _, element in netlink.iter_attributes(one))
             listing += [name.encode(), *sorted(elements)]
         return listing
 
@@ -151,7 +154,7 @@ class Table(ABC, Generic[Rules]):
         begin, end = (_header(kind, 0, b"", _SUBSYSTEM) for kind in (_BATCH_BEGIN, _BATCH_END))
         _checked(self._exchange(b"".join((begin, *changes, end))))
 
-    def _exchange(self, request: bytes) -> list[netlink.Message]:
+    def _exchange(self, request: bytes) -> list[netlink.NetlinkMessage]:
         """Send a request; return the answers, which the kernel has queued by then."""
         if self._socket is None:  # it stays open, because closing waits for the kernel's clean-up
             kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
@@ -160,14 +163,14 @@ class Table(ABC, Generic[Rules]):
         if len(request) > ANSWER_BYTES_MAX:
             self._socket.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, 2 * len(request))
         self._socket.send(request)
-        answers: list[netlink.Message] = []
+        answers: list[netlink.NetlinkMessage] = []
         with suppress(BlockingIOError):
             while True:
-                answers += netlink.messages(self._socket.recv(ANSWER_BYTES_MAX))
+                answers += netlink.decode_messages(self._socket.recv(ANSWER_BYTES_MAX))
         return answers
 
 
-def _checked(answers: Sequence[netlink.Message]) -> Sequence[netlink.Message]:
+def _checked(answers: Sequence[netlink.NetlinkMessage]) -> Sequence[netlink.NetlinkMessage]:
     for answer in answers:
         if answer.error:
             raise OSError(answer.error, os.strerror(answer.error))

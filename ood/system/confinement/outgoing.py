@@ -13,11 +13,11 @@ from twisted.logger import Logger
 
 from ood.model.data.engines import MONGODB, PORTS
 from ood.model.logins import Login
-from ood.model.security.outgoing import Destination, destinations, is_port
+from ood.model.security.outgoing import Destination, is_port, parse_destinations
 from ood.model.security.sandbox import NOT_ROOT
 from ood.system.accounts import SystemUser
-from ood.system.confinement.nftables import Table
-from ood.system.confinement.tables import CloneRules, CloneTable, Match, OutgoingTable
+from ood.system.confinement.nftables import NftTable
+from ood.system.confinement.tables import CloneRules, CloneTable, OutgoingTable, PacketMatch
 
 DOWNLOADS, BUILDS, INSTALLS = 65520, 65521, 65522
 """Group ids that mark commands with more destinations. Debian and systemd assign them to nobody.
@@ -32,13 +32,13 @@ LOOPBACK_NETWORKS = (ip_network("127.0.0.0/8"), ip_network("::1"))
 Rules = TypeVar("Rules")
 
 
-def marked(account: SystemUser, group: int) -> SystemUser:
+def with_marker_group(account: SystemUser, group: int) -> SystemUser:
     """Return ``account`` for a command with the destinations of ``group``."""
     return replace(account, gid=group, groups=account.groups | {group})
 
 
 @dataclass
-class Limit:
+class OutgoingPolicy:
     """Where one user may connect.
 
     :ivar values: its ``allowOutgoing``; empty for anywhere.
@@ -53,16 +53,16 @@ class Limit:
     inherited: set[str] = field(default_factory=set)
     registries: set[int] = field(default_factory=set)
 
-    def outgoing_rules(self) -> frozenset[Match]:
+    def outgoing_rules(self) -> frozenset[PacketMatch]:
         # NAT may lead other addresses into a container, whose listeners have no visible owner.
         networks = LOOPBACK_NETWORKS if self.is_clone else (None,)
-        assigned = (Match(network, _assigned_ports(), is_local=True) for network in networks)
+        assigned = (PacketMatch(network, _assigned_ports(), is_local=True) for network in networks)
         return frozenset({*self._essential(), *self._allowed(), *assigned})
 
-    def clone_rules(self, production: frozenset[Match]) -> CloneRules:
-        chosen = destinations(self.values - self.inherited)
+    def clone_rules(self, production: frozenset[PacketMatch]) -> CloneRules:
+        chosen = parse_destinations(self.values - self.inherited)
         exact = (_match(one) for one in chosen if one.network is not None and one.port)
-        allowed = self._allowed() if self.values else (Match(),)
+        allowed = self._allowed() if self.values else (PacketMatch(),)
         return CloneRules(
             frozenset({*self._essential(), *exact}),
             production,
@@ -70,16 +70,16 @@ class Limit:
             _assigned_ports(),
         )
 
-    def _essential(self) -> Iterator[Match]:
+    def _essential(self) -> Iterator[PacketMatch]:
         yield from _ports(self.local, is_local=True)
         yield from _ports(DNS_PORTS)
         yield from _ports(WEB_PORTS, BUILDS)  # for fonts and binaries
         yield from _ports((*WEB_PORTS, *GIT_PORTS), INSTALLS)
 
-    def _allowed(self) -> Iterator[Match]:
-        yield Match(group=DOWNLOADS)
+    def _allowed(self) -> Iterator[PacketMatch]:
+        yield PacketMatch(group=DOWNLOADS)
         yield from _ports(self.registries, INSTALLS)
-        yield from map(_match, destinations(self.values))
+        yield from map(_match, parse_destinations(self.values))
 
 
 def _assigned_ports() -> tuple[int, int]:
@@ -87,16 +87,18 @@ def _assigned_ports() -> tuple[int, int]:
     return first, last
 
 
-def _match(destination: Destination) -> Match:
+def _match(destination: Destination) -> PacketMatch:
     network, port = destination
-    return Match(network, (port, port) if port else None)
+    return PacketMatch(network, (port, port) if port else None)
 
 
-def _ports(ports: Iterable[int], group: int | None = None, *, is_local: bool = False) -> set[Match]:
-    return {Match(None, (port, port), group, is_local) for port in ports}
+def _ports(
+    ports: Iterable[int], group: int | None = None, *, is_local: bool = False
+) -> set[PacketMatch]:
+    return {PacketMatch(None, (port, port), group, is_local) for port in ports}
 
 
-def database_servers(login: Login) -> set[Match]:
+def database_servers(login: Login) -> set[PacketMatch]:
     """Return where a database may answer. A host name can lead to any address at any time."""
     if not login.port:
         named = (server.rpartition(":")[2] for server in login.host.split(","))
@@ -123,7 +125,7 @@ class OutgoingLimits:
     def __init__(
         self,
         prefix: str,
-        wanted: Callable[[], Mapping[int, Limit]],
+        wanted: Callable[[], Mapping[int, OutgoingPolicy]],
         production: Callable[[], Collection[Login]],
     ) -> None:
         self._wanted, self._production = wanted, production
@@ -153,7 +155,7 @@ class OutgoingLimits:
         self._outgoing.remove()
         self._clones.remove()
 
-    def _fault_of(self, table: Table[Mapping[int, Rules]], sample: Rules) -> str:
+    def _fault_of(self, table: NftTable[Mapping[int, Rules]], sample: Rules) -> str:
         if os.geteuid() != 0:
             return NOT_ROOT
         self.apply()
@@ -165,7 +167,7 @@ class OutgoingLimits:
                 return f"nftables: {error.strerror}"
         return self._faults[table]
 
-    def _write(self, table: Table[Rules], rules: Rules) -> None:
+    def _write(self, table: NftTable[Rules], rules: Rules) -> None:
         try:
             table.apply(rules)
         except OSError as error:

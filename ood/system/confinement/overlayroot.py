@@ -16,13 +16,13 @@ from contextlib import ExitStack, suppress
 from functools import cache
 from pathlib import Path
 
-from ood.common.userfiles import Identity, acting_as
+from ood.common.userfiles import UserIdentity, acting_as
 from ood.model.security.sandbox import NO_MOUNTS, NO_OVERLAYS, NOT_ROOT
 from ood.system.accounts import SystemUser
 from ood.system.confinement import mounting
 from ood.system.confinement.mounting import NODEV, NOEXEC, NOSUID, READ_ONLY
-from ood.system.confinement.paths import by_descriptor, pinned, resolved
-from ood.system.confinement.policy import Confinement, is_within, overlaps
+from ood.system.confinement.paths import descriptor_path, open_without_links, resolve_trusted_links
+from ood.system.confinement.policy import Sandbox, is_within, overlaps
 from ood.system.mounts import mounts_below, remote_mounts
 
 KERNEL = ("/proc", "/sys")
@@ -35,13 +35,13 @@ _ROOT, _EMPTY = f"{_SCRATCH}/root", f"{_SCRATCH}/empty"
 
 
 @cache
-def fault() -> str:
+def unavailable_reason() -> str:
     """Return why this service can't keep clones from Unix sockets; empty if it can."""
     if os.geteuid() != 0:
         return NOT_ROOT
-    if not mounting.works(lambda: None):
+    if not mounting.works_in_namespace(lambda: None):
         return NO_MOUNTS
-    return "" if mounting.works(_check_refusal) else NO_OVERLAYS
+    return "" if mounting.works_in_namespace(_check_refusal) else NO_OVERLAYS
 
 
 def _check_refusal() -> None:
@@ -49,7 +49,7 @@ def _check_refusal() -> None:
     with socket.socket(socket.AF_UNIX) as server, socket.socket(socket.AF_UNIX) as client:
         server.bind("/dev/probe")
         server.listen()
-        _change_root(["/dev"], KERNEL, Identity(0, 0, ()))
+        _change_root(["/dev"], KERNEL, UserIdentity(0, 0, ()))
         if client.connect_ex("/dev/probe") != errno.ECONNREFUSED:
             raise OSError(NO_OVERLAYS)
 
@@ -62,7 +62,7 @@ def is_missing(pid: int) -> bool:
         return False
 
 
-def enter(confinement: Confinement, account: SystemUser) -> None:
+def enter(sandbox: Sandbox, account: SystemUser) -> None:
     """Replace the root of this process's own mount namespace, and keep its working directory.
 
     :raises OSError: the kernel refused.
@@ -70,12 +70,14 @@ def enter(confinement: Confinement, account: SystemUser) -> None:
 
     def real(paths: Iterable[str]) -> set[str]:
         with acting_as(account.identity):
-            return {resolved(path, account.uid if account.other else -1) for path in paths}
+            return {
+                resolve_trusted_links(path, account.uid if account.other else -1) for path in paths
+            }
 
-    directory, own = os.getcwd(), (*confinement.own_sockets, *confinement.write)
-    granted = {*own, *confinement.read, *confinement.run}
+    directory, own = os.getcwd(), (*sandbox.own_sockets, *sandbox.write)
+    granted = {*own, *sandbox.read, *sandbox.run}
     granted |= real(granted)
-    readable = {*granted, *confinement.system, *real(confinement.system)}
+    readable = {*granted, *sandbox.system, *real(sandbox.system)}
     # An overlay keeps its disk busy, and a remote file system may hang.
     unused = [point for point in remote_mounts() if not overlaps(point, granted)]
     points = (point for point in mounts_below("/") if not is_within(point, unused))
@@ -85,21 +87,25 @@ def enter(confinement: Confinement, account: SystemUser) -> None:
         os.chdir(directory)
 
 
-def _change_root(overlaid: Iterable[str], bound: Collection[str], identity: Identity) -> None:
+def _change_root(overlaid: Iterable[str], bound: Collection[str], identity: UserIdentity) -> None:
     """:param overlaid: mount points; the others appear empty.
     :param bound: paths that stay as they are, with all mounts below them.
     """
     paths = (path for path in {"/", *overlaid, *bound} if not is_within(path, {*bound} - {path}))
     with ExitStack() as stack:
         with acting_as(identity):
-            sources = {path: stack.enter_context(pinned(path)) for path in sorted(paths)}
+            sources = {
+                path: stack.enter_context(open_without_links(path)) for path in sorted(paths)
+            }
         mounting.mount(SOURCE, _SCRATCH, 0, "tmpfs")
         os.mkdir(_ROOT)
         os.mkdir(_EMPTY)
         for path, source in sources.items():
-            with pinned(_ROOT + path.rstrip("/")) as target:
+            with open_without_links(_ROOT + path.rstrip("/")) as target:
                 if source is not None and target is not None:
-                    _attach(by_descriptor(source), by_descriptor(target), is_bound=path in bound)
+                    _attach(
+                        descriptor_path(source), descriptor_path(target), is_bound=path in bound
+                    )
     mounting.change_root(_ROOT)
 
 

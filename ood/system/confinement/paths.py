@@ -11,7 +11,7 @@ LINKS_MAX = 40
 """Symbolic links to follow in one path, as in the kernel."""
 
 
-def resolved(path: str, distrusted: int) -> str:
+def resolve_trusted_links(path: str, distrusted: int) -> str:
     """Resolve the symbolic links in a path, except for those of the user ``distrusted``, and
     those that a user has left in somebody else's directory, such as /tmp.
     """
@@ -30,7 +30,7 @@ def resolved(path: str, distrusted: int) -> str:
 
 
 @contextmanager
-def opened(path: str) -> Iterator[int | None]:
+def open_path(path: str) -> Iterator[int | None]:
     """Yield a descriptor for ``path`` itself; None if it is out of reach."""
     descriptor = None
     with suppress(OSError):
@@ -43,12 +43,12 @@ def opened(path: str) -> Iterator[int | None]:
 
 
 @contextmanager
-def pinned(path: str) -> Iterator[int | None]:
-    """Like :func:`opened`, but also yield None if the path leads through a symbolic link."""
-    with opened(path) as descriptor:
-        is_direct = descriptor is not None and os.readlink(by_descriptor(descriptor)) == path
+def open_without_links(path: str) -> Iterator[int | None]:
+    """Like :func:`open_path`, but also yield None if the path leads through a symbolic link."""
+    with open_path(path) as descriptor:
+        is_direct = descriptor is not None and os.readlink(descriptor_path(descriptor)) == path
         yield descriptor if is_direct else None
 
 
-def by_descriptor(descriptor: int) -> str:
+def descriptor_path(descriptor: int) -> str:
     return f"/proc/self/fd/{descriptor}"

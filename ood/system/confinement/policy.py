@@ -9,7 +9,7 @@ from ood.system.environment import with_arguments
 
 
 @dataclass(frozen=True, kw_only=True)
-class Confinement:
+class Sandbox:
     """The rights of a process and its descendants. A right on a directory covers its contents.
 
     File modes still apply: nothing here gives a user access that it wouldn't have otherwise.
@@ -77,7 +77,7 @@ def overlaps(directory: str, paths: Iterable[str]) -> bool:
     return any(is_within(path, (directory,)) or is_within(directory, (path,)) for path in paths)
 
 
-def on_host(path: str, private: Mapping[str, str]) -> str:
+def host_path(path: str, private: Mapping[str, str]) -> str:
     """Translate a path of a process that has ``private`` directories to the host's."""
     for shared, own in private.items():
         if is_within(path, (shared,)):

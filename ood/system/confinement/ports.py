@@ -18,7 +18,7 @@ from ood.model.conflicts import local_upstream_ports
 from ood.model.document import BY_HAND, INSPECT, App, Document
 from ood.model.logins import Login
 from ood.model.security.outgoing import PORT_MAX
-from ood.system.confinement.outgoing import Limit, OutgoingLimits
+from ood.system.confinement.outgoing import OutgoingLimits, OutgoingPolicy
 from ood.system.confinement.tables import PortRules, PortTable
 
 DEBUGGER_PORT = 9229
@@ -28,7 +28,7 @@ _DEBUGGER_ADDRESS = re.compile(r"--inspect(?:-brk|-wait|-port)?=(?:.*:)?([0-9]{1
 
 
 @dataclass(frozen=True)
-class Occupant:
+class FirewallSubject:
     """A running worker or build.
 
     :ivar user: its user id; None if that isn't a site's own, so that a rule would affect others.
@@ -42,7 +42,7 @@ class Occupant:
 
     app: str
     user: int | None
-    confined: bool
+    sandboxed: bool
     port: int | None = None
     friends: tuple[str, ...] = ()
     debugger: int | None = None
@@ -51,7 +51,7 @@ class Occupant:
     registries: frozenset[int] = frozenset()
 
 
-def friends_of(app: App) -> tuple[str, ...]:
+def connectable_apps(app: App) -> tuple[str, ...]:
     """Return the other apps that the administrator's settings let ``app`` connect to."""
     return (*app.depends_on, *app.allow_connect)
 
@@ -72,14 +72,14 @@ def debugger_port(app: App) -> int | None:
     return port if 0 < port <= PORT_MAX else None
 
 
-class NeighbourPorts:
+class AppFirewall:
     """Keeps the kernel's rules in line with the document and the running processes.
 
     A site is restricted once a confined process of it starts. So turning ``confine`` on leaves the
     old workers alone, and the restart shows whether the site works without its neighbours.
 
     :param home: tells this ood's table from that of another one on the machine.
-    :param user_of: returns the user id of an app, as in :class:`Occupant`.
+    :param user_of: returns the user id of an app, as in :class:`FirewallSubject`.
     :ivar fault: why the rules aren't in force; empty if they are.
     :ivar databases_of: returns the local ports of the databases that ood runs for an app.
     :ivar logins_of: returns all databases of an app, with each of their addresses.
@@ -97,18 +97,18 @@ class NeighbourPorts:
         self.configured: Callable[[], Mapping[str, App]] = lambda: self._document.apps
         self._user_of = user_of
         self._document = Document()
-        self._occupants: dict[object, Occupant] = {}
+        self._subjects: dict[object, FirewallSubject] = {}
         self._additional: dict[str, Collection[int]] = {}
         self._users: dict[str | None, int | None] = {}
         self._started = False
         self.fault = ""
 
-    def start(self, inherited: Mapping[str, Occupant]) -> None:
+    def start(self, inherited: Mapping[str, FirewallSubject]) -> None:
         """Take over from an earlier ood, whose rules have held until now.
 
         :param inherited: its workers, by token.
         """
-        self._occupants.update(inherited.items())
+        self._subjects.update(inherited.items())
         self._started = os.geteuid() == 0
         self._apply()
 
@@ -124,31 +124,31 @@ class NeighbourPorts:
         self._users = {name: user for name, user in self._users.items() if name in wanted}
         self._apply()
 
-    def add(self, key: object, occupant: Occupant) -> None:
+    def add(self, key: object, subject: FirewallSubject) -> None:
         """Apply the rules for a process that is about to start.
 
         :raises WorkerError: its ``allowOutgoing`` can't be enforced.
         """
-        self._occupants[key] = occupant
-        if not self._is_covered(occupant):
+        self._subjects[key] = subject
+        if not self._is_covered(subject):
             self._apply()
-        if occupant.outgoing:
-            is_own = occupant.confined and occupant.user is not None
+        if subject.outgoing:
+            is_own = subject.sandboxed and subject.user is not None
             if fault := self.outgoing.fault() if is_own else NO_SANDBOX:
                 self.remove(key)
-                command = f"ood config -a {quote(occupant.app)} --unset allowOutgoing"
+                command = f"ood config -a {quote(subject.app)} --unset allowOutgoing"
                 reason = f"allowOutgoing can't be enforced: {fault}"
                 raise WorkerError(reason, f"to let it connect anywhere: {command}")
 
     def remove(self, key: object) -> None:
-        occupant = self._occupants.pop(key, None)
-        if occupant is not None and not self._is_covered(occupant):
+        subject = self._subjects.pop(key, None)
+        if subject is not None and not self._is_covered(subject):
             self._apply()
 
     @contextmanager
-    def occupied(self, occupant: Occupant) -> Iterator[None]:
+    def applied_to(self, subject: FirewallSubject) -> Iterator[None]:
         key = object()
-        self.add(key, occupant)
+        self.add(key, subject)
         try:
             yield
         finally:
@@ -164,8 +164,8 @@ class NeighbourPorts:
 
     def of_other_workers(self, app: str) -> set[int]:
         """Return the ports that ood has assigned to the workers of all apps but ``app``."""
-        others = (occupant for occupant in self._occupants.values() if occupant.app != app)
-        return {occupant.port for occupant in others if occupant.port is not None}
+        others = (subject for subject in self._subjects.values() if subject.app != app)
+        return {subject.port for subject in others if subject.port is not None}
 
     def repair(self) -> None:
         """Restore the rules if another program has changed them, or they couldn't be written."""
@@ -173,7 +173,7 @@ class NeighbourPorts:
 
     def neighbour_at(self, app: str, port: int) -> str | None:
         """Return the app that has ``port``, if that port is closed to ``app``."""
-        running = (occupant.user for occupant in self._occupants.values() if occupant.app == app)
+        running = (subject.user for subject in self._subjects.values() if subject.app == app)
         user = next(running, self._known_user(self._document.apps.get(app)))
         rules = self._table.applied
         if rules is None or user not in rules.users or (user, port) in rules.allowed:
@@ -185,17 +185,17 @@ class NeighbourPorts:
         closed = {login.port for login in self._production()} - {*self.databases_of(clone)}
         return self._started and port in closed
 
-    def _is_covered(self, occupant: Occupant) -> bool:
-        """Whether ``occupant`` changes no rule: it is as the document says, like all of its app."""
-        app, applied = self._document.apps.get(occupant.app), self._table.applied
-        has_ports = occupant.port or occupant.debugger or occupant.registries
+    def _is_covered(self, subject: FirewallSubject) -> bool:
+        """Whether ``subject`` changes no rule: it is as the document says, like all of its app."""
+        app, applied = self._document.apps.get(subject.app), self._table.applied
+        has_ports = subject.port or subject.debugger or subject.registries
         if app is None or applied is None or has_ports:
             return False
         user = self._known_user(app)
-        same_user = (other for other in self._occupants.values() if other.user == user)
+        same_user = (other for other in self._subjects.values() if other.user == user)
         return (
-            occupant.user == user
-            and all(other.confined == app.confine for other in (occupant, *same_user))
+            subject.user == user
+            and all(other.sandboxed == app.confine for other in (subject, *same_user))
             and app.confine == (user in applied.users)
         )
 
@@ -215,34 +215,34 @@ class NeighbourPorts:
             self.fault = ""
 
     def _rules(self) -> PortRules:
-        confined = self._confined()
-        if not confined:
+        sandboxed = self._sandboxed()
+        if not sandboxed:
             return PortRules()
         ports = self._ports()
-        allowed = self._allowed(confined, ports)
-        debuggers = {occupant.debugger or 0 for occupant in self._occupants.values()}
+        allowed = self._allowed(sandboxed, ports)
+        debuggers = {subject.debugger or 0 for subject in self._subjects.values()}
         public = self._document.settings.ports(root=True)
         closed = frozenset(debuggers - {0, *public}).union(*ports.values())
-        return PortRules(frozenset(user for _, user in confined), closed, frozenset(allowed))
+        return PortRules(frozenset(user for _, user in sandboxed), closed, frozenset(allowed))
 
     def _allowed(
         self, apps: Collection[tuple[str, int]], ports: Mapping[str, set[int]]
     ) -> set[tuple[int, int]]:
         """Return the ports of apps that the users of ``apps`` may connect to."""
-        sites = defaultdict(list)
+        families = defaultdict(list)
         for name, app in self._document.apps.items():
-            sites[app.part_of or name].append(name)
-        planned = {occupant.app: occupant.friends for occupant in self._occupants.values()}
+            families[app.part_of or name].append(name)
+        planned = {subject.app: subject.friends for subject in self._subjects.values()}
         allowed = set[tuple[int, int]]()
         for name, user in apps:
             known = self._document.apps.get(name)
-            named = planned[name] if known is None else friends_of(known)
-            site = sites[known.part_of or name] if known else sites[name]
-            friends = {name, *site, *named}
+            named = planned[name] if known is None else connectable_apps(known)
+            family = families[known.part_of or name] if known else families[name]
+            friends = {name, *family, *named}
             allowed |= {(user, port) for friend in friends for port in ports.get(friend, ())}
         return allowed
 
-    def _limits(self) -> dict[int, Limit]:
+    def _limits(self) -> dict[int, OutgoingPolicy]:
         """Return where the users of clones, and of apps with ``allowOutgoing``, may connect."""
         apps = self._document.apps
         limited = {
@@ -250,26 +250,26 @@ class NeighbourPorts:
             for name, app in apps.items()
             if app.allow_outgoing or app.clone_of
         }
-        for running in self._occupants.values():
+        for running in self._subjects.values():
             app = apps.get(running.app)
             planned = running.outgoing, running.clone_of
             if any(settings := planned if app is None else (app.allow_outgoing, app.clone_of)):
                 limited[running.app, running.user] = settings
         if not limited:
             return {}
-        found, ports = dict[int, Limit](), self._ports()
+        found, ports = dict[int, OutgoingPolicy](), self._ports()
         # Rules apply to users, so a clone that was given production's user would lock that out.
         production = {self._known_user(app) for app in apps.values() if not app.clone_of}
         for (name, user), (values, original) in limited.items():
             if user is not None:
                 is_clone = bool(original) and user not in production
-                limit = found.setdefault(user, Limit(is_clone=is_clone))
+                limit = found.setdefault(user, OutgoingPolicy(is_clone=is_clone))
                 own = (port for _, port in self._allowed([(name, user)], ports))
                 limit.values.update(values)
                 limit.local.update(own, self.databases_of(name))
                 if source := self.configured().get(original or ""):
                     limit.inherited.update(source.allow_outgoing)
-        for running in self._occupants.values():
+        for running in self._subjects.values():
             if running.user in found:
                 found[running.user].registries |= running.registries
         return found
@@ -278,17 +278,17 @@ class NeighbourPorts:
         names = (name for name, app in self.configured().items() if not app.clone_of)
         return [login for name in names for login in self.logins_of(name)]
 
-    def _confined(self) -> set[tuple[str, int]]:
+    def _sandboxed(self) -> set[tuple[str, int]]:
         """Return the apps to restrict, with their users."""
-        running = self._occupants.values()
-        free = {occupant.user for occupant in running if not occupant.confined}
+        running = self._subjects.values()
+        free = {subject.user for subject in running if not subject.sandboxed}
         configured = (
             (name, self._known_user(app))
             for name, app in self._document.apps.items()
             if app.confine
         )
         found = {(name, user) for name, user in configured if user not in free}
-        found |= {(occupant.app, occupant.user) for occupant in running if occupant.confined}
+        found |= {(subject.app, subject.user) for subject in running if subject.sandboxed}
         return {(name, user) for name, user in found if user is not None}
 
     def _ports(self) -> Mapping[str, set[int]]:
@@ -296,12 +296,12 @@ class NeighbourPorts:
         ports = defaultdict[str, set[int]](set)
         public = self._document.settings.ports(root=True)
         for name, app in self._document.apps.items():
-            guarded = app.is_guarded or self._document.inherits_guards(name)
-            upstreams = local_upstream_ports(app) if guarded else ()
+            has_access_rules = app.restricts_access or self._document.inherits_access_rules(name)
+            upstreams = local_upstream_ports(app) if has_access_rules else ()
             ports[name] = {app.port, *upstreams} - {0, *public}
-        for occupant in self._occupants.values():
-            if occupant.port is not None:
-                ports[occupant.app].add(occupant.port)
+        for subject in self._subjects.values():
+            if subject.port is not None:
+                ports[subject.app].add(subject.port)
         # A site chooses its additional ports, and a neighbour may have one on another address.
         taken = {0, *public}.union(*ports.values())
         for name in self._additional.keys() & self._document.apps.keys():

@@ -24,7 +24,7 @@ from ood.model.security.sandbox import (
     SHARED_TEMPORARY,
 )
 from ood.system.confinement import mounting
-from ood.system.confinement.policy import Confinement, is_within, overlaps
+from ood.system.confinement.policy import Sandbox, is_within, overlaps
 
 SOCKETS = ("*.sock", "*.socket", "*/*.sock", ".s.PGSQL.*", ".X11-unix/X*")
 """Servers' sockets that stay reachable. With any name, other users could occupy an app's paths."""
@@ -35,28 +35,30 @@ _PROPAGATING_ROOT = re.compile(rb"^(?:\S+ ){4}/ \S+ (?:shared|master):", re.MULT
 
 
 @cache
-def fault() -> str:
+def unavailable_reason() -> str:
     """Return why this service can't give apps private directories; empty if it can."""
     if os.geteuid() != 0:
         return NOT_ROOT
     if not landlock.version():  # apps can use the host's directories then, and may rely on that
         return NO_LANDLOCK
-    if not mounting.works(lambda: mounting.bind_restricted("/dev", "/dev", mounting.NOEXEC)):
+    if not mounting.works_in_namespace(
+        lambda: mounting.bind_restricted("/dev", "/dev", mounting.NOEXEC)
+    ):
         return NO_MOUNTS
     propagates = _PROPAGATING_ROOT.search(Path("/proc/self/mountinfo").read_bytes())
     return "" if propagates else NO_PROPAGATION
 
 
-def mount(confinement: Confinement) -> None:
+def mount(sandbox: Sandbox) -> None:
     """Mount the private directories in this process's own namespace.
 
     :raises OSError: the kernel refused.
     """
-    for shared, own in confinement.private.items():
-        if not confinement.own_sockets:
+    for shared, own in sandbox.private.items():
+        if not sandbox.own_sockets:
             os.makedirs(_host_view(own), exist_ok=True)
             mounting.bind(shared, _host_view(own))
-        flags = 0 if overlaps(own, confinement.run) else mounting.NOEXEC
+        flags = 0 if overlaps(own, sandbox.run) else mounting.NOEXEC
         mounting.bind_restricted(own, shared, flags)
 
 
@@ -67,13 +69,13 @@ def may_be_socket(path: str) -> bool:
     )
 
 
-def host_sockets(confinement: Confinement) -> Iterator[tuple[Path, Path]]:
+def host_sockets(sandbox: Sandbox) -> Iterator[tuple[Path, Path]]:
     """Yield other users' sockets that :func:`mount` has covered, each with the app's path to it."""
-    for (shared, own), path in product(confinement.private.items(), confinement.sockets):
+    for (shared, own), path in product(sandbox.private.items(), sandbox.sockets):
         if is_within(path, (shared,)):
             name = os.path.relpath(path, shared)
             yield Path(_host_view(own), name), Path(own, name)
-    for own, pattern in product(confinement.private.values(), SOCKETS):
+    for own, pattern in product(sandbox.private.values(), SOCKETS):
         for name in islice(glob.iglob(pattern, root_dir=_host_view(own)), SOCKETS_MAX):
             socket = Path(_host_view(own), name)
             with suppress(OSError):

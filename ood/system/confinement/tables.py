@@ -15,7 +15,7 @@ from ood.system.confinement.nftables import (
     TWO_PORTS_KEY,
     USER_AND_PORT_KEY,
     USER_KEY,
-    Table,
+    NftTable,
 )
 
 HANDSHAKE_MS = 10_000
@@ -49,7 +49,7 @@ class PortRules:
 
 
 @dataclass(frozen=True)
-class Match:
+class PacketMatch:
     """Selects outgoing packets; None matches any.
 
     :ivar ports: the first and last of a range.
@@ -80,13 +80,13 @@ class CloneRules:
     :ivar own: a range of local ports that need a listener of the same user.
     """
 
-    exempt: frozenset[Match] = frozenset()
-    closed: frozenset[Match] = frozenset()
-    allowed: frozenset[Match] = frozenset()
+    exempt: frozenset[PacketMatch] = frozenset()
+    closed: frozenset[PacketMatch] = frozenset()
+    allowed: frozenset[PacketMatch] = frozenset()
     own: tuple[int, int] = (0, 0)
 
 
-class PortTable(Table[PortRules]):
+class PortTable(NftTable[PortRules]):
     """Keeps users from local ports. With nft(8), its only rule reads::
 
     oif lo tcp flags & (syn | ack) == syn meta skuid @users tcp dport @closed
@@ -118,10 +118,10 @@ class PortTable(Table[PortRules]):
             yield from self._elements(name, old[name], new[name])
 
 
-class OutgoingTable(Table[Mapping[int, frozenset[Match]]]):
+class OutgoingTable(NftTable[Mapping[int, frozenset[PacketMatch]]]):
     """Refuses the connections and datagrams of users, except for those that match."""
 
-    def _contents(self, rules: Mapping[int, frozenset[Match]]) -> Iterator[bytes]:
+    def _contents(self, rules: Mapping[int, frozenset[PacketMatch]]) -> Iterator[bytes]:
         for user, allowed in rules.items():
             chain = f"user_{user}"
             yield self._chain(chain)
@@ -132,7 +132,7 @@ class OutgoingTable(Table[Mapping[int, frozenset[Match]]]):
             yield self._rule(OUTPUT, nft.meta_is(USER, user), nft.jump(chain))
 
 
-class CloneTable(Table[Mapping[int, CloneRules]]):
+class CloneTable(NftTable[Mapping[int, CloneRules]]):
     """Refuses clones' TCP connections to production's databases and to other users' listeners.
 
     Only a listener's answer shows its owner. So a set remembers the ports of a clone's SYN, and

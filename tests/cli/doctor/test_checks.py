@@ -9,7 +9,7 @@ import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.doctor import apps, cluster, confinement, exposure, firewall, machine, service
-from ood.cli.doctor.command import CHECKS, examine
+from ood.cli.doctor.command import CHECKS, run_checks
 from ood.cli.doctor.facts import (
     FAIL,
     OK,
@@ -19,20 +19,20 @@ from ood.cli.doctor.facts import (
     ListeningPort,
     MachineFacts,
     Ownership,
-    Unit,
+    UnitState,
 )
 from ood.model.document import App, Document, Settings
 from ood.model.http.upstreams import UPSTREAMS
 from ood.model.monitoring.notify import NotifyTarget
 from ood.model.remarks import EXPOSED
-from ood.model.security.sandbox import AppConfinement, ConfinementStatus
+from ood.model.security.sandbox import AppSandboxStatus, SandboxStatus
 from ood.model.services import Service
 from ood.model.status import Advice, AppCertificate, AppStatus, WorkerStatus
 from ood.model.values.node_versions import NodeChoice
 
 GB = 1 << 30
 NOON = datetime(2026, 1, 2, 12, tzinfo=timezone.utc)
-INSTALLED = Unit(True, "active", "enabled")
+INSTALLED = UnitState(True, "active", "enabled")
 WRITING = Document(apps={"shop": App(release="r1", shared=("notes.db",))})
 SHOP = {"shop": App(cwd="/srv/shop", port=3001)}
 BLOG_ONLY = (NotifyTarget(heartbeat="https://a/"), NotifyTarget(email="a@b", apps=("blog",)))
@@ -74,8 +74,8 @@ def a_certificate(**values: Any) -> dict[str, Any]:
 
 def confined(*, landlock: int = 6, fault: str = "", **app: Any) -> dict[str, Any]:
     values = {"name": "shop", "state": "on", "own_user": True, "released": True, "sealed": True}
-    shop = AppConfinement(**{**values, **app})
-    return {"confinement": ConfinementStatus(landlock=landlock, ports_fault=fault, apps=(shop,))}
+    shop = AppSandboxStatus(**{**values, **app})
+    return {"confinement": SandboxStatus(landlock=landlock, ports_fault=fault, apps=(shop,))}
 
 
 WITH_POSTFIX = {**confined(), "forwarder": "Postfix"}
@@ -191,8 +191,8 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "1 more",
         "",
     ),
-    (machine.check_files, {"open_files": 1024}, FAIL, "1024 files", "ulimit -n"),
-    (machine.check_files, {"open_files": 20_000}, WARN, "the service", "LimitNOFILE"),
+    (machine.check_open_files_limit, {"open_files": 1024}, FAIL, "1024 files", "ulimit -n"),
+    (machine.check_open_files_limit, {"open_files": 20_000}, WARN, "the service", "LimitNOFILE"),
     (machine.check_clock, {"synchronised": False}, WARN, "expired", "timedatectl set-ntp true"),
     (
         service.check_service,
@@ -230,7 +230,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "ufw allow 80/tcp",
     ),
     (
-        apps.check_names,
+        apps.check_dns,
         {
             "names": {"a.example": frozenset({"104.16.0.1"})},
             "document": Document(settings=Settings(trusted_proxies=("104.16.0.0/13",))),
@@ -241,20 +241,26 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     ),
     (
         service.check_unit,
-        {"unit": Unit(True, "inactive", "disabled")},
+        {"unit": UnitState(True, "inactive", "disabled")},
         WARN,
         "disabled",
         "ood install",
     ),
-    (service.check_unit, {"unit": Unit(False)}, WARN, "not installed", "sudo ood install"),
+    (service.check_unit, {"unit": UnitState(False)}, WARN, "not installed", "sudo ood install"),
     (
         service.check_unit,
-        {"unit": Unit(True, "active", "disabled")},
+        {"unit": UnitState(True, "active", "disabled")},
         WARN,
         "disabled",
         "systemctl enable",
     ),
-    (service.check_unit, {"unit": Unit(True, "failed", "enabled")}, FAIL, "failed", "journalctl"),
+    (
+        service.check_unit,
+        {"unit": UnitState(True, "failed", "enabled")},
+        FAIL,
+        "failed",
+        "journalctl",
+    ),
     (
         service.check_document,
         {"document": None, "document_fault": "x is damaged"},
@@ -303,7 +309,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         {
             "service_version": "",
             "service_pids": (),
-            "unit": Unit(True, "activating", "enabled", 12, True),
+            "unit": UnitState(True, "activating", "enabled", 12, True),
             "listeners": {
                 80: ListeningPort(1, "systemd", "root"),
                 443: ListeningPort(12, "twistd", "root"),
@@ -318,7 +324,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         {
             "service_version": "",
             "service_pids": (),
-            "unit": Unit(True, "failed", "enabled"),
+            "unit": UnitState(True, "failed", "enabled"),
             "listeners": {80: ListeningPort(1, "systemd", "root")},
         },
         FAIL,
@@ -435,7 +441,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "",
     ),
     (
-        service.check_states,
+        service.check_app_states,
         {"statuses": (a_status(state="errored"),)},
         FAIL,
         "shop is errored",
@@ -449,7 +455,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "ood restart shop",
     ),
     (
-        service.check_states,
+        service.check_app_states,
         {"statuses": (a_status(pending_restart=True),)},
         WARN,
         "needs a restart",
@@ -500,38 +506,38 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "ood database add",
     ),
     (
-        service.check_connections,
+        service.check_database_connections,
         {"connections": ({"app": "shop", "title": "PostgreSQL", "used": 80, "limit": 82},)},
         WARN,
         "shop uses 80 of its 82 connections",
         "smaller connection pool",
     ),
     (apps.check_apps, {"apps": {"shop": AppFacts()}}, OK, "can be started", ""),
-    (apps.check_names, {"names": {"a.example": "unknown"}}, WARN, "does not resolve", "dig +short"),
+    (apps.check_dns, {"names": {"a.example": "unknown"}}, WARN, "does not resolve", "dig +short"),
     (
-        cluster.check_majority,
+        cluster.check_quorum,
         a_cluster({}, {}, {}),
         OK,
         "3 of 3 servers reachable; the cluster can survive",
         "",
     ),
     (
-        cluster.check_majority,
+        cluster.check_quorum,
         a_cluster({}, {}, {"answers": False}),
         FAIL,
         "server3 (10.0.0.5) doesn't respond",
         "ood doctor",
     ),
     (
-        cluster.check_majority,
+        cluster.check_quorum,
         a_cluster({}, {}, {"answers": False}),
         WARN,
         "2 of 3 servers reachable: if one more fails",
         "start server3",
     ),
-    (cluster.check_majority, a_cluster({}, {}), WARN, "if one more fails", "a witness is enough"),
+    (cluster.check_quorum, a_cluster({}, {}), WARN, "if one more fails", "a witness is enough"),
     (
-        cluster.check_majority,
+        cluster.check_quorum,
         a_cluster({}, {"answers": False}, majority=False),
         FAIL,
         "the cluster of 2 servers has no quorum",
@@ -545,21 +551,21 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "on server2, see",
     ),
     (
-        cluster.check_data,
+        cluster.check_local_data,
         {**a_cluster({}, {}), "document": WRITING},
         WARN,
         "separate files on each server: notes.db",
         "-s machines server1",
     ),
-    (cluster.check_floating, floating("server1"), OK, "is on server1", ""),
+    (cluster.check_floating_ips, floating("server1"), OK, "is on server1", ""),
     (
-        cluster.check_floating,
+        cluster.check_floating_ips,
         floating(),
         FAIL,
         "is not assigned to any server",
         "ood cluster address",
     ),
-    (cluster.check_floating, floating("a", "b"), FAIL, "is on a and b", "ood cluster"),
+    (cluster.check_floating_ips, floating("a", "b"), FAIL, "is on a and b", "ood cluster"),
     (
         cluster.check_machines,
         a_cluster({}, {"clockAheadMs": -3200}),
@@ -582,28 +588,28 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "on server2, restart ood",
     ),
     (
-        apps.check_names,
+        apps.check_dns,
         {"names": {"a.example": frozenset({"192.0.2.5"})}, **a_cluster({}, {})},
         OK,
         "points to a cluster member",
         "",
     ),
     (
-        apps.check_names,
+        apps.check_dns,
         {"names": {"a.example": frozenset({"192.0.2.5", "192.0.2.9"})}, **a_cluster({}, {})},
         WARN,
         "also points to 192.0.2.9, which is not a cluster member",
         "dig +short a.example",
     ),
     (
-        apps.check_names,
+        apps.check_dns,
         {"names": {"a.example": frozenset({"192.0.2.1"})}, "addresses": frozenset({"10.0.0.5"})},
         WARN,
         "points to 192.0.2.1, not to this server",
         "dig +short a.example",
     ),
     (
-        apps.check_names,
+        apps.check_dns,
         {
             "names": {"a.example": frozenset({"192.0.2.1", "10.0.0.5"})},
             "addresses": frozenset({"10.0.0.5"}),
@@ -613,7 +619,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "dig",
     ),
     (
-        apps.check_names,
+        apps.check_dns,
         {"names": {"a.example": frozenset({"10.0.0.5"})}, "addresses": frozenset({"10.0.0.5"})},
         OK,
         "points to this server",
@@ -636,44 +642,44 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "api: the certificate of https://10.0.0.5:443 is not verified",
         "caFile=PATH",
     ),
-    (confinement.check_confinement, confined(), OK, "shop is sandboxed", ""),
-    (confinement.check_confinement, WITH_POSTFIX, WARN, ".forward", "forward_path="),
-    (confinement.check_confinement, WITH_POSTFIX, OK, "shop is partly sandboxed", ""),
-    (confinement.check_confinement, WITH_ONE_USER, WARN, "its user with blog", "user new"),
-    (confinement.check_confinement, confined(), WARN, "arguments", "ProtectProc"),
-    (confinement.check_confinement, confined(landlock=0), WARN, "no Landlock", "5.13"),
-    (confinement.check_confinement, confined(landlock=0), OK, "shop is partly sandboxed", ""),
-    (confinement.check_confinement, confined(landlock=1), OK, "moving a file copies it", ""),
+    (confinement.check_sandbox, confined(), OK, "shop is sandboxed", ""),
+    (confinement.check_sandbox, WITH_POSTFIX, WARN, ".forward", "forward_path="),
+    (confinement.check_sandbox, WITH_POSTFIX, OK, "shop is partly sandboxed", ""),
+    (confinement.check_sandbox, WITH_ONE_USER, WARN, "its user with blog", "user new"),
+    (confinement.check_sandbox, confined(), WARN, "arguments", "ProtectProc"),
+    (confinement.check_sandbox, confined(landlock=0), WARN, "no Landlock", "5.13"),
+    (confinement.check_sandbox, confined(landlock=0), OK, "shop is partly sandboxed", ""),
+    (confinement.check_sandbox, confined(landlock=1), OK, "moving a file copies it", ""),
     (
-        confinement.check_confinement,
+        confinement.check_sandbox,
         confined(fault="nftables"),
         WARN,
         "bypass other apps' access rules",
         "nf_tables",
     ),
     (
-        confinement.check_confinement,
+        confinement.check_sandbox,
         confined(state="off"),
         WARN,
         "not sandboxed",
         "-s confine true",
     ),
     (
-        confinement.check_confinement,
+        confinement.check_sandbox,
         confined(state="pending"),
         WARN,
         "still has workers",
         "ood restart shop",
     ),
     (
-        confinement.check_confinement,
+        confinement.check_sandbox,
         confined(sealed=False),
         WARN,
         "modify its own code",
         "ood deploy shop",
     ),
     (
-        confinement.check_confinement,
+        confinement.check_sandbox,
         confined(own_user=False),
         WARN,
         "shares its user",
@@ -696,18 +702,18 @@ class CheckTests(SynchronousTestCase):
             self.assertIn(fix, chosen.fix, about)
 
     def test_healthy_machine_has_only_ok_findings(self) -> None:
-        self.assertEqual({one.level for one in examine(HEALTHY)}, {OK})
+        self.assertEqual({one.level for one in run_checks(HEALTHY)}, {OK})
 
     def test_every_fault_has_a_fix(self) -> None:
         """Every failure suggests a fix, and every check has an entry in ``CASES``."""
         for _, changes, *_ in CASES:
-            for finding in examine(MachineFacts(**{**vars(HEALTHY), **changes})):
+            for finding in run_checks(MachineFacts(**{**vars(HEALTHY), **changes})):
                 if finding.level == FAIL and finding.text:
                     self.assertTrue(finding.fix, finding)
         self.assertEqual({check for check, *_ in CASES}, set(CHECKS))
 
     def test_missing_error_page_of_the_service_is_one_finding(self) -> None:
-        findings = examine(MachineFacts(**{**vars(HEALTHY), **WITHOUT_PAGE}))
+        findings = run_checks(MachineFacts(**{**vars(HEALTHY), **WITHOUT_PAGE}))
         self.assertEqual([found.check for found in findings if found.level == FAIL], ["error page"])
 
     def test_check_that_does_not_apply_reports_nothing(self) -> None:
@@ -731,9 +737,9 @@ class CheckTests(SynchronousTestCase):
                     "apps": {"chat": AppFacts(packages=frozenset({"socket.io"}))},
                 },
             ),
-            (service.check_states, {"statuses": (a_status(),)}),
+            (service.check_app_states, {"statuses": (a_status(),)}),
             (
-                service.check_states,
+                service.check_app_states,
                 {"statuses": (a_status(certificate=AppCertificate(state="failed")),)},
             ),
         ):

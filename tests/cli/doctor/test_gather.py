@@ -11,13 +11,20 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.connection.access import not_running
+from ood.cli.connection.access import not_running_error
 from ood.cli.console.output import Output
 from ood.cli.doctor import gather as gathering
-from ood.cli.doctor.command import UnhealthyError, report
+from ood.cli.doctor.command import UnhealthyError, report_findings
 from ood.cli.doctor.facts import ListeningPort, MachineFacts
-from ood.cli.doctor.gather import gather, listeners, loads_at_boot, owned, public_names, resolved
-from ood.common.home import Home
+from ood.cli.doctor.gather import (
+    file_ownerships,
+    gather_facts,
+    listening_ports,
+    loads_at_boot,
+    public_names,
+    resolve_names,
+)
+from ood.common.home import StateDirectory
 from ood.model.document import App
 from tests.cli.doctor.test_checks import HEALTHY
 from tests.cli.support import CliCase
@@ -32,11 +39,13 @@ class GatherTests(SynchronousTestCase):
         if document is not None:
             content = document if isinstance(document, str) else json.dumps(document)
             (self.home / "config.json").write_text(content)
-        return gather(self.home, answers or {}, None if answers else not_running(self.home))
+        return gather_facts(
+            self.home, answers or {}, None if answers else not_running_error(self.home)
+        )
 
     def test_a_new_home(self) -> None:
         """Machine facts are gathered even if the home directory doesn't exist yet."""
-        facts = gather(self.home / "nowhere", {}, not_running(self.home))
+        facts = gather_facts(self.home / "nowhere", {}, not_running_error(self.home))
         self.assertEqual(facts.document and facts.document.apps, {})
         self.assertIn("is not running", facts.service_fault)
         self.assertIn("twistd", facts.service_fix)
@@ -115,7 +124,7 @@ class GatherTests(SynchronousTestCase):
 
     def test_listening_port_is_attributed_to_its_process(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as sock:
-            found = listeners()[sock.getsockname()[1]]
+            found = listening_ports()[sock.getsockname()[1]]
         self.assertEqual(found.pid, os.getpid())
         self.assertIn(f"(process {os.getpid()}", str(found))
         self.assertEqual(str(ListeningPort()), "another program")
@@ -140,7 +149,7 @@ class GatherTests(SynchronousTestCase):
 
         self.patch(gathering.socket, "getaddrinfo", look)
         self.patch(gathering, "RESOLVE_SECONDS", 2)  # time for two threads
-        found = resolved(["a.example", "gone.example", "silent.example"])
+        found = resolve_names(["a.example", "gone.example", "silent.example"])
         self.assertEqual(found["a.example"], frozenset({"192.0.2.1"}))
         self.assertEqual(found["gone.example"], "Name or service not known")
         self.assertIn("no answer", found["silent.example"])
@@ -157,10 +166,10 @@ class GatherTests(SynchronousTestCase):
         self.assertTrue(loads_at_boot("tls", root))
 
     def test_mode_and_ownership_are_reported_for_existing_paths(self) -> None:
-        home = Home(self.home)
+        home = StateDirectory(self.home)
         home.open()
         self.addCleanup(home.close)
-        found = owned(self.home, (".", "run", "nothing"))
+        found = file_ownerships(self.home, (".", "run", "nothing"))
         self.assertEqual({*found}, {".", "run"})
         mode = 0o711 if os.geteuid() == 0 else 0o700
         self.assertEqual((found["."].mode, found["."].ours), (mode, True))
@@ -192,7 +201,7 @@ class CommandTests(CliCase):
 
     def report(self, facts: MachineFacts) -> str:
         out = io.StringIO()
-        report(Output(out, out), facts)
+        report_findings(Output(out, out), facts)
         return out.getvalue()
 
     def test_all_is_well(self) -> None:

@@ -8,13 +8,13 @@ from typing import Any, cast
 from msgspec import structs
 from twisted.internet.defer import Deferred
 
-from ood.cluster.features.parts import Parts
-from ood.cluster.features.provisioner import Provisioner
+from ood.cluster.features.parts import FeatureDependencies
+from ood.cluster.features.provisioner import AppProvisioner
 from ood.cluster.features.releases import SharedReleases
 from ood.deploy.core import releases as core
 from ood.errors import ConflictError, UnavailableError, WorkerError
-from ood.model.data.persistent_files import Written
-from ood.model.deployment.release import Order, Step
+from ood.model.data.persistent_files import WrittenPaths
+from ood.model.deployment.release import DeployOrder, Step
 from ood.model.document import App
 from ood.model.status import AppStatus
 from ood.testing.appdata import MemoryAppData
@@ -54,7 +54,7 @@ class DeployTests(AppsCase):
     async def test_app_that_writes_to_its_directory_is_pinned_to_its_machine(self) -> None:
         """An app that writes to its own directory on first run is pinned to that machine."""
         one, two = await self.begin("a", "b")
-        one.data.wrote = Written(shared=("notes.db",))
+        one.data.wrote = WrittenPaths(persistent=("notes.db",))
         first = await self.shop(one)
         self.assertEqual(self.store.document.apps["shop"].machines, ("a",))
         await until(lambda: (running(one), running(two)) == ({first}, {None}))
@@ -190,9 +190,9 @@ class AwayTests(AppsCase):
         one, two = await self.begin_two()
         await one.controller.configure("shop", {"cache": True})
         await one.controller.clear_cache("shop", "/news")
-        self.shared.majority = False  # the command then waits in memory
+        self.shared.quorum = False  # the command then waits in memory
         await one.controller.send_signal("shop", "SIGHUP")
-        self.shared.majority = True
+        self.shared.quorum = True
         again = self.restarted(two)
         await until(lambda: not [key for key in self.shared.values if key.startswith("queued/")])
         self.assertEqual(again.caches.cleared, [("shop", "")])
@@ -208,7 +208,7 @@ class AwayTests(AppsCase):
     async def test_machine_without_a_majority_refuses_to_build(self) -> None:
         """A machine without a majority refuses to build a release it could not commit."""
         one, _ = await self.begin_two()
-        self.shared.majority = False
+        self.shared.quorum = False
         error = await self.fails(UnavailableError, self.deploy(one))
         self.assertIn("no quorum", error.message)
         self.assertEqual(copies(one), [self.release()])
@@ -250,7 +250,7 @@ class PlaceTests(AppsCase):
         self.assertEqual(self.store.document.apps["own"].machines, ("b",))
         await two.controller.start("own")
         error = await self.fails(
-            ConflictError, one.controller.deploy("own", Order(), lambda _: None)
+            ConflictError, one.controller.deploy("own", DeployOrder(), lambda _: None)
         )
         self.assertIn("own runs on b, not on a", error.message)
         self.assertIsNotNone(two.program("own").runs)
@@ -273,7 +273,7 @@ class PlaceTests(AppsCase):
         """A path that the app wrote to on one machine is kept across releases on all machines."""
         one, two = await self.begin("a", "b")
         await self.shop(one)
-        two.data.wrote = Written(shared=("uploads",))
+        two.data.wrote = WrittenPaths(persistent=("uploads",))
         await self.deploy(one)
         self.assertEqual(self.store.document.apps["shop"].shared, ("uploads",))
         for machine in (one, two):
@@ -296,7 +296,7 @@ class PlaceTests(AppsCase):
         data = MemoryAppData()
         parts = SimpleNamespace(data=data, nodes=MemoryNodeVersions())
         releases = SimpleNamespace(has=lambda _name, _release: False)
-        needs = Provisioner(cast(Parts, parts), cast(SharedReleases, releases))
+        needs = AppProvisioner(cast(FeatureDependencies, parts), cast(SharedReleases, releases))
         for user in ("ood-nobody-has-this", "nobody-has-this"):
             app = App(user=user, release="20260102-030405-0001")
             await self.fails(WorkerError, needs.provision("shop", app))
@@ -331,7 +331,7 @@ class PlaceTests(AppsCase):
         self.patch(two.releases.others, "obstacle", unfit)
         told: list[Step] = []
         self.write("// 2")
-        await one.controller.deploy("shop", Order(), told.append)
+        await one.controller.deploy("shop", DeployOrder(), told.append)
         self.assertIn(f"shop will not run on b: {obstacle}", [step.note for step in told])
         self.assertIn(obstacle, two.controller.machines.trouble("shop"))
         self.assertEqual((running(one), running(two)), ({self.release()}, {None}))

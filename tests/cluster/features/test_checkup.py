@@ -6,10 +6,10 @@ from datetime import datetime, timedelta, timezone
 from types import SimpleNamespace
 from typing import Any, cast
 
-from ood.cluster.features.view.checkup import Checkup
-from ood.cluster.features.view.machines import OtherMachines
-from ood.cluster.membership.identity import Identity
-from ood.common.clock import stamp
+from ood.cluster.features.view.checkup import MachineCheckup
+from ood.cluster.features.view.machines import FanoutClient
+from ood.cluster.membership.identity import MemberIdentity
+from ood.common.clock import to_rfc3339
 from ood.common.paths import CLUSTER_DIRECTORY
 from tests.support.seen import SeenCase
 
@@ -23,7 +23,7 @@ class CheckupTests(SeenCase):
         super().setUp()
         for number, machine in enumerate(self.cluster.machines, 1):
             directory = machine.home / CLUSTER_DIRECTORY
-            Identity.establish(directory, machine.name, f"10.0.0.{number}")
+            MemberIdentity.establish(directory, machine.name, f"10.0.0.{number}")
 
     def test_machines_report_certificate_expiry_and_addresses(self) -> None:
         """Machines that respond report their certificate's expiry and their addresses."""
@@ -31,7 +31,7 @@ class CheckupTests(SeenCase):
         here, there, silent = self.ask(self.one, "/machines")["machines"]
         self.assertEqual((here["name"], here["clockAheadMs"]), ("server1", 0))
         self.assertIn("127.0.0.1", there["addresses"])
-        self.assertGreater(there["certificateNotAfter"], stamp(datetime.now(timezone.utc)))
+        self.assertGreater(there["certificateNotAfter"], to_rfc3339(datetime.now(timezone.utc)))
         self.assertFalse(silent["answers"])
         self.assertNotIn("time", silent)
 
@@ -40,8 +40,10 @@ class CheckupTests(SeenCase):
         times = iter([NOON, NOON + timedelta(seconds=2)])
 
         async def ask(_path: str, names: list[str]) -> Any:
-            return {names[0]: {"time": stamp(NOON + timedelta(seconds=6))}}
+            return {names[0]: {"time": to_rfc3339(NOON + timedelta(seconds=6))}}
 
-        others = cast(OtherMachines, SimpleNamespace(ask=ask))
-        checkup = Checkup(others, self.one.home, lambda: next(times))
-        self.assertEqual(self.successResultOf(checkup.compared("two"))["clockAheadMs"], 5000)
+        others = cast(FanoutClient, SimpleNamespace(ask=ask))
+        checkup = MachineCheckup(others, self.one.home, lambda: next(times))
+        self.assertEqual(
+            self.successResultOf(checkup.state_with_clock_offset("two"))["clockAheadMs"], 5000
+        )

@@ -17,7 +17,7 @@ from twisted.trial.unittest import SkipTest
 
 from ood.cluster.features import databases as feature
 from ood.cluster.features.databases import connect
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.common.userfiles import NOBODY
 from ood.data.databases import Databases
 from ood.errors import ConflictError, WorkerError
@@ -117,8 +117,8 @@ class DatabasesTests(ChannelCase):
             apps=SimpleNamespace(find=lambda _: running),
             controller=SimpleNamespace(machines=SimpleNamespace(restart_here=restart_here)),
         )
-        cluster = Cluster(member.members, self.shared, member.channel.routes)
-        connect(cluster, cast(Parts, parts))
+        cluster = ClusterContext(member.members, self.shared, member.channel.routes)
+        connect(cluster, cast(FeatureDependencies, parts))
         self.troubles[member.machine.name] = lambda: [*cluster.problem_sources[0]()]
         return databases
 
@@ -160,11 +160,11 @@ class DatabasesTests(ChannelCase):
 
         await two.stop()
         two = self.make("two", two.machine, two.identity.key)
-        self.shared.majority = False
+        self.shared.quorum = False
         self.databases["two"] = self.connect(two)
         self.assertEqual(self.port(), port)  # running workers still use this port
         two.start()
-        self.shared.majority = True
+        self.shared.quorum = True
         await self.databases["one"].remove("shop")
         self.assertEqual(self.databases["two"].placeholders("shop"), {})
 

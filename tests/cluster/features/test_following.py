@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.features.view.machines import RECONNECT_SECONDS, OtherMachines, StreamFollower
+from ood.cluster.features.view.machines import RECONNECT_SECONDS, FanoutClient, StreamFollower
 from ood.common.background import Background
 
 
@@ -42,7 +42,7 @@ class FollowingTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.others, self.clock, self.background = Others(), Clock(), Background()
         self.gone: list[str] = []
-        others = cast(OtherMachines, self.others)
+        others = cast(FanoutClient, self.others)
         following = StreamFollower(
             others, self.clock, "server2", "/x", print, gone=lambda: self.gone.append("")
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from ood.api.openapi import openapi_document
-from ood.cluster.membership.identity import Identity
+from ood.cluster.membership.identity import MemberIdentity
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.model.death import DeathList, DeathReport
 from tests.support.seen import SeenCase
@@ -27,7 +27,7 @@ class DocumentTests(SeenCase):
     def test_responses_have_exactly_the_documented_properties(self) -> None:
         self.schemas = openapi_document()["components"]["schemas"]
         for machine in self.cluster.machines:
-            Identity.establish(machine.home / CLUSTER_DIRECTORY, machine.name, "10.0.0.1")
+            MemberIdentity.establish(machine.home / CLUSTER_DIRECTORY, machine.name, "10.0.0.1")
         self.two.controller.log("shop", "hello")
         dead = DeathReport(time="2026-01-02T03:04:05.000Z", instance=1, pid=7, reason="hung")
         self.two.controller.dead = DeathList(deaths=(dead,))

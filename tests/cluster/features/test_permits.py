@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.members import MemberRoutes
 from ood.cluster.features import permits
-from ood.cluster.features.parts import Cluster
+from ood.cluster.features.parts import ClusterContext
 from ood.cluster.rights import leased
 from ood.model.document import App, Document
 from ood.procmon.endpoints.hosts import HostsByApp
@@ -29,7 +29,9 @@ class JobTests(MachineTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.patch(permits, "wall_time", self.now)
-        self.patch(leased.LeasedRight, "guard", lambda *_: lambda: None)  # the processes are fakes
+        self.patch(
+            leased.LeasedLock, "tie_process", lambda *_: lambda: None
+        )  # the processes are fakes
         self.shared = SharedValues()
         app = App(
             type="job",
@@ -49,7 +51,7 @@ class JobTests(MachineTestCase):
             store=SimpleNamespace(document=self.document),
             databases=None,
         )
-        cluster = Cluster(Members("one", {}), self.shared, MemberRoutes())
+        cluster = ClusterContext(Members("one", {}), self.shared, MemberRoutes())
         self.context.permits = permits.ClusterPermits(cluster, cast(Any, parts))
         parts.service.startService()
         self.job = self.begin()
@@ -80,19 +82,19 @@ class JobTests(MachineTestCase):
         self.assertEqual(len(self.machine.nodes), 1)
 
     def test_run_waits_for_a_majority_even_across_a_restart(self) -> None:
-        self.shared.majority = False
+        self.shared.quorum = False
         self.clock.advance(6 * HOUR + 1)
         self.assertIn("is waiting for cluster quorum", self.job.status().trouble[0])
         self.job.end()
         self.job = self.begin()
         self.assertEqual(self.machine.nodes, [])
-        self.shared.majority = True
+        self.shared.quorum = True
         self.clock.pump([permits.RETRY_SECONDS] * 3)
         self.assertEqual((len(self.machine.nodes), self.job.status().trouble), (1, ()))
 
     def test_run_keeps_its_lock_until_it_ends(self) -> None:
         self.job.run_now()
-        other = self.shared.alone("jobs/report")
+        other = self.shared.acquire_lease("jobs/report")
         self.clock.pump([1] * 3)
         self.assertNoResult(other)
         self.machine.nodes[0].exit()
@@ -124,8 +126,10 @@ class JobRecordTests(SynchronousTestCase):
         self.unseen: set[str] = set()
         self.subscribers: list[Callable[[object], None]] = []
         store = SimpleNamespace(subscribe=self.subscribe)
-        cluster = Cluster(Members("one", {}), self.shared, MemberRoutes(), catch_up=self.catch_up)
-        records = permits.JobRecords(cluster, cast(Any, store), self.apps.__contains__)
+        cluster = ClusterContext(
+            Members("one", {}), self.shared, MemberRoutes(), catch_up=self.catch_up
+        )
+        records = permits.JobRecordCleaner(cluster, cast(Any, store), self.apps.__contains__)
         records.startService()
         self.addCleanup(records.stopService)
 
@@ -146,9 +150,9 @@ class JobRecordTests(SynchronousTestCase):
 
     def test_keys_of_a_deleted_job_are_removed_once_there_is_a_majority(self) -> None:
         self.record("jobs/report", "jobs/report/one", "jobs/digest")
-        self.shared.majority = False
+        self.shared.quorum = False
         self.delete("report")
-        self.shared.majority = True
+        self.shared.quorum = True
         self.assertEqual(self.shared.values.keys(), {"jobs/digest"})
         self.delete("digest")
         self.assertEqual(self.shared.values, {})

@@ -6,9 +6,9 @@ from getpass import getuser
 from typing import Any
 
 from ood.data.core import external_data
-from ood.errors import ConflictError, InvalidError, UnavailableError, UnsafeError
-from ood.model.data.persistent_files import Written
-from ood.model.deployment.release import Order
+from ood.errors import ConflictError, DataLossRiskError, InvalidError, UnavailableError
+from ood.model.data.persistent_files import WrittenPaths
+from ood.model.deployment.release import DeployOrder
 from tests.cluster.support import until
 from tests.support.appmachines import AppMachine, AppsCase
 
@@ -20,7 +20,7 @@ class PlacementTests(AppsCase):
 
     async def pinned(self, *written: str) -> list[AppMachine]:
         machines = await self.begin("a", "b")
-        machines[0].data.wrote = Written(shared=written)
+        machines[0].data.wrote = WrittenPaths(persistent=written)
         await self.shop(machines[0], machines=["a"])
         await until(lambda: REPORT in self.shared.values)
         return machines
@@ -41,7 +41,9 @@ class PlacementTests(AppsCase):
     async def test_command_is_refused_by_the_name_of_the_machine_that_is_away(self) -> None:
         one, two = await self.pinned()
         await self.lose(one, two)
-        error = self.assertRaises(UnavailableError, two.controller.machines.of_data, "shop")
+        error = self.assertRaises(
+            UnavailableError, two.controller.machines.deployment_machine, "shop"
+        )
         self.assertEqual(error.message, "shop runs on a, which can't be reached now")
 
     async def test_exactly_one_machine_updates_it_automatically(self) -> None:
@@ -72,7 +74,7 @@ class PlacementTests(AppsCase):
     async def test_data_on_a_failed_machine_is_left_only_on_request(self) -> None:
         one, two = await self.pinned("notes.db")
         await self.lose(one, two)
-        error = await self.fails(UnsafeError, self.move(two))
+        error = await self.fails(DataLossRiskError, self.move(two))
         self.assertIn("shop has data on a (notes.db)", error.message)
         twice, warning = (await self.move(two, overwrite=True))["warnings"]
         self.assertIn("if a is only disconnected, shop also keeps running there", twice)
@@ -87,7 +89,7 @@ class PlacementTests(AppsCase):
         await self.move(one)
         await one.controller.configure("shop", {"machines": ["a"]})
         (uploads / "1.png").write_text("")
-        error = await self.fails(UnsafeError, self.move(one))
+        error = await self.fails(DataLossRiskError, self.move(one))
         self.assertIn(f"shop has data on a ({uploads})", error.message)
         self.assertIn(f"copy {uploads} yourself", error.hint)
 
@@ -95,23 +97,23 @@ class PlacementTests(AppsCase):
         one, two = await self.begin("a", "b")
         await self.shop(one)
         self.assertEqual(await one.controller.machines.files_elsewhere("shop"), [])
-        two.data.wrote = Written(shared=("notes.db",))
+        two.data.wrote = WrittenPaths(persistent=("notes.db",))
         (gap,) = await one.controller.machines.files_elsewhere("shop")
         self.assertIn("its files on b (notes.db)", gap.text)
 
     async def test_release_command_names_the_files_that_it_does_not_reach(self) -> None:
         one, two = await self.begin("a", "b")
         await self.shop(one)
-        two.data.wrote, steps = Written(shared=("notes.db",)), []
+        two.data.wrote, steps = WrittenPaths(persistent=("notes.db",)), []
         (self.site / "Procfile").write_text("release: true\n")
-        await one.controller.deploy("shop", Order(), steps.append)
+        await one.controller.deploy("shop", DeployOrder(), steps.append)
         self.assertIn("doesn't reach its files on b (notes.db)", str(steps).replace("\\'", "'"))
 
     async def test_failed_machine_without_a_report_may_have_data(self) -> None:
         one, two = await self.pinned()
         await self.lose(one, two)
         await self.shared.put({REPORT: None})
-        error = await self.fails(UnsafeError, self.move(two))
+        error = await self.fails(DataLossRiskError, self.move(two))
         self.assertIn("shop may have data on a", error.message)
 
     async def test_own_directory_has_to_exist_on_a_new_machine(self) -> None:
@@ -119,13 +121,15 @@ class PlacementTests(AppsCase):
         values = {"cwd": str(self.site), "script": "server.js", "user": getuser()}
         await one.controller.init("shop", values)
         elsewhere = self.site.rename(self.site.with_name("elsewhere"))
-        self.assertIn("b doesn't have", (await self.fails(UnsafeError, self.move(one))).message)
+        self.assertIn(
+            "b doesn't have", (await self.fails(DataLossRiskError, self.move(one))).message
+        )
         elsewhere.rename(self.site)
         self.assertIn("is not copied", (await self.move(one))["warnings"][0])
 
     async def test_dropping_a_machine_names_the_data_that_stays_there(self) -> None:
         one, two = await self.begin("a", "b")
         await self.shop(one)
-        two.data.wrote = Written(shared=("uploads",))
+        two.data.wrote = WrittenPaths(persistent=("uploads",))
         (warning,) = (await one.controller.configure("shop", {"machines": ["a"]}))["warnings"]
         self.assertIn("shop has data on b (uploads)", warning)

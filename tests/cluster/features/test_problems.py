@@ -7,7 +7,7 @@ from typing import cast
 
 from twisted.internet.defer import CancelledError, fail
 
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.cluster.features.view import problems
 from ood.model.cluster.members import ClusterStatus, MachineStatus
 from tests.support.seen import SeenCase
@@ -24,8 +24,8 @@ class ProblemTests(SeenCase):
             clock=two.clock, events=two.events, service=two.service, problems=two.problems
         )
         members, shared = self.cluster.members[1], self.cluster.shared
-        cluster = Cluster(members, shared, two.routes, [lambda: self.found])
-        problems.connect(cluster, cast(Parts, parts))
+        cluster = ClusterContext(members, shared, two.routes, [lambda: self.found])
+        problems.connect(cluster, cast(FeatureDependencies, parts))
 
     def told(self) -> list[str]:
         """Run one check and return server2's troubles as server1 sees them."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from ood.cluster.etcd.messages import RangeReply
-from ood.cluster.features.lifecycle.rollover import Rollover
-from ood.cluster.membership.identity import Authority
+from ood.cluster.features.lifecycle.rollover import CaRollover
+from ood.cluster.membership.identity import CertificateAuthority
 from tests.cluster.support import ChannelCase, Member, until
 
 
@@ -15,7 +15,7 @@ class _Etcd:
 
     def __init__(self, member: Member) -> None:
         self._identity = member.identity
-        self.trusted: list[Authority] = []
+        self.trusted: list[CertificateAuthority] = []
 
     def maintain(self) -> None: ...
 
@@ -27,9 +27,9 @@ class _Etcd:
 
 
 class RolloverTests(ChannelCase):
-    def add(self, member: Member) -> tuple[Rollover, _Etcd]:
+    def add(self, member: Member) -> tuple[CaRollover, _Etcd]:
         etcd: Any = _Etcd(member)
-        rollover = Rollover(
+        rollover = CaRollover(
             member.clock,
             member.identity,
             member.channel.roster,

@@ -10,8 +10,8 @@ from urllib.parse import urlencode
 from twisted.internet import reactor
 from twisted.trial.unittest import TestCase
 
-from ood.cli.status.log_filter import Filter
-from ood.cli.status.logs import compiled
+from ood.cli.status.log_filter import LogFilter
+from ood.cli.status.logs import compile_pattern
 from ood.cluster.features.view.logs import ClusterLogSearch
 from ood.common.paths import LOGS_DIRECTORY
 from ood.control.logs.search import LogSearch, SearchError, parse_search
@@ -64,16 +64,20 @@ class SearchTests(TestCase):
         other = ("server2", "elsewhere")
         since = "2026-01-02T03:00:02.000Z"
         for which, lines, expected in (
-            (Filter(since=since), 10, [here[2], other, *here[3:]]),
-            (Filter(until=since), 10, [*here[:3], other]),
-            (Filter(worker=1), 10, [here[1], other, here[3]]),
+            (LogFilter(since=since), 10, [here[2], other, *here[3:]]),
+            (LogFilter(until=since), 10, [*here[:3], other]),
+            (LogFilter(worker=1), 10, [here[1], other, here[3]]),
             (
-                Filter(pattern=compiled("LINE [03]", ignore_case=True)),
+                LogFilter(pattern=compile_pattern("LINE [03]", ignore_case=True)),
                 10,
                 [here[0], other, here[3]],
             ),
-            (Filter(pattern=compiled("line", ignore_case=False), invert=True), 10, [other]),
-            (Filter(since=since), 1, [here[4]]),
+            (
+                LogFilter(pattern=compile_pattern("line", ignore_case=False), invert=True),
+                10,
+                [other],
+            ),
+            (LogFilter(since=since), 1, [here[4]]),
         ):
             self.assertEqual(await self.search(which.query(lines)), expected, which)
 

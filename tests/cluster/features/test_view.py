@@ -86,7 +86,7 @@ class StateTests(SeenCase):
 
     def test_response_says_whether_the_cluster_has_a_majority(self) -> None:
         self.assertTrue(self.ask(self.one, "/apps")["majority"])
-        self.cluster.shared.majority = False
+        self.cluster.shared.quorum = False
         self.assertFalse(self.ask(self.one, "/apps")["majority"])
 
     def test_app_is_not_found_only_if_this_machine_does_not_know_it(self) -> None:

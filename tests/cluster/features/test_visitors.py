@@ -12,8 +12,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.members import MemberRoutes
-from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.features.visitors import PAUSE_SECONDS, RETRY_SECONDS, Visitors
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.visitors import PAUSE_SECONDS, RETRY_SECONDS, VisitorForwarder
 from ood.model.document import App, Document
 from ood.proxy.ipc.state import ClusterState
 from tests.support.cluster import Members, SharedValues
@@ -59,19 +59,19 @@ class VisitorsTests(SynchronousTestCase):
         self.clock.pump([PAUSE_SECONDS] * 5)
 
     def start(self, name: str) -> None:
-        cluster = Cluster(self.members[name], self.shared, MemberRoutes())
+        cluster = ClusterContext(self.members[name], self.shared, MemberRoutes())
         store = SimpleNamespace(document=self.document, subscribe=lambda _: lambda: None)
         parts = SimpleNamespace(
             clock=self.clock,
-            edges=self.edges[name],
+            proxies=self.edges[name],
             store=store,
             releases=SimpleNamespace(placed=lambda _, app: app),
         )
-        visitors = Visitors(cluster, cast(Parts, parts), port=0)
+        visitors = VisitorForwarder(cluster, cast(FeatureDependencies, parts), port=0)
         visitors.startService()
         self.addCleanup(self.stop, visitors, self.edges[name])
 
-    def stop(self, visitors: Visitors, edges: EdgesHere) -> None:
+    def stop(self, visitors: VisitorForwarder, edges: EdgesHere) -> None:
         self.successResultOf(visitors.stopService())
         if edges.sock is not None:
             edges.sock.close()
@@ -103,18 +103,18 @@ class VisitorsTests(SynchronousTestCase):
         """An unresponsive machine is left out, unless there is no majority to judge that."""
         self.members["one"].away("two")
         self.assertNotIn("two", self.state("one").machines)
-        self.shared.majority = False
+        self.shared.quorum = False
         self.clock.advance(PAUSE_SECONDS)
         self.assertIn("two", self.state("one").machines)
 
     def test_without_a_majority(self) -> None:
         """An update that could not be published is sent once the majority is back."""
-        self.shared.majority = False
+        self.shared.quorum = False
         self.edges["two"].apps = {}
         self.edges["two"].changed()
         self.clock.advance(PAUSE_SECONDS)
         self.assertEqual(self.state("one").machines["two"].apps, {"shop": 2})
-        self.shared.majority = True
+        self.shared.quorum = True
         self.clock.pump([RETRY_SECONDS] * 2)
         self.assertEqual(self.state("one").machines["two"].apps, {})
 

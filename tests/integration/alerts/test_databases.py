@@ -9,8 +9,8 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
-from ood.data.engines.redis import find
-from ood.net.connect import accepts
+from ood.data.engines.redis import program_path
+from ood.net.connect import is_listening
 from ood.plugins.ood_databases import SYSTEMD
 from ood.problems.sources.databases import PROGRAMS
 from ood.system.listeners import find_listener
@@ -105,11 +105,11 @@ class DatabaseTests(WatchedTests):
         options = ["--port", str(port), "--bind", "127.0.0.1", "--requirepass", "hidden-word"]
 
         def start_redis() -> subprocess.Popen[bytes]:
-            command = [find("server"), *options, "--save", ""]
+            command = [program_path("server"), *options, "--save", ""]
             server = subprocess.Popen(command, cwd=disk, stdout=subprocess.DEVNULL)
             self.addCleanup(server.wait)
             self.addCleanup(server.kill)
-            wait_until(lambda: accepts(port), "Redis listens")
+            wait_until(lambda: is_listening(port), "Redis listens")
             return server
 
         server = start_redis()

@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 import socket
 
-from ood.balancer.core.pool import Pool
+from ood.balancer.core.pool import ServerPool
 from ood.balancer.core.schedulers import Flow
 from ood.balancer.core.state import server_key, server_settings, virtual_settings
 from ood.model.schema.services import read_service
@@ -49,7 +49,7 @@ class Match:
             server["upper_threshold"] = 0 if six else self.random.choice((0, 0, 0, 4, 9))
         self.document = bench.service(self.pool_of[:3], six=six, **fields)
         service = read_service(self.document)
-        self.pool = Pool(virtual_settings(service))
+        self.pool = ServerPool(virtual_settings(service))
         for server in service.servers:
             self.pool.add(server_key(server), server_settings(server))
         bench.configure(self.document)

@@ -19,7 +19,7 @@ from twisted.protocols.basic import LineOnlyReceiver
 
 from ood.balancer.kernel import KernelEngine
 from ood.balancer.relay import RelayTimeouts
-from ood.balancer.service import BalancerService, Ownership
+from ood.balancer.service import BalancerService, OwnedServicesFile
 from ood.balancer.userspace import UserspaceEngine
 from ood.common.clock import MonotonicClock
 from ood.model.schema.services import read_services
@@ -34,7 +34,7 @@ class Commands(LineOnlyReceiver):
         self.kind = kind
         self.clock = MonotonicClock(reactor)
         self.ownership = (
-            Ownership(Path(tempfile.mkdtemp(), "owned.json")) if kind == "ipvs" else None
+            OwnedServicesFile(Path(tempfile.mkdtemp(), "owned.json")) if kind == "ipvs" else None
         )
         self.timeouts = RelayTimeouts()
         self.service = None

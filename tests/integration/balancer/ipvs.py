@@ -7,7 +7,7 @@ from contextlib import closing
 
 from ood.balancer.core.ipvs import FAMILY_NAME
 from ood.balancer.netlink import NetlinkChannel, open_transport
-from ood.common.netlink import attribute
+from ood.common.netlink import encode_attribute
 
 SET_CONFIG, FLUSH = 12, 17
 TIMEOUT_UDP = 6
@@ -24,4 +24,4 @@ def flush() -> None:
 
 
 def set_udp_timeout(seconds: int) -> None:
-    _send(SET_CONFIG, attribute(TIMEOUT_UDP, struct.pack("=I", seconds)))
+    _send(SET_CONFIG, encode_attribute(TIMEOUT_UDP, struct.pack("=I", seconds)))

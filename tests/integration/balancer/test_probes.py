@@ -13,9 +13,9 @@ from twisted.internet import reactor
 from twisted.logger import globalLogPublisher
 from twisted.trial.unittest import TestCase
 
-from ood.balancer.checks import probe
+from ood.balancer.checks import probe_server
 from ood.common.clock import MonotonicClock
-from ood.model.http.upstreams import Tls
+from ood.model.http.upstreams import UpstreamTlsOptions
 from ood.model.schema.services import read_service
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 from tests.certs.pki import write_pair
@@ -58,13 +58,13 @@ class ProbeCase(TestCase):
         service = read_service(document)
         clock = MonotonicClock(reactor)
         tls = UpstreamTlsContexts(clock)
-        return await probe(
+        return await probe_server(
             reactor,
             clock,
             service,
             service.servers[0],
             handshakes=lambda name: tls.upstream_tls(
-                Tls(server_name=name, verify=False)
+                UpstreamTlsOptions(server_name=name, verify=False)
             ).handshake(),
             run=run_command,
         )

@@ -13,7 +13,7 @@ from twisted.trial.unittest import TestCase
 from ood.certs.account import AccountRecord, AcmeSession, ExternalAccountBinding
 from ood.certs.client import AcmeClient
 from ood.certs.errors import AcmeError
-from ood.certs.http import CaHttp
+from ood.certs.http import CaHttpClient
 from ood.certs.jose import AccountKey
 from ood.certs.pem import load_pair, new_key, top_issuer
 from ood.certs.responders import DnsHookResponder, HttpResponder, TlsResponder
@@ -65,7 +65,7 @@ class PebbleCase(TestCase):
             self.addCleanup(port.stopListening)
 
     def client(self, key: AccountKey | None = None, **options: Any) -> AcmeClient:
-        http = CaHttp(reactor, self.clock, self.ca.ca_file)
+        http = CaHttpClient(reactor, self.clock, self.ca.ca_file)
         self.addCleanup(http.close)
         key = key or AccountKey.generate()
         session = AcmeSession(http, self.clock, wall_time, self.ca.url, key, **options)

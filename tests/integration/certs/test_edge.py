@@ -55,7 +55,7 @@ def peer(port: int, name: str, authority: Path | None = None) -> str:
         return hashlib.sha256(wire.getpeercert(binary_form=True) or b"").hexdigest()
 
 
-class EdgeCase(SynchronousTestCase):
+class AcmeServiceCase(SynchronousTestCase):
     """A service listening on the ports that the CA validates against."""
 
     if MISSING:
@@ -130,7 +130,7 @@ class Cdn(BaseHTTPRequestHandler):
         pass
 
 
-class CdnTests(EdgeCase):
+class CdnTests(AcmeServiceCase):
     """http-01 through a CDN that reaches the site only by HTTPS."""
 
     def set_ports(self) -> None:
@@ -148,7 +148,7 @@ class CdnTests(EdgeCase):
         self.assertEqual(peer(self.service.https_port, SHOP), self.state(SHOP)["fingerprint"])
 
 
-class HttpTests(EdgeCase):
+class HttpTests(AcmeServiceCase):
     """http-01 through the edge."""
 
     def test_names_get_https_once_the_terms_are_accepted(self) -> None:
@@ -221,7 +221,7 @@ class HttpTests(EdgeCase):
         self.assertEqual(peer(self.service.https_port, SHOP), last)
 
 
-class TlsTests(EdgeCase):
+class TlsTests(AcmeServiceCase):
     """tls-alpn-01 through the edge."""
 
     challenges = "tls-alpn-01"
@@ -234,7 +234,7 @@ class TlsTests(EdgeCase):
         self.assertEqual(peer(self.service.https_port, SHOP), self.state(SHOP)["fingerprint"])
 
 
-class WildcardTests(EdgeCase):
+class WildcardTests(AcmeServiceCase):
     """dns-01 through the settings."""
 
     challenges = "http-01,dns-01"
@@ -250,7 +250,7 @@ class WildcardTests(EdgeCase):
         )
 
 
-class WithoutCaTests(EdgeCase):
+class WithoutCaTests(AcmeServiceCase):
     """Certificates that do not come from an ACME CA."""
 
     def test_local_name_verifies_against_the_ca_of_ood(self) -> None:

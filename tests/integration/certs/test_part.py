@@ -17,8 +17,8 @@ from ood.certs.account import AcmeSession
 from ood.certs.acme import AccountFiles
 from ood.certs.client import AcmeClient
 from ood.certs.errors import AcmeError
-from ood.certs.http import CaHttp
-from ood.certs.part import CertificatesPart
+from ood.certs.http import CaHttpClient
+from ood.certs.part import CertificateService
 from ood.common.clock import MonotonicClock, wall_time
 from ood.model.document import App, Document, Settings
 from tests.support.commands import run_command
@@ -62,11 +62,11 @@ class PartCase(TestCase):
     def stop_part(self) -> Deferred[None]:
         return self.part.stopService()
 
-    def make(self) -> CertificatesPart:
+    def make(self) -> CertificateService:
         def publish(*event: Any, **data: Any) -> None:
             self.events.append((*event, data))
 
-        return CertificatesPart(
+        return CertificateService(
             self.directory, reactor, self.clock, root=False, run=run_command, publish=publish
         )
 
@@ -208,7 +208,7 @@ class FreshTests(PartCase):
             after = await self.served("shop.ood-test.com")
             self.assertNotEqual(after.fingerprint, before.fingerprint)
             self.assertNotEqual(after.key_pem, before.key_pem)
-            http = CaHttp(reactor, self.clock, Path(self.ca.ca_file))
+            http = CaHttpClient(reactor, self.clock, Path(self.ca.ca_file))
             self.addCleanup(http.close)
             key = AccountFiles(self.directory / "accounts", self.ca.url).key()
             session = AcmeSession(http, self.clock, wall_time, self.ca.url, key)
@@ -298,7 +298,7 @@ class UnusedTests(TestCase):
 
     def test_nothing_is_created_without_terms_or_with_https_off(self) -> None:
         directory = Path(self.mktemp()).absolute()
-        part = CertificatesPart(
+        part = CertificateService(
             directory, reactor, MonotonicClock(reactor), root=False, run=run_command
         )
         part.startService()
@@ -318,7 +318,7 @@ class UnusedTests(TestCase):
 
     def test_local_name_gets_its_certificate_at_the_first_handshake(self) -> None:
         directory = Path(self.mktemp()).absolute()
-        part = CertificatesPart(
+        part = CertificateService(
             directory, reactor, MonotonicClock(reactor), root=False, run=run_command
         )
         part.startService()

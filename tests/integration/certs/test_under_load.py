@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ood.common.clock import wall_time
 from tests.certs.pki import write_pair
-from tests.integration.certs.test_edge import PATIENCE_SECONDS, SHOP, EdgeCase
+from tests.integration.certs.test_edge import PATIENCE_SECONDS, SHOP, AcmeServiceCase
 from tests.support.load import SERVER, Load
 from tests.support.ood import wait_until
 
@@ -18,7 +18,7 @@ KEPT, SHORT, HTTP2 = 24, 4, 6
 CHANGES = 2
 
 
-class UnderLoadTests(EdgeCase):
+class UnderLoadTests(AcmeServiceCase):
     """Load from keep-alive, HTTP/2 and single-request TLS connections."""
 
     def setUp(self) -> None:

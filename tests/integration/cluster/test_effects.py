@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 
-from ood.cluster.versions import FIRST_APP_KEYS, FIRST_EVENTS, FIRST_SERIES, FIRST_SETTINGS_KEYS
+from ood.cluster.versions import APP_KEYS_0_1, EVENTS_0_1, SETTINGS_KEYS_0_1, VERSION_0_1
 from tests.integration.cluster.case import MachinesCase
 from tests.support.container import ROOT
 from tests.support.forks import PYTHON
@@ -119,7 +119,7 @@ class RollingUpgradeTests(MachinesCase):
         self.check_missed_stop_is_named_and_made_up_for()
 
     def check_list_of_released_keys(self) -> None:
-        listed = [sorted(keys) for keys in (FIRST_APP_KEYS, FIRST_SETTINGS_KEYS, FIRST_EVENTS)]
+        listed = [sorted(keys) for keys in (APP_KEYS_0_1, SETTINGS_KEYS_0_1, EVENTS_0_1)]
         self.assertEqual(json.loads(self.old.shell(*self.released, "-c", KNOWN)), listed)
 
     def check_new_settings_are_refused_and_stop_works(self) -> None:
@@ -178,7 +178,7 @@ class RollingUpgradeTests(MachinesCase):
 
         def has_old_version() -> bool:
             machines = self.new.api("/cluster")["machines"]
-            return any(machine["version"].startswith(FIRST_SERIES) for machine in machines)
+            return any(machine["version"].startswith(VERSION_0_1) for machine in machines)
 
         wait_until(lambda: not has_old_version(), "its new version is known")
         self.new.ood("config", "-s", "audit", "false")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from ood.cluster.membership.identity import Identity
+from ood.cluster.membership.identity import MemberIdentity
 from tests.integration.cluster.case import MachinesCase
 from tests.support.ood import wait_until
 
@@ -18,7 +18,7 @@ class OutsideEtcdTests(MachinesCase):
         """Machines join and leave without running an etcd of their own."""
         one, two, etcd = self.machines.values()
         files = etcd.directory / "etcd"
-        Identity.establish(files, etcd.name, etcd.address)
+        MemberIdentity.establish(files, etcd.name, etcd.address)
         mine = (str(files / "ca.pem"), str(files / "machine.pem"))
         url = "https://etcd1:2379"
         options = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import subprocess
 
-from ood.cluster.membership.identity import Identity
+from ood.cluster.membership.identity import MemberIdentity
 from tests.integration.cluster.case import SITE, MachinesCase
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
@@ -44,7 +44,7 @@ class RemovedTests(MachinesCase):
         file = three.home / "cluster/machine.pem"
         key = file.read_text().partition("-----BEGIN PRIVATE")
         file.write_text("".join(key[1:]))
-        Identity(file.parent, three.name, three.address)
+        MemberIdentity(file.parent, three.name, three.address)
         self.assertIn("BEGIN CERTIFICATE", file.read_text())
         three.boot()
         for other in (one, two):

@@ -24,7 +24,7 @@ RUN = "require('child_process').execFileSync('sh', [{script!r}]);"
 STARTED = "require('fs').appendFileSync({path!r}, require('os').hostname() + '\\n');"
 
 
-class RightsCase(MachinesCase):
+class LocksCase(MachinesCase):
     def setUp(self) -> None:
         super().setUp()
         self.notes = self.machines["server1"].directory / "notes"
@@ -90,7 +90,7 @@ class RightsCase(MachinesCase):
             self.fail(refusals[-1])
 
 
-class StaleMachineTests(RightsCase, ClusterCase):
+class StaleMachineTests(LocksCase, ClusterCase):
     programs = ("etcd", "keepalived", "flock")
 
     def test_nothing_happens_twice_when_a_machine_is_cut_off_off_or_removed(self) -> None:
@@ -187,7 +187,7 @@ class StaleMachineTests(RightsCase, ClusterCase):
         self.assertNotIn("keepalived", machine.shell("ps", "-e", "-o", "comm"))
 
 
-class KilledServiceTests(RightsCase, ClusterCase):
+class KilledServiceTests(LocksCase, ClusterCase):
     names = ("server1",)
     programs = ("etcd", "flock")
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from ood.common.clock import wall_time
 from tests.integration.cluster.case import SITE, ClusterCase
-from tests.integration.cluster.test_rights import RightsCase
+from tests.integration.cluster.test_rights import LocksCase
 from tests.support.ood import wait_until
 
 INTERVAL_SECONDS = 3
 
 
-class TaskTests(RightsCase, ClusterCase):
+class TaskTests(LocksCase, ClusterCase):
     names = ("server1", "server2")
 
     def test_job_runs_once_and_a_worker_on_each_machine(self) -> None:

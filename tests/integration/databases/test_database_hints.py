@@ -8,8 +8,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from ood.data.engines.postgres_server import program
-from ood.data.serverprocess import make_data
+from ood.data.engines.postgres_server import program_path
+from ood.data.serverprocess import create_server_directory
 from ood.plugins.ood_databases import SYSTEMD
 from tests.integration.commands.test_hints import SERVER, HintCase
 from tests.integration.databases.test_databases import THIS_MACHINES
@@ -57,7 +57,7 @@ class PostgresTests(ServerCase):
         super().setUp()
         directory = server_directory(self)
         server = CopiedPostgres(None, clock, directory, server_user())
-        make_data(directory, server.user)
+        create_server_directory(directory, server.user)
         (directory / "port").write_text(str(free_port()))
         quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
         quiet |= {"user": server_user(), "cwd": directory}
@@ -74,12 +74,12 @@ class PostgresTests(ServerCase):
         self.url = f"postgres://shop:{PASSWORD}@127.0.0.1:{server.port}/orders"
         self.sudo(
             f"export PGHOST={server.sockets} PGPORT={server.port} PGUSER={server.role}"
-            f" PGDATABASE=postgres PATH={Path(program('psql')).parent}\n"
+            f" PGDATABASE=postgres PATH={Path(program_path('psql')).parent}\n"
             f"shift 2; printf '{PASSWORD}\\n{PASSWORD}\\n' | \"$@\""
         )
 
     def add_site(self, statement: str) -> None:
-        site = querying(program("psql"), "-X", "$DATABASE_URL", "-c", statement)
+        site = querying(program_path("psql"), "-X", "$DATABASE_URL", "-c", statement)
         self.add("shop", site, "--env", f"DATABASE_URL={self.url}")
 
     def psql(self, database: str, statement: str) -> None:
@@ -140,7 +140,7 @@ class NewDatabaseTests(HintCase):
     def add_site(self, name: str, error: str, package: str = "{}", then: str = "SELECT 1") -> None:
         """Add a site that throws a driver's error unless it has a database."""
         check = f"if (!process.env.DATABASE_URL) throw new Error({error!r});"
-        server = querying(program("psql"), "-X", "$DATABASE_URL", "-c", then)["server.js"]
+        server = querying(program_path("psql"), "-X", "$DATABASE_URL", "-c", then)["server.js"]
         self.add(name, {"package.json": package, "server.js": check + server})
         self.addCleanup(self.service.run, "delete", name, "--purge", "--yes")
 

@@ -11,7 +11,7 @@ import socket
 import ssl
 import urllib.request
 
-from ood.proxy.tls.kernel import describe, probe
+from ood.proxy.tls.kernel import describe_support, probe_ktls
 from tests.support import ood as support
 from tests.support.ood import RunningOod
 
@@ -120,7 +120,7 @@ def play(service: RunningOod) -> None:
 
 def main() -> None:
     support.READY_SECONDS = support.COMMAND_SECONDS = support.STOP_SECONDS = SLOW_SECONDS
-    assert probe(), describe(probe())
+    assert probe_ktls(), describe_support(probe_ktls())
     with RunningOod() as service:
         try:
             play(service)

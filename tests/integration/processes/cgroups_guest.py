@@ -56,18 +56,18 @@ def limits() -> list[str]:
     return [(group / one).read_text().strip() for one in ("cpu.max", "memory.max")]
 
 
-def started(script: str) -> tuple[subprocess.Popen[bytes], cgroups.WorkerGroup]:
+def started(script: str) -> tuple[subprocess.Popen[bytes], cgroups.WorkerCgroup]:
     """Start a program in a group with limits."""
-    group = cgroups.worker_group("parent", script)
+    group = cgroups.worker_cgroup("parent", script)
     assert group is not None
     group.make(MEMORY_BYTES, 0.5)
     command = [sys.executable, "-ISc", f"input()\n{script}"]
     process = subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)
-    group.share(25)
-    assert cgroups.shares_processors()
+    group.set_cpu_weight(25)
+    assert cgroups.has_cpu_controller()
     assert (group.path / "cpu.weight").read_text() == "25\n"
-    assert cgroups.builds_group() is not None
-    group.take(process.pid)
+    assert cgroups.builds_cgroup() is not None
+    group.add_process(process.pid)
     assert process.stdin is not None
     process.stdin.write(b"\n")
     process.stdin.close()
@@ -76,13 +76,13 @@ def started(script: str) -> tuple[subprocess.Popen[bytes], cgroups.WorkerGroup]:
 
 def tree() -> dict[str, Any]:
     """Kill a process that has an untraceable child, then run one over its memory limit."""
-    cgroups.enter()
+    cgroups.enter_service_cgroup()
     process, group = started(PARENT)
     found: dict[str, Any] = {"limits": limits()}
     wait_until(children, "it has a child")
     process.kill()
     process.wait()
-    found["strays"] = [app for app, _ in cgroups.strays(())]
+    found["strays"] = [app for app, _ in cgroups.stray_processes(())]
 
     async def end(reactor: Any) -> None:
         family = ProcessTree(reactor, process.pid, group=group)

@@ -207,7 +207,7 @@ class KillTests(WorkersTestCase):
         container = self.node_app
         await until(lambda: old not in container.launcher.leaving)
         assert old.pid is not None
-        self.assertEqual(processes.family(processes.table(), {old.pid}), [])
+        self.assertEqual(processes.family(processes.read_table(), {old.pid}), [])
         self.assertEqual((old.state, old.endpoints.all), ("stopped", []))
         self.assertFalse(container.rolling and container.rolling.pending)
         await until(lambda: not container.restarting)

@@ -13,7 +13,7 @@ from typing import Any
 from ood.errors import WorkerError
 from ood.model.death import DeathReport
 from ood.procmon.crashes.history import CrashHistory
-from ood.system.machine import OomKills
+from ood.system.machine import KernelOomCounter
 from tests.integration.processes.workers import WorkersTestCase, run
 from tests.procmon.support import Client, in_thread, node_runtimes, until
 from tests.support.cgroup import MemoryLimit
@@ -141,7 +141,7 @@ class CrashTests(WhyTestCase):
     @run
     async def test_oom_kill_is_reported_as_such(self) -> None:
         """A kill by the kernel's OOM killer is reported as such."""
-        self.context.oom = OomKills()
+        self.context.oom = KernelOomCounter()
         group = MemoryLimit(MEMORY_BYTES)
         self.addCleanup(group.remove)
         await self.run_app()

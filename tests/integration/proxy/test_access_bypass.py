@@ -17,7 +17,7 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.model.http.passwords import make_hash
-from ood.net.interfaces import addresses
+from ood.net.interfaces import machine_addresses
 from tests.support.apps import nodes
 from tests.support.http import ANSWER_SECONDS, Client, get
 from tests.support.ood import COMMAND_SECONDS, OOD, wait_until
@@ -51,7 +51,7 @@ ANN = "Basic " + b64encode(b"ann:secret").decode()
 
 def outer_address() -> str:
     """Return an address of this machine from which a client looks like any visitor."""
-    for address in addresses():
+    for address in machine_addresses():
         if ip_address(address).version == 4 and not ip_address(address).is_loopback:
             return address
     raise SkipTest("this machine has no address but loopback")

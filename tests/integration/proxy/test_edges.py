@@ -22,7 +22,7 @@ COPY_BYTES = 2_000
 """More than a short page takes in one edge's cache, but less than in two."""
 
 
-class EdgesTests(SynchronousTestCase):
+class ProxyProcessTests(SynchronousTestCase):
     """The real service with two edges and an app with two workers."""
 
     def setUp(self) -> None:

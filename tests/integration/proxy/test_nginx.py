@@ -15,7 +15,7 @@ from unittest import SkipTest
 import psutil
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.nginx.arrangements import arrangements
+from ood.cli.nginx.arrangements import port_conflict_advice
 from ood.cluster.address.check import responds
 from ood.common.system import SYSTEM_PATH
 from ood.model.document import Settings
@@ -100,7 +100,7 @@ class NginxTests(SynchronousTestCase):
         settings = Settings(http_port=service.http_port, https_port=service.https_port)
         taken, dump = {*range(1 << 16)} - {*spare}, run(*self.nginx, "-T")
         is_chosen = False
-        for line in arrangements(settings, service.home, taken, dump):
+        for line in port_conflict_advice(settings, service.home, taken, dump):
             words = shlex.split(line) if line.startswith(" ") else []
             if not line.startswith(" "):
                 is_chosen = heading in line
@@ -203,7 +203,7 @@ class NginxTests(SynchronousTestCase):
         ):
             self.site.write_text(f"server {{ {server} }}")
             dump = run(*self.nginx, "-T")
-            lines = arrangements(Settings(http_port=port), self.service.home, (), dump)
+            lines = port_conflict_advice(Settings(http_port=port), self.service.home, (), dump)
             self.assertEqual(" sed " in "".join(lines), is_offered, server)
 
 

@@ -20,7 +20,7 @@ from typing import Any
 from twisted.internet import reactor as installed
 from twisted.scripts import twistd
 
-from ood.common.clock import Periodic
+from ood.common.clock import PeriodicCall
 
 NAMED_MAX = 12
 reactor: Any = installed
@@ -64,7 +64,7 @@ class CountingPoller:
         self._calls.clear()
 
     def _count(self, frame: FrameType, event: str, called: object) -> None:
-        periodic = frame.f_code is Periodic.now.__code__
+        periodic = frame.f_code is PeriodicCall.call_now.__code__
         if periodic and event == "call":
             self._outer.append(self._calls)
             self._calls = Counter()

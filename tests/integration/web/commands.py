@@ -10,8 +10,8 @@ import msgspec
 
 from ood.cli.commands import all_commands
 from ood.cli.sections import SECTIONS
-from ood.errors import UnsafeError
-from ood.model.data.backups import Restored
+from ood.errors import DataLossRiskError
+from ood.model.data.backups import RestoreResult
 from tests.support.webpage import WebPageCase
 
 if TYPE_CHECKING:
@@ -192,10 +192,10 @@ class Commands(WebPageCase):
     def test_restore_that_may_lose_data_asks_instead_of_naming_an_option(self) -> None:
         def restore(route: Route) -> None:
             if (route.request.post_data_json or {}).get("overwrite") == ["shop"]:
-                result = Restored(time="", sites=("shop",))
+                result = RestoreResult(time="", sites=("shop",))
             else:
-                failed = {"shop": str(UnsafeError("no copy can be kept"))}
-                result = Restored(time="", sites=(), failed=failed, unsafe=("shop",))
+                failed = {"shop": str(DataLossRiskError("no copy can be kept"))}
+                result = RestoreResult(time="", sites=(), failed=failed, unsafe=("shop",))
             route.fulfill(body=msgspec.json.encode({"result": result}) + b"\n")
 
         page = self.browser.page()

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import gzip
 
-from ood.proxy.core.assets.releases import HashedFiles, SiteAssets
-from ood.proxy.core.assets.sharing import FRESH_SECONDS, STRANGER
+from ood.proxy.core.assets.releases import AppAssets, HashedFiles
+from ood.proxy.core.assets.sharing import ANONYMOUS_ADDRESS, FRESH_SECONDS
 from tests.proxy.support import Wire
 from tests.proxy.test_cache import CacheTestCase, answer, get
 
@@ -60,7 +60,7 @@ class MemoryTests(CacheTestCase):
         head = await self.learned(ASSET, "Cookie: ann", "Referer: /ann", "X-Key: ann")
         self.assertNotIn(b"ann", head)
         self.assertNotIn(b"127.0.0.1", head)
-        self.assertIn(STRANGER.encode(), head)
+        self.assertIn(ANONYMOUS_ADDRESS.encode(), head)
         self.assertIn(b"X-Stage: test", head)
 
     async def test_asset_that_a_stranger_does_not_get_is_not_kept(self) -> None:
@@ -82,25 +82,25 @@ class MemoryTests(CacheTestCase):
         await self.learned()
         self.advance(FRESH_SECONDS)
         client = await self.ask(get(PATH))
-        self.assertIn(STRANGER.encode(), await self.answered(REFUSAL))
+        self.assertIn(ANONYMOUS_ADDRESS.encode(), await self.answered(REFUSAL))
         await self.answered(REFUSAL)
         self.assertIn(b"log in", await client.response())
 
     async def test_sleeping_app_is_asked_for_what_it_may_have_withdrawn(self) -> None:
         await self.learned()
         self.advance(FRESH_SECONDS)
-        self.proxy.context.cached_sites.resting = {"site"}
+        self.proxy.context.cached_apps.resting = {"site"}
         client = await self.ask(get(PATH))
-        self.assertIn(STRANGER.encode(), await self.answered(REFUSAL))
+        self.assertIn(ANONYMOUS_ADDRESS.encode(), await self.answered(REFUSAL))
         await self.answered(REFUSAL)
         self.assertIn(b"log in", await client.response())
 
     async def test_sleeping_app_is_not_woken_for_a_hashed_file(self) -> None:
         files = HashedFiles("/srv", "/", (PATH[1:],))
-        self.proxy.context.assets.use({"site": SiteAssets(current=(files,))})
+        self.proxy.context.assets.use({"site": AppAssets(current=(files,))})
         await self.learned()
         self.advance(FRESH_SECONDS)
-        self.proxy.context.cached_sites.resting = {"site"}
+        self.proxy.context.cached_apps.resting = {"site"}
         self.assertIn(b"script", await self.shown(get(PATH)))
 
     async def test_guards_come_first(self) -> None:

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edgesupervisor.assets.finding import program_files, served_files
-from ood.proxy.core.assets.names import hashed_among, is_hashed
-from ood.proxy.core.assets.releases import paths_of
+from ood.edgesupervisor.assets.finding import find_program_assets, find_static_assets
+from ood.proxy.core.assets.names import is_hashed, select_hashed
+from ood.proxy.core.assets.releases import url_paths
 
 HASHED = (
     "_next/static/chunks/app/[slug]/page-1a2b3c4d5e6f7a8b.js",
@@ -46,17 +46,17 @@ class NameTests(SynchronousTestCase):
         self.assertEqual([], [path for path in HASHED if not is_hashed(path)])
 
     def test_names_of_people_pages_maps_and_hidden_files_are_not(self) -> None:
-        self.assertEqual([], hashed_among((*MADE_BY_HAND, *NEVER)))
+        self.assertEqual([], select_hashed((*MADE_BY_HAND, *NEVER)))
 
     def test_doubtful_script_counts_beside_a_certain_one(self) -> None:
         bundled = ["assets/index-Bq7xKpLm.js", "assets/a-abcd_efg.js", "assets/a-Bq7xKpLm.png"]
         others = [path for path in MADE_BY_HAND if not path.endswith(".js")]
-        self.assertEqual(bundled, hashed_among([*bundled, *others, *NEVER]))
+        self.assertEqual(bundled, select_hashed([*bundled, *others, *NEVER]))
 
     def test_plain_word_is_no_hash_even_beside_one(self) -> None:
         bundled = ["assets/index-Bq7xKpLm.js"]
         own = ["assets/app-settings.js", "assets/owl.carousel.min.js", "assets/my-layout01.css"]
-        self.assertEqual(bundled, hashed_among([*bundled, *own]))
+        self.assertEqual(bundled, select_hashed([*bundled, *own]))
 
 
 class FindingTests(SynchronousTestCase):
@@ -72,8 +72,8 @@ class FindingTests(SynchronousTestCase):
         release = self.release(f"public/{own}", f"dist/{own}", f"dist/{built}")
         (release / "dist/assets/link-Bq7xKpLm.js").symlink_to(release / "dist" / built)
         (release / "dist/static").symlink_to("assets")
-        found = served_files(f"{release}/dist", str(release))
-        self.assertEqual({f"/{built}"}, paths_of(tree.files for tree in found))
+        found = find_static_assets(f"{release}/dist", str(release))
+        self.assertEqual({f"/{built}"}, url_paths(tree.files for tree in found))
 
     def test_files_of_frameworks_are_found_at_their_urls(self) -> None:
         release = self.release(
@@ -86,5 +86,5 @@ class FindingTests(SynchronousTestCase):
         )
         self.assertEqual(
             {"/shop/_next/static/chunks/app/server/a.js", "/_nuxt/a.js", "/_app/immutable/a.js"},
-            paths_of(tree.files for tree in program_files(str(release))),
+            url_paths(tree.files for tree in find_program_assets(str(release))),
         )

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock, deferLater
 from twisted.trial.unittest import TestCase
 
-from ood.proxy.cache.neighbours import UNUSED_SECONDS, CacheNeighbours
+from ood.proxy.cache.neighbours import UNUSED_SECONDS, CacheReplicator
 from ood.proxy.cache.store import CacheStore
 from ood.proxy.core.caching.storing import Freshness
 from tests.proxy.caching.test_store import page
@@ -25,7 +25,7 @@ class NeighbourTests(TestCase):
         self.clock = Clock()
         self.caches = [CacheStore() for _ in range(3)]
         self.edges = [
-            CacheNeighbours(reactor, self.clock, number, cache)
+            CacheReplicator(reactor, self.clock, number, cache)
             for number, cache in enumerate(self.caches, 1)
         ]
         for edge in self.edges:

@@ -6,10 +6,10 @@ import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.core.caching import reuse
-from ood.proxy.core.caching.fields import named
-from ood.proxy.core.caching.reuse import State
+from ood.proxy.core.caching.fields import fields_by_name
+from ood.proxy.core.caching.reuse import FreshnessState
 from ood.proxy.core.caching.sharing import vary_names
-from ood.proxy.core.caching.stored import Stored, selecting
+from ood.proxy.core.caching.stored import StoredResponse, selecting_fields
 from ood.proxy.core.caching.storing import Freshness
 
 FIELDS = (
@@ -18,19 +18,23 @@ FIELDS = (
 )
 
 
-def stored(**more: object) -> Stored:
+def stored(**more: object) -> StoredResponse:
     """Return a response that was received at 100 s and is fresh for 60 s."""
-    usual = Stored("shop", b"k", b"/", (), 200, b"OK", FIELDS, b"hello", 100, Freshness(0, 60))
+    usual = StoredResponse(
+        "shop", b"k", b"/", (), 200, b"OK", FIELDS, b"hello", 100, Freshness(0, 60)
+    )
     return msgspec.structs.replace(usual, **more)
 
 
 class SelectionTests(SynchronousTestCase):
     def fits(self, told: str, first: str, second: str, *, implicit: bool = False) -> bool:
         """Return whether the response to the first request may be used for the second."""
-        one, other, vary = (named(f"{text}\r\n".encode()) for text in (first, second, told))
-        found = selecting(vary_names(vary), one, implicit=implicit)
+        one, other, vary = (
+            fields_by_name(f"{text}\r\n".encode()) for text in (first, second, told)
+        )
+        found = selecting_fields(vary_names(vary), one, implicit=implicit)
         freshness = Freshness(0, 60, personal=False)
-        return reuse.matches(stored(selecting=found, freshness=freshness), other)
+        return reuse.matches_request(stored(selecting=found, freshness=freshness), other)
 
     def test_fields_named_by_vary_must_match(self) -> None:
         for told, first, second, fits in (
@@ -93,24 +97,24 @@ class SelectionTests(SynchronousTestCase):
         """A request with any field that browsers don't send only gets public or its own pages."""
         everybody = stored(freshness=Freshness(0, 60, personal=False))
         for field in (b"cookie", b"authorization", b"x-api-key", b"hx-request", b"anything"):
-            self.assertFalse(reuse.matches(stored(), {field: b"a=1"}), field)
-            self.assertTrue(reuse.matches(everybody, {field: b"a=1"}), field)
+            self.assertFalse(reuse.matches_request(stored(), {field: b"a=1"}), field)
+            self.assertTrue(reuse.matches_request(everybody, {field: b"a=1"}), field)
         chosen = stored(selecting=((b"cookie", b"a=1"),))
-        self.assertTrue(reuse.matches(chosen, {b"cookie": b"a=1", b"accept": b"*/*"}))
-        self.assertFalse(reuse.matches(chosen, {b"cookie": b"a=1", b"authorization": b"x"}))
+        self.assertTrue(reuse.matches_request(chosen, {b"cookie": b"a=1", b"accept": b"*/*"}))
+        self.assertFalse(reuse.matches_request(chosen, {b"cookie": b"a=1", b"authorization": b"x"}))
 
 
 class StateTests(SynchronousTestCase):
     def test_state_follows_the_age_of_the_response(self) -> None:
         one = stored(freshness=Freshness(0, 60, while_revalidate=10, if_error=20, outage=30))
         for now, state, answered, silent in (
-            (159, State.FRESH, True, True),
-            (160, State.REVALIDATING, True, True),
-            (170, State.STALE, True, True),
-            (180, State.STALE, False, True),
-            (190, State.STALE, False, False),
+            (159, FreshnessState.FRESH, True, True),
+            (160, FreshnessState.REVALIDATING, True, True),
+            (170, FreshnessState.STALE, True, True),
+            (180, FreshnessState.STALE, False, True),
+            (190, FreshnessState.STALE, False, False),
         ):
-            self.assertIs(state, reuse.state(one, now))
+            self.assertIs(state, reuse.freshness_state(one, now))
             self.assertEqual(answered, reuse.may_serve_stale(one, now, answered=True), now)
             self.assertEqual(silent, reuse.may_serve_stale(one, now, answered=False), now)
 
@@ -118,10 +122,10 @@ class StateTests(SynchronousTestCase):
 class AnswerTests(SynchronousTestCase):
     def ask(self, fields: str, *, get: bool = True) -> tuple[int, bytes, dict[bytes, bytes]]:
         """Return the status, body and fields served 7 s after the response was stored."""
-        asked = named(f"{fields}\r\n".encode())
-        head, begin, end = reuse.answer(stored(), asked, 107, get=get, status=b"hit")
+        asked = fields_by_name(f"{fields}\r\n".encode())
+        head, begin, end = reuse.build_response(stored(), asked, 107, get=get, status=b"hit")
         self.assertEqual(end - begin, head.length)
-        return head.status, b"hello"[begin:end], named(head.fields)
+        return head.status, b"hello"[begin:end], fields_by_name(head.fields)
 
     def test_whole_response_has_age_and_cache_status(self) -> None:
         status, body, told = self.ask("A: b")
@@ -166,20 +170,20 @@ class ValidationTests(SynchronousTestCase):
     def test_revalidation_sends_all_etags_and_drops_range(self) -> None:
         """Revalidation sends both the stored and the client's ETags, and drops Range."""
         asked = {b"if-none-match": b'"c"'}
-        found = reuse.conditions(stored(), asked)
+        found = reuse.revalidation_fields(stored(), asked)
         self.assertIn(b'If-None-Match: W/"a", "c"\r\n', found)
         fields = b'If-None-Match: "c"\r\nRange: bytes=1-\r\nA: b\r\n'
         self.assertEqual(b"A: b\r\n" + found, reuse.with_conditions(fields, found))
-        self.assertEqual(b"", reuse.conditions(stored(fields=b"A: b\r\n"), {}))
+        self.assertEqual(b"", reuse.revalidation_fields(stored(fields=b"A: b\r\n"), {}))
 
     def test_whose_304_it_is(self) -> None:
         for tag, confirms in ((b'"a"', True), (b'"c"', False)):
             asked = {b"if-none-match": b'"c"'}
-            self.assertEqual(confirms, reuse.confirms(stored(), {b"etag": tag}, asked))
-        self.assertTrue(reuse.confirms(stored(), {b"etag": b'"c"'}, {}))
+            self.assertEqual(confirms, reuse.is_validated_by(stored(), {b"etag": tag}, asked))
+        self.assertTrue(reuse.is_validated_by(stored(), {b"etag": b'"c"'}, {}))
 
     def test_update_replaces_fields_except_those_of_the_body(self) -> None:
         """Updated fields replace the stored ones, except those that describe the body."""
         old = b"A: 1\r\nB: 1\r\nb: 2\r\nContent-Length: 5\r\n"
-        found = reuse.updated(old, b"B: 3\r\nC: 4\r\nContent-Length: 0\r\n")
+        found = reuse.merge_304_fields(old, b"B: 3\r\nC: 4\r\nContent-Length: 0\r\n")
         self.assertEqual(b"A: 1\r\nContent-Length: 5\r\nB: 3\r\nC: 4\r\n", found)

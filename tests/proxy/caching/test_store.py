@@ -6,11 +6,11 @@ import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.cache.store import DROPPED_MAX, VARIANTS_MAX, CacheStore
-from ood.proxy.core.caching.stored import Stored
+from ood.proxy.core.caching.stored import StoredResponse
 from tests.proxy.caching.test_reuse import stored
 
 
-def page(key: str, size: int = 5, **more: object) -> Stored:
+def page(key: str, size: int = 5, **more: object) -> StoredResponse:
     return stored(key=key.encode(), path=key.encode(), body=b"x" * size, **more)
 
 
@@ -33,7 +33,7 @@ class CacheStoreTests(SynchronousTestCase):
             self.cache.put(page(f"/new{number}", 3_000), 1)
         self.assertEqual([True, False, False, True], [self.has(f"/{n}") for n in (0, 1, 2, 5)])
         self.assertLessEqual(self.cache.size, self.cache.size_max)
-        use = self.cache.use("shop")
+        use = self.cache.stats_of("shop")
         self.assertEqual((self.cache.size, count), (use.size, use.entries))
         self.cache.resize(0)
         self.assertEqual((0, 0, 0), (self.cache.size, use.size, use.entries))

@@ -4,8 +4,18 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.proxy.core.caching.fields import directives, http_time, named, targeted
-from ood.proxy.core.caching.storing import OUTAGE_SECONDS, Arrival, Freshness, freshness
+from ood.proxy.core.caching.fields import (
+    fields_by_name,
+    parse_cache_control,
+    parse_cdn_cache_control,
+    parse_http_date,
+)
+from ood.proxy.core.caching.storing import (
+    OUTAGE_SECONDS,
+    Freshness,
+    ResponseTiming,
+    compute_freshness,
+)
 from ood.proxy.core.static.conditional import http_date
 
 NOW = 1_800_000_000
@@ -20,8 +30,10 @@ def judged(
     told: str, asked: str = "", status: int = 200, *, default_lifetime: float = 0, delay: float = 0
 ) -> Freshness | str:
     """Return the freshness of a response with these fields, or why it can't be stored."""
-    fields = [named(one.encode()) for one in (asked, told)]
-    return freshness(status, *fields, Arrival(NOW, delay), default_lifetime=default_lifetime)
+    fields = [fields_by_name(one.encode()) for one in (asked, told)]
+    return compute_freshness(
+        status, *fields, ResponseTiming(NOW, delay), default_lifetime=default_lifetime
+    )
 
 
 class LifetimeTests(SynchronousTestCase):
@@ -167,7 +179,7 @@ class FieldTests(SynchronousTestCase):
             "Sunday, 06-Nov-94 08:49:37 GMT",
             "Sun Nov  6 08:49:37 1994",
         ):
-            self.assertEqual(784_111_777, http_time(text.encode(), NOW), text)
+            self.assertEqual(784_111_777, parse_http_date(text.encode(), NOW), text)
         for text in (
             "0",
             "Sun, 06 Nov 1994 08:49:37 UTC",
@@ -176,17 +188,17 @@ class FieldTests(SynchronousTestCase):
             "Sun, 06 Nov 1994 28:49:37 GMT",
             "Sun, 6 Nov 1994 08:49:37 GMT",
         ):
-            self.assertIsNone(http_time(text.encode(), NOW), text)
+            self.assertIsNone(parse_http_date(text.encode(), NOW), text)
 
     def test_a_year_with_two_digits(self) -> None:
         """A two-digit year is taken to be at most 50 years in the future."""
         for year, full in ((b"60", 2060), (b"94", 1994)):
-            short = http_time(b"Sunday, 06-Nov-%b 08:49:37 GMT" % year, NOW)
-            self.assertEqual(http_time(b"Sun, 06 Nov %d 08:49:37 GMT" % full, NOW), short)
+            short = parse_http_date(b"Sunday, 06-Nov-%b 08:49:37 GMT" % year, NOW)
+            self.assertEqual(parse_http_date(b"Sun, 06 Nov %d 08:49:37 GMT" % full, NOW), short)
 
     def test_directive_lists_tolerate_quotes_and_garbage(self) -> None:
         """Directive lists may contain quoted values, empty items and garbage."""
-        found = directives(b'a="b, c=1" ,,C = 2, max-age=5, "x", d')
+        found = parse_cache_control(b'a="b, c=1" ,,C = 2, max-age=5, "x", d')
         self.assertEqual({b"a": b"b, c=1", b"max-age": b"5", b"d": b""}, found)
-        self.assertIsNone(targeted(b"max-age=1, &&"))
-        self.assertIsNone(targeted(b""))
+        self.assertIsNone(parse_cdn_cache_control(b"max-age=1, &&"))
+        self.assertIsNone(parse_cdn_cache_control(b""))

@@ -173,7 +173,7 @@ class WithdrawalTests(VisitorTestCase):
 class SleepTests(VisitorTestCase):
     async def test_visitor_waits_for_a_slow_awakening(self) -> None:
         await self.fetched(get(), answer("old"))
-        self.proxy.context.cached_sites.resting = {"site"}
+        self.proxy.context.cached_apps.resting = {"site"}
         client = await self.ask(get())
         assert self.wire is not None
         await self.wire.until(b"\r\n\r\n")

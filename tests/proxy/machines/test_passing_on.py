@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cluster.features.visitors import new_certificate
 from ood.common.clock import wall_time
-from ood.interfaces import Refused
+from ood.interfaces import OnRefused
 from ood.model.document import App, Document
 from ood.proxy.ipc.state import ClusterState
 from ood.proxy.machines.client import MachineConnection
@@ -90,7 +90,7 @@ class PassingOnTests(MachinesTestCase):
         client.send(POST)
         known = self.one.proxy.context.machines
         assert known is not None
-        await self.eventually(lambda: not known.have("site"))
+        await self.eventually(lambda: not known.can_serve("site"))
         self.two.open_door()
         self.tell()
         wire = await self.two.servers[0].next()
@@ -104,7 +104,7 @@ class PassingOnTests(MachinesTestCase):
         self.one.app.why_none = None  # wait for a worker
         client = await self.one.client()
         client.send(POST)
-        await self.eventually(lambda: not self.one.proxy.context.machines.have("site"))
+        await self.eventually(lambda: not self.one.proxy.context.machines.can_serve("site"))
         server = self.two.add_worker()
         wire = await server.next()
         await wire.until(b"\r\n\r\n")
@@ -232,7 +232,7 @@ class HandOffTests(MachinesTestCase):
         """A connection that no local worker takes is served by another machine."""
         offered: list[socket.socket] = []
 
-        def take(sock: socket.socket, refused: Refused) -> bool:
+        def take(sock: socket.socket, refused: OnRefused) -> bool:
             offered.append(sock)
             reactor.callLater(0, refused, "site", sock)
             return True

@@ -5,13 +5,13 @@ from __future__ import annotations
 import base64
 import math
 
-from ood.edgesupervisor.edges import RedactedSites
+from ood.edgesupervisor.edges import DocumentRedactor
 from ood.model.document import Document
 from ood.model.http import passwords
 from ood.model.http.passwords import make_hash
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import parse_response
-from ood.proxy.rules.app_rules import SiteRules
+from ood.proxy.rules.app_rules import AppRules
 from tests.model.test_tightening import deployed
 from tests.proxy.rules.test_site import SiteTestCase
 
@@ -127,8 +127,8 @@ class PathRuleTests(SiteTestCase):
         self.assertEqual(429, self.page("/api").status)
 
     def admitted(self, admin: dict[str, str], project: dict[str, object], *targets: str) -> int:
-        document = RedactedSites().redacted(Document(apps={"site": deployed(admin, project)}))
-        self.sites["site"] = SiteRules("site", document.apps["site"])
+        document = DocumentRedactor().redact(Document(apps={"site": deployed(admin, project)}))
+        self.sites["site"] = AppRules("site", document.apps["site"])
         return sum(map(self.is_open, targets))
 
     def test_limits_of_a_project_do_not_multiply_that_of_the_administrator(self) -> None:

@@ -20,11 +20,11 @@ from ood.proxy.core.rules.basicauth import (
     Credentials,
     PasswordCache,
     PasswordCheck,
-    credentials,
+    parse_credentials,
 )
 from ood.proxy.core.rules.forwarded import real_peer
 from ood.proxy.core.rules.headers import FieldChange, with_request_id
-from ood.proxy.core.rules.networks import AccessRules, RateLimit, among
+from ood.proxy.core.rules.networks import AddressRules, RateLimit, network_matcher
 
 V2 = b"\r\n\r\n\0\r\nQUIT\n"
 
@@ -32,7 +32,7 @@ V2 = b"\r\n\r\n\0\r\nQUIT\n"
 class NetworkTests(SynchronousTestCase):
     def test_longest_matching_prefix_decides(self) -> None:
         """The longest matching prefix decides, in any order, and deny wins a tie."""
-        access = AccessRules(
+        access = AddressRules(
             ["10.0.0.0/8", "10.1.2.0/24", "10.9.0.0/16"], ["10.1.0.0/16", "10.9.0.0/16"]
         )
         for address, enters in (
@@ -43,7 +43,7 @@ class NetworkTests(SynchronousTestCase):
 
     def test_everything_not_denied_is_allowed_without_an_allow_list(self) -> None:
         """Without an allow list, every address that isn't denied is allowed."""
-        access = AccessRules([], ["2001:db8::/32"])
+        access = AddressRules([], ["2001:db8::/32"])
         self.assertFalse(access.allows("2001:db8::1"))
         self.assertTrue(access.allows("2001:db9::1"))
         self.assertTrue(access.allows("192.0.2.1"))
@@ -57,7 +57,7 @@ class NetworkTests(SynchronousTestCase):
         texts = [str(ipaddress.ip_network((base, size), strict=False)) for base, size in networks]
         address = ipaddress.ip_address(number)
         expected = any(address in ipaddress.ip_network(text) for text in texts)
-        self.assertEqual(expected, among(texts).find(str(address)) is not None)
+        self.assertEqual(expected, network_matcher(texts).find(str(address)) is not None)
 
 
 class RateTests(SynchronousTestCase):
@@ -127,7 +127,7 @@ class AuthTests(SynchronousTestCase):
         self.verdicts = PasswordCache(b"x" * 32)
 
     def enter(self, text: str, basic_auth: BasicAuth | None = None) -> bool:
-        given = credentials(basic(text))
+        given = parse_credentials(basic(text))
         assert given is not None
         basic_auth = basic_auth or BasicAuth(self.users, ())
         check = basic_auth.check(given, self.verdicts)
@@ -163,14 +163,16 @@ class AuthTests(SynchronousTestCase):
 
     def test_only_a_single_well_formed_field_yields_credentials(self) -> None:
         """Only a single, well-formed Basic field yields credentials."""
-        self.assertEqual(Credentials("ann", b"a:b"), credentials(b"X: y\r\n" + basic("ann:a:b")))
-        self.assertEqual(Credentials("jürgen", b"x"), credentials(basic("jürgen:x")))
+        self.assertEqual(
+            Credentials("ann", b"a:b"), parse_credentials(b"X: y\r\n" + basic("ann:a:b"))
+        )
+        self.assertEqual(Credentials("jürgen", b"x"), parse_credentials(basic("jürgen:x")))
         for fields in (
             b"", basic("ann:x") * 2, b"Authorization: Bearer abc\r\n", basic("no colon"),
             b"Authorization: Basic ????\r\n", b"Authorization: Basic a\r\n",
             b"X-Authorization: Basic YTpi\r\n", basic("a:" + "b" * 2000),
         ):  # fmt: skip
-            self.assertIsNone(credentials(fields), fields)
+            self.assertIsNone(parse_credentials(fields), fields)
 
     def test_credentials_are_removed_from_the_fields(self) -> None:
         fields = b"A: 1\r\n" + basic("a:b") + b"B: 2\r\n"
@@ -187,21 +189,21 @@ class AuthTests(SynchronousTestCase):
 
     def test_only_the_configured_paths_are_guarded(self) -> None:
         basic_auth = BasicAuth(self.users, ["/admin"])
-        self.assertTrue(basic_auth.guards([read_target(b"/x"), read_target(b"/admin/x")]))
-        self.assertFalse(basic_auth.guards([read_target(b"/administration")]))
+        self.assertTrue(basic_auth.protects([read_target(b"/x"), read_target(b"/admin/x")]))
+        self.assertFalse(basic_auth.protects([read_target(b"/administration")]))
         page = BasicAuth(self.users, ["/Private.html"])
         self.assertTrue(
-            page.guards([read_target(b"/private")]), "static sites find it without extension"
+            page.protects([read_target(b"/private")]), "static sites find it without extension"
         )
-        self.assertFalse(page.guards([read_target(b"/privateer")]))
+        self.assertFalse(page.protects([read_target(b"/privateer")]))
         start = BasicAuth(self.users, ["/a/index.html"])
-        self.assertTrue(start.guards([read_target(b"/a/")]), "so does a directory's page")
-        self.assertFalse(start.guards([read_target(b"/a/b")]))
-        self.assertTrue(BasicAuth(self.users, ["/"]).guards([read_target(b"/x")]))
+        self.assertTrue(start.protects([read_target(b"/a/")]), "so does a directory's page")
+        self.assertFalse(start.protects([read_target(b"/a/b")]))
+        self.assertTrue(BasicAuth(self.users, ["/"]).protects([read_target(b"/x")]))
 
 
 class ForwardedTests(SynchronousTestCase):
-    TRUSTED = among(["10.0.0.0/8", "2001:db8::/32"])
+    TRUSTED = network_matcher(["10.0.0.0/8", "2001:db8::/32"])
     PEER = Peer("10.0.0.1", 999, b"http", 80)
 
     def read(self, *lines: str) -> Peer:
@@ -341,7 +343,7 @@ class TraceTests(SynchronousTestCase):
     PARENT = b"traceparent: 00-" + b"a" * 32 + b"-" + b"b" * 16 + b"-01\r\n"
 
     def with_request_id(self, fields: bytes, *, trusted: bool = False) -> bytes:
-        return with_request_id(fields, trusted=trusted, fresh=lambda count: "1" * 2 * count)
+        return with_request_id(fields, trusted=trusted, random_hex=lambda count: "1" * 2 * count)
 
     def test_request_gets_a_new_id_and_trace(self) -> None:
         self.assertEqual(

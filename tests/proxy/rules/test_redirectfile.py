@@ -8,7 +8,7 @@ from ood.model.http import rules
 from ood.model.http.rules import Redirect
 from ood.model.http.urlpath import read_target
 from ood.proxy.core.rules import redirectfile
-from ood.proxy.core.rules.paths import ListedRedirects
+from ood.proxy.core.rules.paths import FileRedirects
 from ood.proxy.core.rules.redirectfile import read_redirects
 
 SAME = {
@@ -131,7 +131,7 @@ class FindTests(SynchronousTestCase):
         found, troubles = read_redirects(text)
         self.assertEqual([], troubles)
         path = read_target(target.encode())
-        location = ListedRedirects(found).find(b"a.example", b"https", path)
+        location = FileRedirects(found).find(b"a.example", b"https", path)
         return None if location is None else location[1]
 
     def test_longest_prefix_wins_and_an_unmatched_query_is_kept(self) -> None:
@@ -158,7 +158,7 @@ class FindTests(SynchronousTestCase):
         self.assertEqual(b"/all", self.location(text, "/y"))
         blog = "http://blog.example/* https://a.example/blog/:splat 301!\n"
         self.assertIsNone(self.location(blog, "/x"))
-        found = ListedRedirects(read_redirects(blog)[0])
+        found = FileRedirects(read_redirects(blog)[0])
         moved = found.find(b"blog.example", b"https", read_target(b"/x/y"))
         self.assertEqual(moved, (301, b"https://a.example/blog/x/y"))
 

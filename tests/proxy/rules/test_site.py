@@ -21,9 +21,16 @@ from ood.proxy.core import localreply
 from ood.proxy.core.forward import Peer, request_fields, response_fields
 from ood.proxy.core.heads import Request, parse_request, parse_response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.routed import RoutedRequest, changed
+from ood.proxy.core.routed import RoutedRequest, apply_changes
 from ood.proxy.core.rules.basicauth import PasswordCache
-from ood.proxy.rules.app_rules import Hold, Pending, RuleContext, SiteRules, Verdict, decide
+from ood.proxy.rules.app_rules import (
+    AppRules,
+    MaintenanceHold,
+    PendingLogin,
+    RuleContext,
+    Verdict,
+    apply_rules,
+)
 
 CLIENT = Peer("192.0.2.7", 5000, b"http", 80)
 DATE = b"Thu, 01 Jan 1970 00:00:00 GMT"
@@ -40,7 +47,7 @@ def request(
 
 class SiteTestCase(SynchronousTestCase):
     def setUp(self) -> None:
-        self.sites: dict[str, SiteRules] = {}
+        self.sites: dict[str, AppRules] = {}
         self.verdicts = PasswordCache(b"x" * 32)
         self.now = 0.0
 
@@ -50,12 +57,12 @@ class SiteTestCase(SynchronousTestCase):
 
     def set(self, name: str, changes: dict[str, Any]) -> None:
         app = changed_app(name, App(cwd="/", port=3001), changes)
-        self.sites[name] = SiteRules(name, app, self.sites.get(name))
+        self.sites[name] = AppRules(name, app, self.sites.get(name))
 
     def decide(self, *args: Any, peer: Peer = CLIENT, again: bool = False, **more: Any) -> Verdict:
         moment = RuleContext(self.now, self.verdicts, lambda count: "1" * 2 * count, again)
         asked = request(*args, **more)
-        return self.sites["site"].decide_uniform(asked, peer) or decide(
+        return self.sites["site"].decide_uniform(asked, peer) or apply_rules(
             self.sites, "site", asked, peer, moment
         )
 
@@ -172,7 +179,7 @@ class PlaceTests(SiteTestCase):
             own = {"headers.Cache-Control": "max-age=60"} if cached else {}
             self.set("site", {**redirects, **own})
             for status, wanted in ((301, cached), (302, ours), (307, ours), (308, cached)):
-                fields, _ = localreply.parts(self.page(f"/{status}"), b"")
+                fields, _ = localreply.fields_and_body(self.page(f"/{status}"), b"")
                 lines = fields.splitlines(keepends=True)
                 found = b"".join(one for one in lines if one.startswith(b"Cache-Control:"))
                 self.assertEqual(wanted, found, status)
@@ -247,7 +254,7 @@ class GateTests(SiteTestCase):
         return f"Authorization: Basic {base64.b64encode(text.encode()).decode()}\r\n"
 
     def check(self, verdict: Verdict) -> None:
-        assert isinstance(verdict, Pending), verdict
+        assert isinstance(verdict, PendingLogin), verdict
         self.verdicts.remember(verdict.check.key, verdict.check.verify())
 
     def test_denied_address_gets_403(self) -> None:
@@ -366,7 +373,7 @@ class GateTests(SiteTestCase):
 
     def maintain(self, name: str = "site", hold: int = 0, **keys: Any) -> None:
         app = App(cwd="/", port=1, maintenance=Maintenance("Back at noon.", hold), **keys)
-        self.sites[name] = SiteRules(name, app)
+        self.sites[name] = AppRules(name, app)
 
     def test_maintenance_refuses_or_holds_all_but_allowed_clients(self) -> None:
         self.maintain(maintenance_allow=("192.0.2.8/32",))
@@ -376,7 +383,7 @@ class GateTests(SiteTestCase):
         self.routed(peer=Peer("192.0.2.8", 1, b"http", 80))
         self.maintain(hold=5000)
         hold = self.decide()
-        assert isinstance(hold, Hold)
+        assert isinstance(hold, MaintenanceHold)
         self.assertEqual(("site", 5), (hold.app, hold.seconds))
 
     def test_the_gates_of_another_app(self) -> None:
@@ -420,7 +427,7 @@ class GateTests(SiteTestCase):
         head = "HTTP/1.1 200 OK\r\n" + "".join(f"{one}\r\n" for one in given) + "\r\n"
         response = parse_response(head.encode(), to_head=False)
         assert response is not None
-        changed_response, _ = changed(response, routed.changes)
+        changed_response, _ = apply_changes(response, routed.changes)
         found = changed_response.fields.decode().splitlines()
         self.assertEqual(list(given.values()), found)
 
@@ -488,7 +495,7 @@ class HeaderTests(SiteTestCase):
             to_head=False,
         )
         assert response is not None
-        shown, _ = changed(response, routed.changes)
+        shown, _ = apply_changes(response, routed.changes)
         self.assertEqual(b"Content-Length: 0\r\nX-Frame-Options: DENY\r\n", response_fields(shown))
 
     def test_request_id_is_replaced_unless_a_trusted_proxy_sent_it(self) -> None:

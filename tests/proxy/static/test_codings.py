@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.proxy.core.compress import compressible, ranked
+from ood.proxy.core.compress import is_compressible, rank_codings
 from ood.proxy.core.static.media import UNKNOWN, media_type
 
 ALL = ("br", "zstd", "gzip")
@@ -34,12 +34,12 @@ class CodingTests(SynchronousTestCase):
             b"gzip;q=2, br;q=x": [],
             b"gzip;level=1": [],
         }.items():
-            self.assertEqual(ranked(value, ALL), expected, value)
+            self.assertEqual(rank_codings(value, ALL), expected, value)
 
     @given(st.binary(max_size=80))
     def test_any_input_yields_only_known_codings(self, value: bytes) -> None:
         """Any input yields only known codings and raises no exception."""
-        self.assertLessEqual(set(ranked(value, ALL)), set(ALL))
+        self.assertLessEqual(set(rank_codings(value, ALL)), set(ALL))
 
     def test_only_text_like_types_are_compressible(self) -> None:
         """Text-like types are compressible; images, video and archives are not."""
@@ -52,7 +52,7 @@ class CodingTests(SynchronousTestCase):
             "application/wasm",
             "font/ttf",
         ):
-            self.assertTrue(compressible(kind), kind)
+            self.assertTrue(is_compressible(kind), kind)
         for kind in (
             "image/png",
             "font/woff2",
@@ -62,7 +62,7 @@ class CodingTests(SynchronousTestCase):
             UNKNOWN,
             "application/pdf",
         ):
-            self.assertFalse(compressible(kind), kind)
+            self.assertFalse(is_compressible(kind), kind)
 
     def test_media_type_comes_from_the_extension(self) -> None:
         """The media type comes from the extension, ignoring case."""

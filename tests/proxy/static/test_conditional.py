@@ -9,15 +9,15 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.core.static import conditional
-from ood.proxy.core.static.conditional import Piece, Version
+from ood.proxy.core.static.conditional import FileVersion, SelectedRange
 
 NOW = 1_700_000_000
-FILE = Version(b'"1-a"', NOW, 1000)
+FILE = FileVersion(b'"1-a"', NOW, 1000)
 
 
-def decide(*lines: str, get: bool = True, version: Version = FILE) -> Piece:
+def decide(*lines: str, get: bool = True, version: FileVersion = FILE) -> SelectedRange:
     fields = "".join(f"{line}\r\n" for line in lines).encode("latin-1")
-    return conditional.decide(version, conditional.asked(fields), get=get)
+    return conditional.select_range(version, conditional.conditional_fields(fields), get=get)
 
 
 def date(seconds: int) -> str:
@@ -70,10 +70,10 @@ class ConditionTests(SynchronousTestCase):
     def test_every_date_round_trips(self, seconds: int) -> None:
         """Every date round-trips through formatting and parsing."""
         self.assertEqual(conditional.http_date(seconds).decode(), date(seconds))
-        version = Version(b'"x"', seconds, 1)
+        version = FileVersion(b'"x"', seconds, 1)
         same = [f"If-Range: {date(seconds)}", "Range: bytes=0-0"]
         self.assertEqual(decide(*same, version=version).status, 206)
-        later = Version(b'"x"', seconds + 1, 1)
+        later = FileVersion(b'"x"', seconds + 1, 1)
         self.assertEqual(decide(*same, version=later).status, 200)
 
 
@@ -106,7 +106,7 @@ class RangeTests(SynchronousTestCase):
             "bytes=0-1,x", "bytes=" + ",".join(["0-0"] * 17), "bytes=" + "9" * 50 + "-",
             "lines=0-1", "bytes=+1-2",
         ):  # fmt: skip
-            self.assertEqual(decide(f"Range: {value}"), Piece(200, 0, 1000), value)
+            self.assertEqual(decide(f"Range: {value}"), SelectedRange(200, 0, 1000), value)
 
     def test_range_is_ignored_for_head(self) -> None:
         self.assertEqual(decide("Range: bytes=0-0", get=False).status, 200)
@@ -125,9 +125,9 @@ class RangeTests(SynchronousTestCase):
             self.assertEqual(decide("Range: bytes=0-0", f"If-Range: {value}").status, status, value)
 
     def test_no_range_of_an_empty_file_is_satisfiable(self) -> None:
-        empty = Version(b'"e"', NOW, 0)
+        empty = FileVersion(b'"e"', NOW, 0)
         self.assertEqual(decide("Range: bytes=0-", version=empty).status, 416)
-        self.assertEqual(decide(version=empty), Piece(200, 0, 0))
+        self.assertEqual(decide(version=empty), SelectedRange(200, 0, 0))
 
     @given(
         st.integers(0, 50),
@@ -142,12 +142,12 @@ class RangeTests(SynchronousTestCase):
     ) -> None:
         """A contiguous set of ranges is served exactly; otherwise the whole file is."""
         text = ",".join(f"{'' if a is None else a}-{'' if b is None else b}" for a, b in items)
-        found = decide(f"Range: bytes={text}", version=Version(b'"x"', NOW, size))
+        found = decide(f"Range: bytes={text}", version=FileVersion(b'"x"', NOW, size))
         if any(
             (a is None and b is None) or (a is not None and b is not None and b < a)
             for a, b in items
         ):
-            self.assertEqual(found, Piece(200, 0, size))
+            self.assertEqual(found, SelectedRange(200, 0, size))
             return
         wanted: set[int] = set()
         for a, b in items:
@@ -158,15 +158,15 @@ class RangeTests(SynchronousTestCase):
         if not wanted:
             self.assertEqual(found.status, 416)
         elif wanted == set(range(min(wanted), max(wanted) + 1)):
-            self.assertEqual(found, Piece(206, min(wanted), len(wanted)))
+            self.assertEqual(found, SelectedRange(206, min(wanted), len(wanted)))
         else:
-            self.assertEqual(found, Piece(200, 0, size))
+            self.assertEqual(found, SelectedRange(200, 0, size))
 
     @given(st.binary(max_size=60))
     def test_any_value_yields_a_range_within_the_file(self, value: bytes) -> None:
         """Any header value yields a known status and a range within the file."""
         for name in (b"range", b"if-range", b"if-none-match", b"if-match", b"if-modified-since"):
             asked = {name: value, b"range": b"bytes=0-1"} if name != b"range" else {name: value}
-            piece = conditional.decide(FILE, asked, get=True)
+            piece = conditional.select_range(FILE, asked, get=True)
             self.assertIn(piece.status, (200, 206, 304, 412, 416))
             self.assertTrue(0 <= piece.start <= piece.start + piece.length <= FILE.size)

@@ -10,8 +10,8 @@ from unittest import SkipTest
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.proxy.core.static.paths import place_of
-from ood.proxy.static.files import File, Root, UnreadableError
+from ood.proxy.core.static.paths import parse_static_path
+from ood.proxy.static.files import DocumentRoot, StaticFile, UnreadableError
 from tests.support.descriptors import open_descriptors
 
 
@@ -32,8 +32,8 @@ class RootTests(SynchronousTestCase):
     def tearDown(self) -> None:
         self.assertEqual(open_descriptors(), self.before)
 
-    def open(self, path: str) -> File | None:
-        with Root(str(self.root)) as root:
+    def open(self, path: str) -> StaticFile | None:
+        with DocumentRoot(str(self.root)) as root:
             return root.open(path.encode())
 
     def content(self, path: str) -> bytes:
@@ -133,19 +133,19 @@ class RootTests(SynchronousTestCase):
     def test_root_by_a_link(self) -> None:
         """The root itself may be a symlink, for example to the current release."""
         (self.home / "current").symlink_to("www")
-        with Root(str(self.home / "current")) as root:
+        with DocumentRoot(str(self.home / "current")) as root:
             file = root.open(b"a.txt")
         assert file is not None
         file.close()
 
     def test_root_that_is_no_directory_raises_an_error(self) -> None:
         """A root that is missing or is a regular file raises an error."""
-        self.assertRaises(OSError, Root, str(self.home / "gone"))
-        self.assertRaises(OSError, Root, str(self.root / "a.txt"))
+        self.assertRaises(OSError, DocumentRoot, str(self.home / "gone"))
+        self.assertRaises(OSError, DocumentRoot, str(self.root / "a.txt"))
 
     def test_file_system_root_works_as_a_root(self) -> None:
         self.home.chmod(0o755)
-        with Root("/") as root:
+        with DocumentRoot("/") as root:
             file = root.open(bytes(self.root / "a.txt").lstrip(b"/"))
         assert file is not None
         file.close()
@@ -159,12 +159,12 @@ class RootTests(SynchronousTestCase):
         os.utime(self.root / "a.txt.br", ns=(times - 1, times - 1))
         (self.root / "a.txt.zst").mkdir()
         siblings = [("br", b".br"), ("zstd", b".zst"), ("gzip", b".gz")]
-        with Root(str(self.root)) as root:
+        with DocumentRoot(str(self.root)) as root:
             file = root.open(b"a.txt")
             assert file is not None
-            self.assertEqual(root.variants(b"a.txt", file, siblings[:2]), "")
+            self.assertEqual(root.use_precompressed(b"a.txt", file, siblings[:2]), "")
             self.assertEqual(file.read(0, 10), b"inside")
-            self.assertEqual(root.variants(b"a.txt", file, siblings), "gzip")
+            self.assertEqual(root.use_precompressed(b"a.txt", file, siblings), "gzip")
         self.assertEqual((file.size, file.read(0, 10)), (2, b"gz"))
         file.close()
 
@@ -175,12 +175,12 @@ class RootTests(SynchronousTestCase):
         (self.root / "a.txt.br").write_bytes(b"br")
         for seconds, coding in ((second, "br"), (second - 1, ""), (second + 0.25, "")):
             os.utime(self.root / "a.txt.br", (seconds, seconds))
-            with Root(str(self.root)) as root:
+            with DocumentRoot(str(self.root)) as root:
                 file = root.open(b"a.txt")
                 assert file is not None
                 self.addCleanup(file.close)
-                self.assertEqual(root.variants(b"a.txt", file, [("br", b".br")]), coding)
+                self.assertEqual(root.use_precompressed(b"a.txt", file, [("br", b".br")]), coding)
 
     def test_no_target_reaches_a_directory_next_to_the_root(self) -> None:
         for target in (b"/../www-secret/c.txt", b"/%2e%2e/www-secret/c.txt", b"/..%2fwww-secret"):
-            self.assertIsNone(place_of(target))
+            self.assertIsNone(parse_static_path(target))

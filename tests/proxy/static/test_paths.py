@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.proxy.core.static.paths import place_of
+from ood.proxy.core.static.paths import parse_static_path
 
 PIECES = st.sampled_from(
     ["/", "..", ".", "%2e", "%2F", "%5c", "\\", "%00", "a", "b.html", "%", "%zz", ".git", "?",
@@ -19,7 +19,7 @@ PIECES = st.sampled_from(
 
 class PlaceTests(SynchronousTestCase):
     def names(self, target: bytes) -> tuple[bytes, ...] | None:
-        place = place_of(target)
+        place = parse_static_path(target)
         return None if place is None else place.names
 
     def test_names_are_decoded_and_slashes_collapsed(self) -> None:
@@ -43,7 +43,7 @@ class PlaceTests(SynchronousTestCase):
             b"/a/.well-known", b"/%", b"/%4", b"/%zz", b"*", b"", b"a", b"/" + b"a" * 256,
             b"/a" * 65,
         ):  # fmt: skip
-            self.assertIsNone(place_of(target), target)
+            self.assertIsNone(parse_static_path(target), target)
 
     def test_directory_redirect_cannot_name_another_host(self) -> None:
         """A directory's redirect location is a plain path that can't name another host."""
@@ -54,14 +54,14 @@ class PlaceTests(SynchronousTestCase):
             b"/a%0d%0ab?x=1": b"/a%0D%0Ab/?x=1",
             b"/a?/b": b"/a/?/b",
         }.items():
-            place = place_of(target)
+            place = parse_static_path(target)
             self.assertEqual(None if place is None else place.as_directory(), location)
 
     @given(st.lists(PIECES, max_size=12))
     def test_any_accepted_target_is_below_the_root(self, pieces: list[str]) -> None:
         """Any accepted target is below the root and has no hidden component."""
         target = ("/" + "".join(pieces)).encode()
-        place = place_of(target)
+        place = parse_static_path(target)
         if place is None:
             return
         whole = os.path.normpath(b"/root/" + place.path)

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.interfaces import Certificate
 from ood.proxy.tls import acceptor
-from ood.proxy.tls.acceptor import Contexts
+from ood.proxy.tls.acceptor import TlsContextCache
 from ood.testing.certificates import make_certificate
 from tests.proxy.tls.support import OTHER, SITE
 
@@ -43,7 +43,7 @@ def between() -> bytes:
 class ContextTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        self.contexts = Contexts(self.clock, (b"http/1.1",))
+        self.contexts = TlsContextCache(self.clock, (b"http/1.1",))
 
     def test_kept_for_a_while(self) -> None:
         """A context is reused for some hours, then replaced along with its ticket key."""

@@ -15,8 +15,8 @@ from ood.proxy.httpspolicy import (
     is_local,
     validation_token,
 )
-from ood.proxy.ipc.certificates import EdgeCertificates
-from ood.proxy.ipc.state import EdgeState
+from ood.proxy.ipc.certificates import ProxyCertificates
+from ood.proxy.ipc.state import ProxyState
 from ood.proxy.listener import EntryPoint
 from ood.testing.certificates import make_certificate
 from tests.proxy.test_dispatch import Workers
@@ -46,7 +46,7 @@ class ReservedTests(SynchronousTestCase):
             "secure": App(cwd="/", port=2, domains=("a.example",), https="only"),
             "strict": App(cwd="/", port=3, hsts=60_000),
         }
-        policy = HttpsPolicy(EdgeCertificates(EdgeState(), lambda _: None), 80, 443)
+        policy = HttpsPolicy(ProxyCertificates(ProxyState(), lambda _: None), 80, 443)
         policy.converge(Document(apps=apps))
         found = {name: policy.reserved(name).schemes for name in apps}
         self.assertEqual({"plain": (), "secure": ("http",), "strict": ("https",)}, found)

@@ -92,9 +92,9 @@ class KernelTests(HttpsTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        support = kernel.probe()
+        support = kernel.probe_ktls()
         if not support:
-            self.skipTest(kernel.describe(support))
+            self.skipTest(kernel.describe_support(support))
         self.workers = Workers()
         self.app.sockets = self.workers
         self.addCleanup(lambda: [sock.close() for sock, _ in self.workers.taken])
@@ -197,7 +197,7 @@ class KernelTests(HttpsTestCase):
     async def test_unknown_ciphers_stay(self) -> None:
         """A connection with a cipher that the kernel lacks continues in OpenSSL."""
         client = await self.opened(settings(*SUITES[0], b"http/1.1"))
-        self.proxy._tls._kernel = kernel.Support(frozenset({52}))
+        self.proxy._tls._kernel = kernel.KtlsSupport(frozenset({52}))
         for version, suite in SUITES[:2]:
             client = await self.opened(settings(version, suite))
             await self.blocking(lambda c=client: c.tls.sendall(request("/c")))

@@ -9,7 +9,7 @@ from ood.proxy.core.ktls import (
     CLIENT_SECRET,
     SERVER_SECRET,
     KtlsKeys,
-    records,
+    split_records,
     tls12_keys,
     tls13_keys,
 )
@@ -55,7 +55,7 @@ class KeyTests(SynchronousTestCase):
         self.assertNotEqual(keys.sending, keys.receiving)
 
     def test_data_is_split_into_its_records(self) -> None:
-        found = list(records(record(22, b"ab") + record(23, b"")))
+        found = list(split_records(record(22, b"ab") + record(23, b"")))
         self.assertEqual([(22, b"ab"), (23, b"")], found)
 
     def test_nothing_is_shown(self) -> None:

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from OpenSSL import SSL, crypto
 
-from ood.model.http.upstreams import Tls
+from ood.model.http.upstreams import UpstreamTlsOptions
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 from tests.proxy.test_external import GET
 from tests.proxy.tls.upstream import CA, OutgoingTestCase, Settings
@@ -87,5 +87,5 @@ class OddCertificateTests(OutgoingTestCase):
 class Broken(UpstreamTlsContexts):
     """Makes every handshake fail."""
 
-    def context(self, tls: Tls) -> SSL.Context:
+    def context(self, tls: UpstreamTlsOptions) -> SSL.Context:
         raise RuntimeError("it is broken")

@@ -13,7 +13,7 @@ from OpenSSL import SSL
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.http.upstreams import Tls
+from ood.model.http.upstreams import UpstreamTlsOptions
 from ood.proxy.core import trust
 from ood.proxy.tls.upstream import SESSION_SECONDS, UpstreamTlsContexts
 from tests.certs.pki import Authority
@@ -200,7 +200,7 @@ class SessionTests(SynchronousTestCase):
         path = Path(tempfile.mkdtemp()) / "ca.pem"
         self.addCleanup(shutil.rmtree, path.parent)
         path.write_bytes(CA.pem)
-        self.tls = Tls("api.example", ca_file=str(path))
+        self.tls = UpstreamTlsOptions("api.example", ca_file=str(path))
         self.outgoing = UpstreamTlsContexts(self.clock)
         self.upstream_tls = self.outgoing.upstream_tls(self.tls)
 
@@ -250,7 +250,7 @@ class SessionTests(SynchronousTestCase):
         self.connect(settings)
         self.assertTrue(self.connect(settings))
         self.upstream_tls = self.outgoing.upstream_tls(
-            Tls("b.wild.example", ca_file=self.tls.ca_file)
+            UpstreamTlsOptions("b.wild.example", ca_file=self.tls.ca_file)
         )
         self.assertFalse(self.connect(settings))
         Path(self.tls.ca_file).write_bytes(CA.pem + OTHER_CA.pem)
@@ -258,15 +258,15 @@ class SessionTests(SynchronousTestCase):
 
     def test_servers_with_the_same_settings_share_a_context(self) -> None:
         """Servers with the same settings share an OpenSSL context, the largest memory cost."""
-        other = Tls("b.example", ca_file=self.tls.ca_file)
+        other = UpstreamTlsOptions("b.example", ca_file=self.tls.ca_file)
         context = self.outgoing.context(self.tls)
         self.assertIs(context, self.outgoing.context(other))
-        self.assertIsNot(context, self.outgoing.context(Tls("b.example")))
+        self.assertIsNot(context, self.outgoing.context(UpstreamTlsOptions("b.example")))
 
 
 class WordTests(SynchronousTestCase):
     def test_long_list_of_names_is_truncated(self) -> None:
-        text = trust.mismatch([f"{number}.example" for number in range(9)], "b")
+        text = trust.explain_name_mismatch([f"{number}.example" for number in range(9)], "b")
         self.assertIn("0.example, 1.example, 2.example, 3.example and 5 more, not for b", text)
 
     def test_known_openssl_errors_are_explained(self) -> None:

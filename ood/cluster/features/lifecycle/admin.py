@@ -14,77 +14,77 @@ from zope.interface import implementer
 
 import ood
 from ood.api.types import PREFIX
-from ood.certs.sharing.files import keep_shared_files
-from ood.cluster.etcd.messages import after_prefix
-from ood.cluster.features.channel import Channel
-from ood.cluster.features.lifecycle.admission import remove_vote
+from ood.certs.sharing.files import import_peer_certificates
+from ood.cluster.etcd.messages import prefix_end
+from ood.cluster.features.channel import MemberChannel
+from ood.cluster.features.lifecycle.admission import remove_etcd_member
 from ood.cluster.features.lifecycle.documents import (
-    removed_document,
+    document_after_quorum_loss,
+    document_after_removal,
     standalone_document,
-    surviving_document,
     without_machine,
 )
-from ood.cluster.features.lifecycle.former import write_former
-from ood.cluster.features.lifecycle.link import Link, change_document
-from ood.cluster.features.lifecycle.rollover import PRESENT, Rollover
+from ood.cluster.features.lifecycle.former import write_former_cluster
+from ood.cluster.features.lifecycle.link import EtcdLink, change_document
+from ood.cluster.features.lifecycle.rollover import CURRENT_CA_KEY, CaRollover
 from ood.cluster.features.permits import JOBS
 from ood.cluster.features.postponed import QUEUES
-from ood.cluster.features.visitors import AT
+from ood.cluster.features.visitors import MACHINE_STATES
 from ood.cluster.membership.invitations import INVITATIONS
-from ood.cluster.membership.members import is_gone
+from ood.cluster.membership.members import wait_until_gone
 from ood.cluster.membership.roster import MACHINES, REMOVED
-from ood.cluster.membership.standing import Standing, State
+from ood.cluster.membership.standing import MemberStanding, MemberState
 from ood.cluster.store.document import ClusterStore
 from ood.cluster.store.shared import SHARED
 from ood.common.atomic import replace_file
 from ood.common.background import deferred
-from ood.common.clock import stamp, wall_time
-from ood.common.home import Home
+from ood.common.clock import to_rfc3339, wall_time
+from ood.common.home import StateDirectory
 from ood.common.paths import CERTS_DIRECTORY, CLUSTER_DIRECTORY, DOCUMENT_FILE, MEMBER_FILE
 from ood.errors import ConflictError, NotFoundError, OodError, Remedy, UnavailableError
 from ood.interfaces import IClusterAdmin
 from ood.model.cluster.members import (
     MEMBERS_PORT,
-    Backup,
+    ClusterBackup,
     ClusterStatus,
     Invitation,
     Machine,
     MachineStatus,
 )
-from ood.model.cluster.merge import shared_part
+from ood.model.cluster.merge import without_machine_settings
 from ood.model.document import Document, to_plain
 from ood.store.file import encode
 
 SEE = "see: ood cluster"
 ANSWER_SECONDS = 2.0
 """Timeout for a response from a machine that is being removed."""
-MACHINE_KEYS = (MACHINES, REMOVED, INVITATIONS, AT, PRESENT, JOBS, *QUEUES)
+MACHINE_KEYS = (MACHINES, REMOVED, INVITATIONS, MACHINE_STATES, CURRENT_CA_KEY, JOBS, *QUEUES)
 """Keys that describe this cluster's machines and are meaningless in another cluster."""
 
 log = Logger()
 
 
 @implementer(IClusterAdmin)
-class Admin:
+class ClusterAdmin:
     """See :class:`~ood.interfaces.IClusterAdmin`.
 
     :param rollover: replaces the CA; None if ood runs no etcd.
     :param close: stops this machine's etcd.
-    :param renew: restarts this ood in place.
+    :param restart_service: restarts this ood in place.
     :ivar leaving: whether this machine is about to leave, for which it needs the others' etcd.
     """
 
     def __init__(
         self,
-        home: Home,
-        link: Link,
-        channel: Channel,
+        home: StateDirectory,
+        link: EtcdLink,
+        channel: MemberChannel,
         *,
         store: ClusterStore,
-        standing: Standing,
-        rollover: Rollover | None,
+        standing: MemberStanding,
+        rollover: CaRollover | None,
         close: Callable[[], Awaitable[None]],
-        renew: Callable[[], Deferred[None]],
+        restart_service: Callable[[], Deferred[None]],
     ) -> None:
         self._home = home
         self._link = link
@@ -94,7 +94,7 @@ class Admin:
         self._standing = standing
         self._rollover = rollover
         self._close = close
-        self._renew = renew
+        self._restart_service = restart_service
         self.leaving = False
 
     @property
@@ -105,14 +105,14 @@ class Admin:
     @property
     def _removed(self) -> bool:
         """Whether this machine is known to have been removed from the cluster."""
-        return self._standing.state is State.REMOVED
+        return self._standing.state is MemberState.REMOVED
 
     def status(self) -> ClusterStatus:
         answering, here = self._channel.members.answering, self._me.name
         return ClusterStatus(
             majority=self._link.values.mirror.has_quorum,
             removed=self._removed,
-            waiting=self._standing.state is State.WAITING,
+            waiting=self._standing.state is MemberState.WAITING,
             machines=tuple(
                 MachineStatus(
                     **msgspec.structs.asdict(machine),
@@ -130,7 +130,7 @@ class Admin:
         machine = self._me
         address = f"[{machine.address}]" if ":" in machine.address else machine.address
         host = address if machine.port == MEMBERS_PORT else f"{address}:{machine.port}"
-        return Invitation(host=host, token=str(token), expires=stamp(token.ends))
+        return Invitation(host=host, token=str(token), expires=to_rfc3339(token.ends))
 
     # -- machines that leave
 
@@ -160,7 +160,7 @@ class Admin:
         with suppress(UnavailableError):
             await members.ask(name, "GET", f"{PREFIX}/version", seconds=ANSWER_SECONDS)
             return True
-        return not await is_gone(self._link.clock, members, name)
+        return not await wait_until_gone(self._link.clock, members, name)
 
     async def _replace_authority(self) -> None:
         """Replace the CA if a removed machine knows its key."""
@@ -173,7 +173,7 @@ class Admin:
     async def _remove_member(self, machine: Machine) -> None:
         """Remove a machine from etcd, then from the list of members."""
         if self._link.membership.runs_etcd:
-            await remove_vote(self._link, machine)
+            await remove_etcd_member(self._link, machine)
         if machine.name == self._me.name:
             await self._withdraw_apps(machine)
         await self._channel.roster.remove(machine.name)
@@ -199,12 +199,12 @@ class Admin:
                 "member",
                 "if they are gone for good: ood cluster leave --force",
             )
-        document = (removed_document if removed else standalone_document)(
+        document = (document_after_removal if removed else standalone_document)(
             self._store.document, machine
         )
         if not (has_quorum or removed):
-            document, former = surviving_document(self._store.document, machine)
-            await deferToThread(write_former, self._home, former)
+            document, former = document_after_quorum_loss(self._store.document, machine)
+            await deferToThread(write_former_cluster, self._home, former)
         if has_quorum and len(self._machines) > 1:
             self.leaving = True
             self._link.client.endpoints = (
@@ -220,26 +220,30 @@ class Admin:
                 )
                 raise
         return await become_standalone(
-            self._home, machine.name, document, close=self._close, renew=self._renew
+            self._home,
+            machine.name,
+            document,
+            close=self._close,
+            restart_service=self._restart_service,
         )
 
     # -- shared
 
     @deferred
-    async def backup(self) -> Backup:
+    async def backup(self) -> ClusterBackup:
         for app in self._store.unread.keys:  # the backup would have outdated values
             raise self._store.unread.refusal(app)
         values, prefix = self._link.values, self._link.values.key(SHARED)
-        reply = await self._link.client.range(prefix, after_prefix(prefix))
+        reply = await self._link.client.range(prefix, prefix_end(prefix))
         # values with a lease are useless for another cluster, too
         kept = {pair.key[len(prefix) :].decode(): pair for pair in reply.kvs if not pair.lease}
-        document = shared_part(self._store.document)
-        return Backup(
+        document = without_machine_settings(self._store.document)
+        return ClusterBackup(
             version=ood.__version__,
-            made=stamp(wall_time()),
+            made=to_rfc3339(wall_time()),
             document={"schema": document.schema, **to_plain(document)},
             values={
-                name: values.opened(pair).content
+                name: values.decrypt(pair).content
                 for name, pair in kept.items()
                 if not name.startswith(MACHINE_KEYS)
             },
@@ -247,28 +251,28 @@ class Admin:
 
 
 async def become_standalone(
-    home: Home,
+    home: StateDirectory,
     machine: str,
     document: Document,
     *,
     close: Callable[[], Awaitable[None]],
-    renew: Callable[[], Deferred[None]],
+    restart_service: Callable[[], Deferred[None]],
 ) -> bool:
     """Continue without a cluster; return whether ood restarts itself for that.
 
     :param machine: the name of this machine.
     :param document: its future configuration.
     :param close: stops this machine's etcd.
-    :param renew: restarts this ood in place.
+    :param restart_service: restarts this ood in place.
     """
-    await deferToThread(keep_shared_files, home.path / CERTS_DIRECTORY, machine)
+    await deferToThread(import_peer_certificates, home.path / CERTS_DIRECTORY, machine)
     await deferToThread(replace_file, home.path / DOCUMENT_FILE, encode(document))
     await deferToThread((home.path / MEMBER_FILE).unlink)
     await close()
     await deferToThread(shutil.rmtree, home.path / CLUSTER_DIRECTORY, ignore_errors=True)
     log.info("this server is no longer in a cluster")
     try:
-        await renew()
+        await restart_service()
     except UnavailableError as error:
         log.warn("{error}", error=str(error))
         return False

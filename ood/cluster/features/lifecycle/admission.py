@@ -9,11 +9,11 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from ood.cluster.etcd.external import read_files
-from ood.cluster.etcd.gateway import NoAnswerError, RefusedError, url
-from ood.cluster.features.lifecycle.link import Link, read_document
-from ood.cluster.membership.roster import MACHINES, Entry, read_entries
-from ood.cluster.versions import check_readable, is_first_series
+from ood.cluster.etcd.external import read_credentials
+from ood.cluster.etcd.gateway import EtcdRefusedError, NoAnswerError, endpoint_url
+from ood.cluster.features.lifecycle.link import EtcdLink, read_document
+from ood.cluster.membership.roster import MACHINES, RosterEntry, decode_roster
+from ood.cluster.versions import check_all_can_read, runs_ood_0_1
 from ood.errors import UnavailableError
 from ood.model.cluster.members import ETCD_PEERS_PORT, Machine
 from ood.model.document import Document
@@ -41,7 +41,7 @@ async def _change_members(
     while True:
         try:
             return await change()
-        except (RefusedError, NoAnswerError, UnavailableError) as error:
+        except (EtcdRefusedError, NoAnswerError, UnavailableError) as error:
             if clock.seconds() > end:
                 raise UnavailableError(
                     f"etcd refused the membership change: {error.message}",
@@ -50,12 +50,12 @@ async def _change_members(
         await deferLater(clock, PAUSE_SECONDS)
 
 
-async def remove_vote(link: Link, machine: Machine) -> None:
+async def remove_etcd_member(link: EtcdLink, machine: Machine) -> None:
     """Remove a machine from etcd's members.
 
     :raises UnavailableError: etcd keeps refusing.
     """
-    peer_url = url(machine.address, ETCD_PEERS_PORT)
+    peer_url = endpoint_url(machine.address, ETCD_PEERS_PORT)
 
     async def remove() -> None:
         for member in await link.client.members():
@@ -80,22 +80,22 @@ class JoinData(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     prefix: str
     etcd: tuple[str, ...]
     peers: dict[str, str] = {}
-    machines: dict[str, Entry] = {}
+    machines: dict[str, RosterEntry] = {}
     files: dict[str, str] = {}
 
 
-async def admit(link: Link, machine: Machine) -> Mapping[str, Any]:
+async def prepare_join(link: EtcdLink, machine: Machine) -> Mapping[str, Any]:
     """Return the data for ``machine``, whose etcd gets a vote once it has caught up.
 
     :raises OodError: it can't join now.
     """
-    if is_first_series(machine):
-        check_readable([machine], Document(), (await read_document(link.values))[1])
+    if runs_ood_0_1(machine):
+        check_all_can_read([machine], Document(), (await read_document(link.values))[1])
     membership, peers = link.membership, dict[str, str]()
-    machines = read_entries(await link.shared.read(MACHINES))
+    machines = decode_roster(await link.shared.read(MACHINES))
     etcd = membership.etcd
     if membership.runs_etcd:
-        await _add_learner(link, url(machine.address, ETCD_PEERS_PORT))
+        await _add_learner(link, endpoint_url(machine.address, ETCD_PEERS_PORT))
         members = await link.client.members()
         peers = {one.name or machine.name: one.peerURLs[0] for one in members}
         etcd = tuple(one for member in members for one in member.clientURLs)
@@ -105,12 +105,12 @@ async def admit(link: Link, machine: Machine) -> Mapping[str, Any]:
         etcd=etcd,
         peers=peers,
         machines=machines,
-        files={} if membership.runs_etcd else read_files(link.directory),
+        files={} if membership.runs_etcd else read_credentials(link.directory),
     )
     return msgspec.to_builtins(data)  # type: ignore[no-any-return]
 
 
-async def _add_learner(link: Link, peer_url: str) -> None:
+async def _add_learner(link: EtcdLink, peer_url: str) -> None:
     """Add a learner, replacing any member with the same URL and any stalled learners."""
     deadline = link.clock.seconds() + JOINING_SECONDS
 

@@ -13,30 +13,30 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.certs.sharing.files import keep_shared_files
+from ood.certs.sharing.files import import_peer_certificates
 from ood.cluster.features.lifecycle.admin import become_standalone
 from ood.cluster.features.lifecycle.documents import standalone_document
-from ood.cluster.features.parts import Parts
-from ood.cluster.membership.identity import MACHINE_FILE, pin_of
+from ood.cluster.features.parts import FeatureDependencies
+from ood.cluster.membership.identity import MACHINE_FILE, public_key_pin
 from ood.cluster.membership.memberfile import ETCD_DIRECTORY
-from ood.cluster.membership.roster import MACHINES_FILE, Entry
-from ood.common.daemons import running_in
-from ood.common.home import Home
+from ood.cluster.membership.roster import MACHINES_FILE, RosterEntry
+from ood.common.daemons import find_daemon
+from ood.common.home import StateDirectory
 from ood.common.paths import CERTS_DIRECTORY, CLUSTER_DIRECTORY
 from ood.errors import OodError, StoreError, UnavailableError
 from ood.interfaces import IClusterAdmin, IStore
-from ood.model.cluster.members import Backup, ClusterStatus, Invitation, Machine
+from ood.model.cluster.members import ClusterBackup, ClusterStatus, Invitation, Machine
 from ood.model.document import Document
 
 
-class DamagedError(UnavailableError, StoreError):
+class ClusterDamagedError(UnavailableError, StoreError):
     """This machine can't take part in its cluster, so it can't change anything."""
 
     code = "cluster_damaged"
 
 
 @implementer(IStore)
-class FixedStore:
+class ReadOnlyStore:
     """A read-only document store.
 
     :param error: the error with which changes fail.
@@ -44,7 +44,7 @@ class FixedStore:
 
     unsaved = False
 
-    def __init__(self, document: Document, error: DamagedError) -> None:
+    def __init__(self, document: Document, error: ClusterDamagedError) -> None:
         self.document = document
         self._error = error
 
@@ -63,11 +63,11 @@ class FixedStore:
 
 @implementer(IClusterAdmin)
 class DamagedCluster:
-    """Replaces :class:`~ood.cluster.features.clusterpart.ClusterPart`.
+    """Replaces :class:`~ood.cluster.features.clusterpart.ClusterSubsystem`.
 
     :param known: the document in ``config.json``.
     :param fault: what is wrong with the files.
-    :param renew: restarts this ood in place.
+    :param restart_service: restarts this ood in place.
     :ivar store: this machine's document.
     """
 
@@ -77,37 +77,37 @@ class DamagedCluster:
         self,
         reactor: Any,
         clock: IReactorTime,
-        home: Home,
+        home: StateDirectory,
         known: Document,
         fault: OodError,
         *,
-        renew: Callable[[], Deferred[None]],
+        restart_service: Callable[[], Deferred[None]],
     ) -> None:
         self._reactor = reactor
         self._clock = clock
         self._home = home
-        self._renew = renew
+        self._restart_service = restart_service
         self.admin: IClusterAdmin = self
-        self._error = DamagedError(f"nothing can be changed here: {fault.message}").with_advice_of(
-            fault
-        )
+        self._error = ClusterDamagedError(
+            f"nothing can be changed here: {fault.message}"
+        ).with_advice_of(fault)
         self._directory = home.path / CLUSTER_DIRECTORY
         machine = _this_machine(self._directory)
         self.machine_name = machine.name if machine else ""
         if machine:
-            keep_shared_files(home.path / CERTS_DIRECTORY, machine.name)
-        self.store = FixedStore(
+            import_peer_certificates(home.path / CERTS_DIRECTORY, machine.name)
+        self.store = ReadOnlyStore(
             standalone_document(known, machine) if machine else known, self._error
         )
         self.log.error("{fault}. Apps keep running without the other servers", fault=str(fault))
 
-    def connect(self, parts: Parts) -> None:
+    def connect(self, deps: FeatureDependencies) -> None:
         """Add the problem to every app's status."""
-        parts.controller.machines.fault = f"{self._error.message}; see: ood cluster"
+        deps.controller.machines.fault = f"{self._error.message}; see: ood cluster"
 
     async def close(self) -> None:
         """Stop an etcd that was left running."""
-        left = running_in(self._reactor, self._directory / ETCD_DIRECTORY)
+        left = find_daemon(self._reactor, self._directory / ETCD_DIRECTORY)
         if left is not None:
             await left.end(self._clock)
 
@@ -122,7 +122,7 @@ class DamagedCluster:
     def remove(self, machine: str) -> Deferred[None]:  # noqa: ARG002 - the interface
         return fail(self._error)
 
-    def backup(self) -> Deferred[Backup]:
+    def backup(self) -> Deferred[ClusterBackup]:
         return fail(self._error)
 
     def leave(self, *, force: bool) -> Deferred[bool]:
@@ -130,7 +130,11 @@ class DamagedCluster:
         if not force:
             return fail(self._error)
         leaving = become_standalone(
-            self._home, self.machine_name, self.store.document, close=self.close, renew=self._renew
+            self._home,
+            self.machine_name,
+            self.store.document,
+            close=self.close,
+            restart_service=self._restart_service,
         )
         return Deferred.fromCoroutine(leaving)
 
@@ -143,8 +147,8 @@ def _this_machine(directory: Path) -> Machine | None:
     try:
         certificate = x509.load_pem_x509_certificate((directory / MACHINE_FILE).read_bytes())
         content = (directory / MACHINES_FILE).read_bytes()
-        entries = msgspec.json.decode(content, type=dict[str, Entry])  # noqa: TID251 - ood's own file
+        entries = msgspec.json.decode(content, type=dict[str, RosterEntry])  # noqa: TID251 - ood's own file
     except (OSError, ValueError, msgspec.MsgspecError):
         return None
-    pin = pin_of(certificate.public_key())
+    pin = public_key_pin(certificate.public_key())
     return next((one.machine for one in entries.values() if one.pin == pin), None)

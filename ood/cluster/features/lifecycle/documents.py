@@ -7,11 +7,11 @@ from shlex import join
 
 import msgspec
 
-from ood.cluster.features.lifecycle.former import NO_FORMER, Former
+from ood.cluster.features.lifecycle.former import NO_FORMER, FormerCluster
 from ood.control.settings.checks import single_machine_reason
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import Choice, ConflictError, Fault, InvalidError, QuestionError
-from ood.model.apps.types import PROXY, SITES
+from ood.model.apps.types import HTTP_TYPES, PROXY
 from ood.model.cluster.members import Machine, runs_on
 from ood.model.conflicts import check_change
 from ood.model.document import FIRST_APP_PORT, App, Document, free_port
@@ -43,7 +43,7 @@ def check_apps_choice(document: Document, wanted: str, *, witness: bool = False)
     )
 
 
-def check_namesake(shared: Document, machine: Machine, has_data: Callable[[str], bool]) -> None:
+def check_name_reuse(shared: Document, machine: Machine, has_data: Callable[[str], bool]) -> None:
     """Keep a new machine from running, without their data, the apps of a former one with its name.
 
     :param has_data: whether this machine has the data directory of an app.
@@ -63,13 +63,18 @@ def check_namesake(shared: Document, machine: Machine, has_data: Callable[[str],
         )
 
 
-def without(document: Document, names: Collection[str]) -> Document:
+def without_apps(document: Document, names: Collection[str]) -> Document:
     apps = {name: app for name, app in document.apps.items() if name not in names}
     return msgspec.structs.replace(document, apps=apps)
 
 
 def with_local_apps(
-    shared: Document, local: Document, machine: Machine, *, root: bool, former: Former = NO_FORMER
+    shared: Document,
+    local: Document,
+    machine: Machine,
+    *,
+    root: bool,
+    former: FormerCluster = NO_FORMER,
 ) -> Document:
     """Add the apps of ``machine`` to a cluster's document.
 
@@ -84,7 +89,7 @@ def with_local_apps(
         for name in sorted(common)
     }
     before, shared = shared, msgspec.structs.replace(shared, apps={**shared.apps, **reunited})
-    local, absent = without(local, common), _absent(local, former)
+    local, absent = without_apps(local, common), _absent(local, former)
     known = {one.id for one in shared.services}
     services = tuple(one for one in local.services if one.id not in known)
     new = msgspec.structs.replace(
@@ -101,7 +106,7 @@ def with_local_apps(
     return new
 
 
-def _reunited(name: str, shared: App, local: App, machine: Machine, former: Former) -> App:
+def _reunited(name: str, shared: App, local: App, machine: Machine, former: FormerCluster) -> App:
     """Return the one app that a cluster and a joining machine have from a former cluster.
 
     :raises ConflictError: they are different apps, or each side has run it with data of its own.
@@ -122,22 +127,22 @@ def _reunited(name: str, shared: App, local: App, machine: Machine, former: Form
     )
 
 
-def _absent(document: Document, former: Former) -> dict[str, App]:
+def _absent(document: Document, former: FormerCluster) -> dict[str, App]:
     """Return the apps that are still waiting for the other machines of a former cluster."""
     apps = document.apps.items()
     return {name: app for name, app in apps if name in former.elsewhere and not app.running}
 
 
-def without_deleted(
-    local: Document, shared: Document, former: Former, members: Collection[str]
+def without_deleted_apps(
+    local: Document, shared: Document, former: FormerCluster, members: Collection[str]
 ) -> Document:
     """Drop the apps that were waiting for machines which have joined, and no longer have them."""
     absent = _absent(local, former).items()
     back = (name for name, app in absent if app.machines and {*app.machines} <= {*members})
-    return without(local, [name for name in back if name not in shared.apps])
+    return without_apps(local, [name for name in back if name not in shared.apps])
 
 
-def pinned_to(document: Document, machine: Machine) -> Document:
+def with_apps_pinned_to(document: Document, machine: Machine) -> Document:
     """Adapt a document's app placement to a new cluster or a standalone machine.
 
     Apps pinned to a single machine are pinned to ``machine``; all others become unrestricted.
@@ -151,12 +156,12 @@ def pinned_to(document: Document, machine: Machine) -> Document:
     return msgspec.structs.replace(document, apps=apps)
 
 
-def founding_document(
+def new_cluster_document(
     document: Document,
     machine: Machine,
     facts: Mapping[str, RuntimeFacts],
     writing: Collection[str] = (),
-    former: Former = NO_FORMER,
+    former: FormerCluster = NO_FORMER,
 ) -> Document:
     """Return the document of a cluster that begins with this machine.
 
@@ -175,7 +180,7 @@ def founding_document(
         return app.release is None or name in writing or bool(reason)
 
     absent = _absent(document, former)
-    document = pinned_to(without(document, absent), machine)
+    document = with_apps_pinned_to(without_apps(document, absent), machine)
     apps = {
         name: msgspec.structs.replace(app, machines=(machine.name,)) if stays(name, app) else app
         for name, app in document.apps.items()
@@ -186,10 +191,10 @@ def founding_document(
 def standalone_document(document: Document, machine: Machine) -> Document:
     """Return the document for a machine that leaves its cluster, keeping the apps that it runs."""
     others = [name for name, app in document.apps.items() if not runs_on(app, machine)]
-    return pinned_to(without(document, others), machine)
+    return with_apps_pinned_to(without_apps(document, others), machine)
 
 
-def removed_document(document: Document, machine: Machine) -> Document:
+def document_after_removal(document: Document, machine: Machine) -> Document:
     """Like :func:`standalone_document`, but what needs no visitor stays stopped.
 
     The cluster may be running it on another machine by now.
@@ -200,13 +205,15 @@ def removed_document(document: Document, machine: Machine) -> Document:
 
 
 def _only_for_visitors(app: App) -> App:
-    if app.type not in SITES:
+    if app.type not in HTTP_TYPES:
         return msgspec.structs.replace(app, running=False)
     has_tasks = app.cron_jobs or app.background_workers
     return msgspec.structs.replace(app, run_tasks=False) if has_tasks else app
 
 
-def surviving_document(document: Document, machine: Machine) -> tuple[Document, Former]:
+def document_after_quorum_loss(
+    document: Document, machine: Machine
+) -> tuple[Document, FormerCluster]:
     """Return the document for a machine that leaves a cluster without a majority.
 
     It may be the last copy, so it keeps the apps of other machines, too: stopped, because their
@@ -217,7 +224,7 @@ def surviving_document(document: Document, machine: Machine) -> tuple[Document, 
         name: own.apps.get(name) or msgspec.structs.replace(app, running=False)
         for name, app in document.apps.items()
     }
-    former = Former(machine.name, frozenset(apps), frozenset(apps.keys() - own.apps.keys()))
+    former = FormerCluster(machine.name, frozenset(apps), frozenset(apps.keys() - own.apps.keys()))
     return msgspec.structs.replace(own, apps=apps), former
 
 

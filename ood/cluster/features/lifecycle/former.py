@@ -8,12 +8,12 @@ from __future__ import annotations
 import msgspec
 
 from ood.common.atomic import replace_file
-from ood.common.home import Home
+from ood.common.home import StateDirectory
 
 FORMER_FILE = "former-cluster.json"
 
 
-class Former(msgspec.Struct, frozen=True):
+class FormerCluster(msgspec.Struct, frozen=True):
     """:ivar machine: this machine's name in that cluster.
     :ivar apps: the names of all apps of that cluster.
     :ivar elsewhere: those that ran only on other machines, and were stopped here.
@@ -24,19 +24,19 @@ class Former(msgspec.Struct, frozen=True):
     elsewhere: frozenset[str] = frozenset()
 
 
-NO_FORMER = Former()
+NO_FORMER = FormerCluster()
 
 
-def read_former(home: Home) -> Former:
+def read_former_cluster(home: StateDirectory) -> FormerCluster:
     try:
-        return msgspec.json.decode((home.path / FORMER_FILE).read_bytes(), type=Former)  # noqa: TID251 - ood's own
+        return msgspec.json.decode((home.path / FORMER_FILE).read_bytes(), type=FormerCluster)  # noqa: TID251 - ood's own
     except (OSError, msgspec.MsgspecError):
         return NO_FORMER
 
 
-def write_former(home: Home, former: Former) -> None:
+def write_former_cluster(home: StateDirectory, former: FormerCluster) -> None:
     replace_file(home.path / FORMER_FILE, msgspec.json.encode(former))
 
 
-def forget_former(home: Home) -> None:
+def forget_former_cluster(home: StateDirectory) -> None:
     (home.path / FORMER_FILE).unlink(missing_ok=True)

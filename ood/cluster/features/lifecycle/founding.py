@@ -24,47 +24,62 @@ from ood.cluster.etcd.external import (
     AUTHORITY_FILE,
     CLIENT_FILE,
     LOGIN_FILE,
-    endpoints,
-    write_files,
+    parse_endpoints,
+    write_credentials,
 )
-from ood.cluster.etcd.files import last_message
-from ood.cluster.etcd.gateway import NoAnswerError, RefusedError, url
-from ood.cluster.etcd.process import EtcdProcess, check_version, find_program
-from ood.cluster.features.lifecycle.admission import JoinData, remove_vote
+from ood.cluster.etcd.files import last_log_message
+from ood.cluster.etcd.gateway import EtcdRefusedError, NoAnswerError, endpoint_url
+from ood.cluster.etcd.process import EtcdProcess, check_version, find_etcd
+from ood.cluster.features.lifecycle.admission import JoinData, remove_etcd_member
 from ood.cluster.features.lifecycle.documents import (
     KEEP,
     check_apps_choice,
-    check_namesake,
-    founding_document,
+    check_name_reuse,
+    new_cluster_document,
     with_local_apps,
-    without,
-    without_deleted,
+    without_apps,
+    without_deleted_apps,
 )
-from ood.cluster.features.lifecycle.former import NO_FORMER, Former, forget_former, read_former
+from ood.cluster.features.lifecycle.former import (
+    NO_FORMER,
+    FormerCluster,
+    forget_former_cluster,
+    read_former_cluster,
+)
 from ood.cluster.features.lifecycle.joinfaults import check_source_address, etcd_failure
-from ood.cluster.features.lifecycle.link import Link, change_document, managed_etcd, read_document
-from ood.cluster.features.lifecycle.machine import (
-    address_towards,
-    machine_address,
-    machine_name,
-    own_addresses,
-    parse_member,
+from ood.cluster.features.lifecycle.link import (
+    EtcdLink,
+    change_document,
+    make_etcd_process,
+    read_document,
 )
-from ood.cluster.membership.identity import Authority, Identity, new_key, pin_of
-from ood.cluster.membership.invitations import Invitations, OpenInvitation, Token
-from ood.cluster.membership.joining import join
+from ood.cluster.features.lifecycle.machine import (
+    choose_machine_address,
+    choose_machine_name,
+    own_addresses,
+    parse_member_address,
+    source_address_for,
+)
+from ood.cluster.membership.identity import (
+    CertificateAuthority,
+    MemberIdentity,
+    new_key,
+    public_key_pin,
+)
+from ood.cluster.membership.invitations import Invitations, JoinToken, OpenInvitation
+from ood.cluster.membership.joining import request_admission
 from ood.cluster.membership.memberfile import ETCD_DIRECTORY, Membership, write_membership
-from ood.cluster.membership.roster import MACHINES_FILE, Entry, Roster
+from ood.cluster.membership.roster import MACHINES_FILE, Roster, RosterEntry
 from ood.cluster.store.codec import DocumentCodec
 from ood.cluster.store.document import DOCUMENT
 from ood.cluster.store.shared import SHARED
 from ood.cluster.store.values import new_key as new_secret
-from ood.cluster.versions import check_readable
+from ood.cluster.versions import check_all_can_read
 from ood.common.atomic import replace_file
 from ood.common.background import deferred
-from ood.common.clock import stamp
-from ood.common.daemons import running_in
-from ood.common.home import Home
+from ood.common.clock import to_rfc3339
+from ood.common.daemons import find_daemon
+from ood.common.home import StateDirectory
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.detect.facts import Facts
 from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
@@ -74,35 +89,35 @@ from ood.model.cluster.members import (
     ETCD_CLIENTS_PORT,
     ETCD_PEERS_PORT,
     MEMBERS_PORT,
-    Backup,
+    ClusterBackup,
+    JoiningMachine,
     Machine,
     MachineOptions,
     NewCluster,
-    Newcomer,
     NewMember,
 )
-from ood.model.cluster.merge import shared_part
+from ood.model.cluster.merge import without_machine_settings
 from ood.model.deployment.release import data_directory
 from ood.model.document import App, Document
 from ood.model.schema import parse_document
 from ood.net.listen import port_is_free
-from ood.upgrade.execve import NewVersionError, check_next
+from ood.upgrade.execve import NewVersionError, check_new_version
 
 READY_SECONDS = 30.0
 """Time allowed for etcd to respond or catch up, which usually takes a second or two."""
 POLL_SECONDS = 0.2
 
-Renew = Callable[[], "Deferred[None]"]
+RestartService = Callable[[], "Deferred[None]"]
 
 
 @implementer(IClusterFounder)
-class Founder:
+class ClusterFounder:
     """See :class:`~ood.interfaces.IClusterFounder`.
 
     :param store: the document of this machine.
     :param facts: returns the result of an app's source analysis.
     :param data: reports which files apps have written.
-    :param renew: restarts this ood in place.
+    :param restart_service: restarts this ood in place.
     """
 
     log = Logger()
@@ -111,12 +126,12 @@ class Founder:
         self,
         reactor: Any,
         clock: IReactorTime,
-        home: Home,
+        home: StateDirectory,
         store: IStore,
         *,
         facts: Callable[[str, App], Awaitable[Facts]],
         data: IAppData,
-        renew: Renew,
+        restart_service: RestartService,
     ) -> None:
         self._reactor = reactor
         self._clock = clock
@@ -125,7 +140,7 @@ class Founder:
         self._data = data
         self._home = home
         self._directory = home.path / CLUSTER_DIRECTORY
-        self._renew = renew
+        self._restart_service = restart_service
 
     # -- a new cluster
 
@@ -133,17 +148,17 @@ class Founder:
     async def create(self, order: NewCluster) -> bool:
         machine, document = _machine(order), self._store.document
         writing = [name for name, app in document.apps.items() if await self._writes(name, app)]
-        former = read_former(self._home)
+        former = read_former_cluster(self._home)
         return await self._create(order, machine, document, {}, writing=writing, former=former)
 
     async def _writes(self, name: str, app: App) -> bool:
         """Whether a released app keeps files in its own directory."""
         if not app.is_program or app.release is None:
             return False
-        return bool(app.shared or (await self._data.written(name, app)).shared)
+        return bool(app.shared or (await self._data.written(name, app)).persistent)
 
     @deferred
-    async def restore(self, place: Newcomer, backup: Backup) -> bool:
+    async def restore(self, place: JoiningMachine, backup: ClusterBackup) -> bool:
         try:
             document = parse_document(backup.document)
         except InvalidError as error:
@@ -152,7 +167,7 @@ class Founder:
                 f"it was written by ood {backup.version}; this server runs {ood.__version__}",
             ) from None
         machine = _machine(place)
-        local = without(self._store.document, document.apps)
+        local = without_apps(self._store.document, document.apps)
         check_apps_choice(local, place.apps)
         if place.apps == KEEP:
             document = with_local_apps(document, local, machine, root=os.geteuid() == 0)
@@ -171,7 +186,7 @@ class Founder:
         values: Mapping[str, bytes],
         *,
         writing: Collection[str] = (),
-        former: Former = NO_FORMER,
+        former: FormerCluster = NO_FORMER,
     ) -> bool:
         """Create a cluster with ``document`` and other shared values.
 
@@ -183,10 +198,10 @@ class Founder:
             for name, app in document.apps.items()
             if app.release is not None and app.is_program
         }
-        document = founding_document(document, machine, facts, writing, former)
+        document = new_cluster_document(document, machine, facts, writing, former)
         membership = Membership(
             machine=machine,
-            etcd=endpoints(order.etcd) or (url(machine.address, ETCD_CLIENTS_PORT),),
+            etcd=parse_endpoints(order.etcd) or (endpoint_url(machine.address, ETCD_CLIENTS_PORT),),
             runs_etcd=not order.etcd,
             prefix=f"/ood/{secrets.token_hex(4)}/",
             secret=new_secret(),
@@ -205,8 +220,10 @@ class Founder:
             await self._wait_for_etcd(etcd, lambda: link.client.range(membership.prefix.encode()))
             for name, content in values.items():
                 await link.values.change({name: content})
-            await link.values.change({DOCUMENT: DocumentCodec().encode(shared_part(document))})
-            machines = {machine.name: Entry(machine, link.identity.pin)}
+            await link.values.change(
+                {DOCUMENT: DocumentCodec().encode(without_machine_settings(document))}
+            )
+            machines = {machine.name: RosterEntry(machine, link.identity.pin)}
             return await self._become_member(membership, machines)
 
     # -- an existing cluster
@@ -214,14 +231,14 @@ class Founder:
     @deferred
     async def join(self, order: NewMember) -> bool:
         check_apps_choice(self._store.document, order.apps, witness=order.witness)
-        host, port = parse_member(order.host)
-        source = await deferToThread(address_towards, host, port)
+        host, port = parse_member_address(order.host)
+        source = await deferToThread(source_address_for, host, port)
         machine = _machine(msgspec.structs.replace(order, address=order.address or source))
         machine = msgspec.structs.replace(machine, witness=order.witness)
         await self._check(runs_etcd=True)
         key = new_key()
-        pin = pin_of(key.public_key())
-        admission = await join(
+        pin = public_key_pin(key.public_key())
+        admission = await request_admission(
             self._reactor,
             self._clock,
             host=host,
@@ -231,7 +248,7 @@ class Founder:
             pin=pin,
         )
         data = msgspec.convert(admission.data, JoinData)
-        here = (url(machine.address, ETCD_CLIENTS_PORT),) if data.peers else ()
+        here = (endpoint_url(machine.address, ETCD_CLIENTS_PORT),) if data.peers else ()
         membership = Membership(
             machine=admission.machine,
             etcd=(*here, *data.etcd),
@@ -250,12 +267,12 @@ class Founder:
                 if data.peers:
                     check_source_address(machine, source, members)
                 await self._wait_for_etcd(etcd, lambda: self._promote(link, machine))
-                check_namesake((await read_document(link.values))[1], machine, self._has_data)
+                check_name_reuse((await read_document(link.values))[1], machine, self._has_data)
                 if order.apps == KEEP:
                     await change_document(link.values, partial(self._add_apps, machine, members))
                 return await self._become_member(membership, data.machines)
             except BaseException:
-                await self._withdraw(link, machine, pin, Token.parse(order.token))
+                await self._withdraw(link, machine, pin, JoinToken.parse(order.token))
                 raise
 
     def _has_data(self, name: str) -> bool:
@@ -263,27 +280,27 @@ class Founder:
         return is_kept or os.path.isdir(data_directory(str(self._home.apps), name))
 
     def _add_apps(self, machine: Machine, members: list[Machine], shared: Document) -> Document:
-        root, former = os.geteuid() == 0, read_former(self._home)
+        root, former = os.geteuid() == 0, read_former_cluster(self._home)
         others = {member.name for member in members} - {machine.name}
-        local = without_deleted(self._store.document, shared, former, others)
+        local = without_deleted_apps(self._store.document, shared, former, others)
         new = with_local_apps(shared, local, machine, root=root, former=former)
-        check_readable(members, shared, new)
+        check_all_can_read(members, shared, new)
         return new
 
-    async def _promote(self, link: Link, machine: Machine) -> None:
+    async def _promote(self, link: EtcdLink, machine: Machine) -> None:
         """Promote this machine's etcd to a voting member once it has caught up."""
-        peer_url = url(machine.address, ETCD_PEERS_PORT)
+        peer_url = endpoint_url(machine.address, ETCD_PEERS_PORT)
         for member in await link.client.members():
             if peer_url in member.peerURLs and member.isLearner:
                 await link.client.promote(member.ID)
 
-    async def _withdraw(self, link: Link, machine: Machine, pin: str, token: Token) -> None:
+    async def _withdraw(self, link: EtcdLink, machine: Machine, pin: str, token: JoinToken) -> None:
         """Undo an unfinished admission, and restore the invitation."""
         roster = Roster(self._directory, link.shared, link.identity, machine)
         invitations = Invitations(link.shared, link.identity)
         try:
-            await remove_vote(link, machine)
-            await invitations.restore(token.pin, OpenInvitation(stamp(token.ends)))
+            await remove_etcd_member(link, machine)
+            await invitations.restore(token.pin, OpenInvitation(to_rfc3339(token.ends)))
             await roster.undo_add(machine, pin)
         except OodError as error:
             self.log.warn(
@@ -300,12 +317,12 @@ class Founder:
 
         :raises OodError: something is missing.
         """
-        left = running_in(self._reactor, self._directory / ETCD_DIRECTORY)
+        left = find_daemon(self._reactor, self._directory / ETCD_DIRECTORY)
         if left is not None:  # left by an interrupted attempt
             await left.end(self._clock)
         ports = [MEMBERS_PORT]
         if runs_etcd:
-            await deferToThread(check_version, find_program())
+            await deferToThread(check_version, find_etcd())
             ports += [ETCD_CLIENTS_PORT, ETCD_PEERS_PORT]
         for port in ports:
             if not port_is_free(port):
@@ -313,13 +330,13 @@ class Founder:
                     f"port {port} is in use on this server, and the cluster needs it",
                     f"see what is listening: sudo ss -ltnp sport = :{port:d}",
                 )
-        await deferToThread(check_next, str(self._home.path))
+        await deferToThread(check_new_version, str(self._home.path))
 
     @asynccontextmanager
     async def _files(
         self,
         machine: Machine,
-        authority: Authority | None = None,
+        authority: CertificateAuthority | None = None,
         key: Any = None,
         *,
         external: Mapping[str, str],
@@ -332,10 +349,10 @@ class Founder:
         """
         await deferToThread(shutil.rmtree, self._directory, ignore_errors=True)
         try:
-            Identity.establish(
+            MemberIdentity.establish(
                 self._directory, machine.name, machine.address, authority=authority, key=key
             )
-            write_files(self._directory, external)
+            write_credentials(self._directory, external)
             yield
         except BaseException:
             await deferToThread(shutil.rmtree, self._directory, ignore_errors=True)
@@ -352,8 +369,8 @@ class Founder:
         if not membership.runs_etcd:
             yield None
             return
-        alone = {membership.machine.name: url(membership.machine.address, ETCD_PEERS_PORT)}
-        etcd = managed_etcd(self._reactor, self._clock, self._home, membership, peers or alone)
+        alone = {membership.machine.name: endpoint_url(membership.machine.address, ETCD_PEERS_PORT)}
+        etcd = make_etcd_process(self._reactor, self._clock, self._home, membership, peers or alone)
         etcd.startService()
         try:
             yield etcd
@@ -362,9 +379,9 @@ class Founder:
             raise
 
     @asynccontextmanager
-    async def _link(self, membership: Membership) -> AsyncIterator[Link]:
+    async def _link(self, membership: Membership) -> AsyncIterator[EtcdLink]:
         """Connect to the cluster's shared data temporarily."""
-        link = Link(self._reactor, self._clock, self._home, membership)
+        link = EtcdLink(self._reactor, self._clock, self._home, membership)
         try:
             yield link
         finally:
@@ -382,14 +399,18 @@ class Founder:
             try:
                 await work()
                 return
-            except (UnavailableError, NoAnswerError, RefusedError) as error:
+            except (UnavailableError, NoAnswerError, EtcdRefusedError) as error:
                 problem = etcd.problem if etcd else ""
                 if problem or self._clock.seconds() > end:
-                    reason = problem and (last_message(self._directory / ETCD_DIRECTORY) or problem)
+                    reason = problem and (
+                        last_log_message(self._directory / ETCD_DIRECTORY) or problem
+                    )
                     raise etcd_failure(reason or error.message) from None
             await deferLater(self._clock, POLL_SECONDS)
 
-    async def _become_member(self, membership: Membership, machines: Mapping[str, Entry]) -> bool:
+    async def _become_member(
+        self, membership: Membership, machines: Mapping[str, RosterEntry]
+    ) -> bool:
         """Continue as a member; return whether ood restarts itself for that.
 
         :param machines: all members, including this one.
@@ -397,9 +418,9 @@ class Founder:
         content = msgspec.json.encode(machines)
         await deferToThread(replace_file, self._directory / MACHINES_FILE, content)
         await deferToThread(write_membership, self._directory, membership)
-        await deferToThread(forget_former, self._home)
+        await deferToThread(forget_former_cluster, self._home)
         try:
-            await self._renew()
+            await self._restart_service()
         except NewVersionError:
             raise
         except UnavailableError as error:
@@ -411,7 +432,7 @@ class Founder:
 def _machine(order: MachineOptions) -> Machine:
     """Return the description of this machine for the roster."""
     return Machine(
-        name=machine_name(order.name, socket.gethostname()),
-        address=machine_address(order.address, own_addresses()),
+        name=choose_machine_name(order.name, socket.gethostname()),
+        address=choose_machine_address(order.address, own_addresses()),
         version=ood.__version__,
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from shlex import quote
 
-from ood.cluster.versions import is_first_series
+from ood.cluster.versions import runs_ood_0_1
 from ood.errors import ConflictError, OodError, UnavailableError
 from ood.model.cluster.members import Machine
 
@@ -18,7 +18,7 @@ def check_source_address(machine: Machine, source: str, members: Iterable[Machin
 
     :raises ConflictError: the etcd of ood 0.1 doesn't.
     """
-    old = ", ".join(member.name for member in members if is_first_series(member))
+    old = ", ".join(member.name for member in members if runs_ood_0_1(member))
     if old and source != machine.address:
         raise ConflictError(
             f"this server connects from {source}, not from {machine.address}, which the version "

@@ -7,49 +7,51 @@ from typing import Any
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.cluster.etcd.client import Client
+from ood.cluster.etcd.client import EtcdClient
 from ood.cluster.etcd.external import ExternalCredentials
-from ood.cluster.etcd.gateway import Credentials, url
-from ood.cluster.etcd.process import EtcdProcess, Options
+from ood.cluster.etcd.gateway import MemberCredentials, endpoint_url
+from ood.cluster.etcd.process import EtcdOptions, EtcdProcess
 from ood.cluster.etcd.writer import CHANGE_SECONDS
-from ood.cluster.membership.identity import Identity
+from ood.cluster.membership.identity import MemberIdentity
 from ood.cluster.membership.memberfile import ETCD_DIRECTORY, Membership
-from ood.cluster.store.codec import DocumentCodec, Unread
+from ood.cluster.store.codec import DocumentCodec, UnreadableSettings
 from ood.cluster.store.document import DOCUMENT
-from ood.cluster.store.shared import Shared
-from ood.cluster.store.values import Values, Vault
-from ood.common.home import Home
+from ood.cluster.store.shared import ReplicatedStore
+from ood.cluster.store.values import EncryptedValues, ValueCipher
+from ood.common.home import StateDirectory
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.model.cluster.members import ETCD_CLIENTS_PORT, Machine
 from ood.model.document import Document
 
 
-class Link:
+class EtcdLink:
     """:ivar directory: ``$OOD_HOME/cluster``, with the identity's files.
     :ivar values: the encrypted values; a service.
     :ivar shared: the features' interface to those values.
     """
 
     def __init__(
-        self, reactor: Any, clock: IReactorTime, home: Home, membership: Membership
+        self, reactor: Any, clock: IReactorTime, home: StateDirectory, membership: Membership
     ) -> None:
         self.clock = clock
         self.membership = membership
         self.directory = home.path / CLUSTER_DIRECTORY
         machine = membership.machine
-        self.identity = Identity(self.directory, machine.name, machine.address)
+        self.identity = MemberIdentity(self.directory, machine.name, machine.address)
         if membership.runs_etcd:
-            credentials = Credentials(self.identity.authority_file, self.identity.machine_file)
-            self.client = Client(reactor, clock, membership.etcd, credentials)
+            credentials = MemberCredentials(
+                self.identity.authority_file, self.identity.machine_file
+            )
+            self.client = EtcdClient(reactor, clock, membership.etcd, credentials)
         else:
             external = ExternalCredentials(self.directory)
-            self.client = Client(reactor, clock, membership.etcd, external, external.login)
-        vault = Vault(membership.secret)
-        self.values = Values(self.client, clock, vault, membership.prefix, machine.name)
-        self.shared = Shared(self.values)
+            self.client = EtcdClient(reactor, clock, membership.etcd, external, external.login)
+        vault = ValueCipher(membership.secret)
+        self.values = EncryptedValues(self.client, clock, vault, membership.prefix, machine.name)
+        self.shared = ReplicatedStore(self.values)
 
 
-async def change_document(values: Values, change: Callable[[Document], Document]) -> None:
+async def change_document(values: EncryptedValues, change: Callable[[Document], Document]) -> None:
     """Change the shared document, independently of this machine's own.
 
     :raises OodError: an error of ``change``, or there is no majority.
@@ -58,11 +60,11 @@ async def change_document(values: Values, change: Callable[[Document], Document]
     while not isinstance(written, int):
         revision, document, unread = await read_document(values)
         new = change(document)
-        content = DocumentCodec().encode(new, unread.after(document, new))
+        content = DocumentCodec().encode(new, unread.after_change(document, new))
         written = await values.change({DOCUMENT: content}, {DOCUMENT: revision})
 
 
-async def read_document(values: Values) -> tuple[int, Document, Unread]:
+async def read_document(values: EncryptedValues) -> tuple[int, Document, UnreadableSettings]:
     """Return the shared document's revision, its readable part, and the rest.
 
     :raises OodError: there is no majority.
@@ -71,23 +73,23 @@ async def read_document(values: Values) -> tuple[int, Document, Unread]:
     return found.revision, *DocumentCodec().decode(found.content)
 
 
-def managed_etcd(
+def make_etcd_process(
     reactor: Any,
     clock: IReactorTime,
-    home: Home,
+    home: StateDirectory,
     membership: Membership,
     peers: Mapping[str, str] | None = None,
 ) -> EtcdProcess:
     """:param peers: the members for etcd's first start, including this one."""
     directory, machine = home.path / CLUSTER_DIRECTORY, membership.machine
-    options = Options(machine.name, machine.address, members=peers or {})
+    options = EtcdOptions(machine.name, machine.address, members=peers or {})
     return EtcdProcess(reactor, clock, directory, directory / ETCD_DIRECTORY, options)
 
 
-def endpoints(me: Machine, machines: Mapping[str, Machine]) -> tuple[str, ...]:
+def etcd_endpoints(me: Machine, machines: Mapping[str, Machine]) -> tuple[str, ...]:
     """Return etcd's URLs for the machine ``me``: its own first, then the others.
 
     :param machines: the cluster's machines; if ``me`` was removed, only its URL is returned.
     """
     others = [one for one in machines.values() if me.name in machines and one.name != me.name]
-    return tuple(url(one.address, ETCD_CLIENTS_PORT) for one in (me, *others))
+    return tuple(endpoint_url(one.address, ETCD_CLIENTS_PORT) for one in (me, *others))

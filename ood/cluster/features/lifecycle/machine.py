@@ -18,7 +18,7 @@ VIRTUAL_INTERFACES = ("br-", "cni", "docker", "flannel", "lxc", "lxdbr", "podman
 Address = IPv4Address | IPv6Address
 
 
-def machine_name(wanted: str | None, host_name: str) -> str:
+def choose_machine_name(wanted: str | None, host_name: str) -> str:
     """Return the ``wanted`` name, or by default the host name.
 
     :raises InvalidError: it is invalid.
@@ -29,7 +29,7 @@ def machine_name(wanted: str | None, host_name: str) -> str:
         raise InvalidError([Fault("name", str(error), MACHINE_NAME_ALLOWED)]) from None
 
 
-def machine_address(wanted: str | None, interfaces: Mapping[str, Sequence[str]]) -> str:
+def choose_machine_address(wanted: str | None, interfaces: Mapping[str, Sequence[str]]) -> str:
     """Return the ``wanted`` address, defaulting to the machine's only address.
 
     :param interfaces: its addresses, by interface.
@@ -89,7 +89,7 @@ def own_addresses() -> dict[str, list[str]]:
     }
 
 
-def parse_member(text: str) -> tuple[str, int]:
+def parse_member_address(text: str) -> tuple[str, int]:
     """Parse a member's host and port from user input.
 
     :raises InvalidError: it is neither a name nor an address.
@@ -104,7 +104,7 @@ def parse_member(text: str) -> tuple[str, int]:
     raise InvalidError([Fault("host", f"{text} isn't a server address", allowed)])
 
 
-def address_towards(host: str, port: int) -> str:
+def source_address_for(host: str, port: int) -> str:
     """Return the source address of connections to ``host``; blocks.
 
     :raises UnavailableError: the name is unknown, or there is no route.

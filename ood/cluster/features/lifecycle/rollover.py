@@ -17,20 +17,25 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.api.members import MemberRoutes
-from ood.api.problems import WebRequest, answer
+from ood.api.problems import WebRequest, json_response
 from ood.api.requests import json_body
 from ood.api.router import Route, Router
-from ood.cluster.etcd.client import Client
+from ood.cluster.etcd.client import EtcdClient
 from ood.cluster.etcd.process import EtcdProcess
-from ood.cluster.membership.identity import Authority, Identity, new_authority, pin_of
+from ood.cluster.membership.identity import (
+    CertificateAuthority,
+    MemberIdentity,
+    new_authority,
+    public_key_pin,
+)
 from ood.cluster.membership.roster import REMOVED, Roster
 from ood.common.background import BackgroundService
-from ood.common.clock import Periodic, stamp, wall_time
+from ood.common.clock import PeriodicCall, to_rfc3339, wall_time
 from ood.errors import OodError, UnavailableError
-from ood.interfaces import IMembers, IShared
+from ood.interfaces import IMembers, IReplicatedStore
 
 TOPIC = "authority"
-PRESENT = "authority"
+CURRENT_CA_KEY = "authority"
 """Key of the shared value that holds the current CA's pin, set by the first rollover."""
 CHECK_SECONDS = 10.0
 """Interval of checks whether the CA has to be replaced, or was replaced without this machine."""
@@ -47,17 +52,19 @@ JOINING = timedelta(minutes=5)
 """Time allowed for a new machine to start as a member; until then it trusts only the old CA."""
 
 
-class KnownAuthority(msgspec.Struct, frozen=True):
+class CaReport(msgspec.Struct, frozen=True):
     """A machine's answer about the CA.
 
     :ivar majority: whether the machine has a quorum, in which case its CA is current.
     """
 
-    authority: Authority
+    authority: CertificateAuthority
     majority: bool
 
 
-def steps(old: Authority, new: Authority, others: Iterable[str]) -> Iterator[Authority]:
+def rollover_steps(
+    old: CertificateAuthority, new: CertificateAuthority, others: Iterable[str]
+) -> Iterator[CertificateAuthority]:
     """Yield the states that all machines go through, one after the other.
 
     :param others: further CAs in use, if an earlier replacement was interrupted.
@@ -68,7 +75,7 @@ def steps(old: Authority, new: Authority, others: Iterable[str]) -> Iterator[Aut
     yield new
 
 
-class Rollover(BackgroundService):
+class CaRollover(BackgroundService):
     """:param etcd: this machine's etcd.
     :param endpoint: its URL for clients.
     """
@@ -78,12 +85,12 @@ class Rollover(BackgroundService):
     def __init__(
         self,
         clock: IReactorTime,
-        identity: Identity,
+        identity: MemberIdentity,
         roster: Roster,
         members: IMembers,
-        shared: IShared,
+        shared: IReplicatedStore,
         *,
-        client: Client,
+        client: EtcdClient,
         etcd: EtcdProcess,
         endpoint: str,
     ) -> None:
@@ -96,7 +103,7 @@ class Rollover(BackgroundService):
         self._client = client
         self._etcd = etcd
         self._endpoint = endpoint
-        self._periodic = Periodic(clock, CHECK_SECONDS, self.check)
+        self._periodic = PeriodicCall(clock, CHECK_SECONDS, self.check)
         self._current_pin = ""
 
     def mount(self, routes: MemberRoutes) -> None:
@@ -106,18 +113,18 @@ class Rollover(BackgroundService):
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self.on_stop(self._shared.watch(PRESENT, self._replaced))
+        self.on_stop(self._shared.watch(CURRENT_CA_KEY, self._replaced))
         self._periodic.start()
         self.on_stop(self._periodic.stop)
 
     def _replaced(self, values: Mapping[str, bytes | None]) -> None:
-        self._current_pin = (values.get(PRESENT) or b"").decode()
+        self._current_pin = (values.get(CURRENT_CA_KEY) or b"").decode()
 
     def check(self) -> None:
         """Replace the CA, or fetch the others' CA, if that is due."""
         if self._background:
             return
-        if not self._shared.majority:
+        if not self._shared.quorum:
             self._background.run("requesting the cluster's CA", self._catch_up())
         elif self._roster.removed:
             self._background.run("replacing the cluster's CA", self._replace_later())
@@ -144,7 +151,7 @@ class Rollover(BackgroundService):
 
         :raises OodError: the rollover is impossible now; it will be retried.
         """
-        async with self._roster.changing(LOCK_SECONDS) as lease:
+        async with self._roster.locked(LOCK_SECONDS) as lease:
             removed = await self._shared.read(REMOVED)
             if not removed or self._members.me not in self._members.machines:
                 return
@@ -154,12 +161,12 @@ class Rollover(BackgroundService):
             known = [(await self._ask(machine)).authority for machine in machines]
             others = [one for found in known for one in (found.certificate, *found.trusted)]
             new = new_authority(wall_time())
-            for step in steps(self._identity.shared_authority(), new, others):
+            for step in rollover_steps(self._identity.shared_authority(), new, others):
                 for machine in machines:
                     if not lease.held:
                         raise UnavailableError("this server has lost quorum")
                     await self._set(machine, step)
-            await self._shared.put({**dict.fromkeys(removed), PRESENT: _pin(new).encode()})
+            await self._shared.put({**dict.fromkeys(removed), CURRENT_CA_KEY: _pin(new).encode()})
         self.log.info("the cluster has a new CA, which removed servers don't know")
 
     async def _until_quiet(self) -> None:
@@ -174,7 +181,7 @@ class Rollover(BackgroundService):
 
     def _check_joining(self, now: datetime) -> None:
         for name, entry in self._roster.entries.items():
-            if not entry.serials and entry.machine.joined > stamp(now - JOINING):
+            if not entry.serials and entry.machine.joined > to_rfc3339(now - JOINING):
                 raise UnavailableError(f"{name} is still joining")
 
     def _responsive(self) -> list[str]:
@@ -187,14 +194,14 @@ class Rollover(BackgroundService):
             raise UnavailableError("too few servers respond")
         return responsive
 
-    async def _ask(self, machine: str) -> KnownAuthority:
+    async def _ask(self, machine: str) -> CaReport:
         """:raises OodError: the machine is offline, or too old to support a rollover."""
         if machine == self._members.me:
             return self._known()
         found = await self._members.ask(machine, "GET", f"/cluster/{TOPIC}/")
-        return msgspec.convert(found, KnownAuthority)
+        return msgspec.convert(found, CaReport)
 
-    async def _set(self, machine: str, authority: Authority) -> None:
+    async def _set(self, machine: str, authority: CertificateAuthority) -> None:
         if machine == self._members.me:
             await self._adopt(authority)
             return
@@ -208,12 +215,12 @@ class Rollover(BackgroundService):
 
     # -- this machine
 
-    def _known(self) -> KnownAuthority:
-        return KnownAuthority(self._identity.shared_authority(), self._shared.majority)
+    def _known(self) -> CaReport:
+        return CaReport(self._identity.shared_authority(), self._shared.quorum)
 
     async def _catch_up_locked(self) -> None:
         """Catch up while no other machine replaces the CA."""
-        async with self._roster.changing():
+        async with self._roster.locked():
             if self._is_behind():
                 await self._catch_up()
 
@@ -227,16 +234,16 @@ class Rollover(BackgroundService):
                 found = await self._ask(machine)
             except OodError:  # it is away, or runs an older version
                 continue
-            is_current = self._shared.majority and _pin(found.authority) == self._current_pin
+            is_current = self._shared.quorum and _pin(found.authority) == self._current_pin
             is_other = (local.key, len(local.trusted)) != (
                 found.authority.key,
                 len(found.authority.trusted),
             )
-            if is_other and (is_current or (found.majority and not self._shared.majority)):
+            if is_other and (is_current or (found.majority and not self._shared.quorum)):
                 await self._adopt(found.authority)
                 return
 
-    async def _adopt(self, authority: Authority) -> None:
+    async def _adopt(self, authority: CertificateAuthority) -> None:
         """Switch to another CA, and wait until etcd has switched too.
 
         :raises UnavailableError: etcd doesn't reach a majority in time.
@@ -256,12 +263,14 @@ class Rollover(BackgroundService):
             await deferLater(self._clock, PAUSE_SECONDS)
 
     async def _get(self, request: WebRequest) -> bytes:
-        return answer(request, 200, msgspec.to_builtins(self._known()))
+        return json_response(request, 200, msgspec.to_builtins(self._known()))
 
     async def _put(self, request: WebRequest) -> bytes:
-        await self._adopt(msgspec.convert(json_body(request), Authority))
-        return answer(request, 200, {})
+        await self._adopt(msgspec.convert(json_body(request), CertificateAuthority))
+        return json_response(request, 200, {})
 
 
-def _pin(authority: Authority) -> str:
-    return pin_of(x509.load_pem_x509_certificate(authority.certificate.encode()).public_key())
+def _pin(authority: CertificateAuthority) -> str:
+    return public_key_pin(
+        x509.load_pem_x509_certificate(authority.certificate.encode()).public_key()
+    )

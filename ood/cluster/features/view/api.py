@@ -11,36 +11,36 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.web.resource import IResource
 
 from ood.api.eventstream import EventStreams
-from ood.api.follow import Follower
+from ood.api.follow import ResponseStream
 from ood.api.metrics import MetricsResource
 from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
 from ood.api.operation import Operation
 from ood.api.operations import OPERATIONS
-from ood.api.operations.monitoring import MonitoringHandlers, hours_of
-from ood.api.problems import WebRequest, answer
+from ood.api.operations.monitoring import MonitoringHandlers, requested_hours
+from ood.api.problems import WebRequest, json_response
 from ood.api.router import Handler, Route, Router
 from ood.api.types import app_path
-from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.features.view.checkup import Checkup
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.view.checkup import MachineCheckup
 from ood.cluster.features.view.events import ClusterEvents
 from ood.cluster.features.view.logs import ClusterLogs, ClusterLogSearch
-from ood.cluster.features.view.machines import TOPIC, OtherMachines
-from ood.cluster.features.view.merging import Plain, merged_apps, merged_deaths, merged_history
+from ood.cluster.features.view.machines import TOPIC, FanoutClient
+from ood.cluster.features.view.merging import Plain, merge_app_statuses, merge_deaths, merge_history
 from ood.cluster.features.view.problemlist import (
     ClusterProblems,
-    machine_troubles,
-    stranded_troubles,
+    find_stranded_apps,
+    find_unreachable_machines,
 )
 from ood.cluster.membership.identity import MACHINE_FILE
-from ood.common.background import in_slices
+from ood.common.background import collect_in_slices
 from ood.common.leafresource import LeafResource
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.control.logs.search import LogSearch
-from ood.interfaces import IController, IHistory
+from ood.interfaces import IController, IStatsHistory
 from ood.model.cluster.members import runs_on
 from ood.model.monitoring.actions import Action
-from ood.model.monitoring.traffic import SiteTraffic, added_traffic
-from ood.model.security.sandbox import ConfinementStatus
+from ood.model.monitoring.traffic import AppTraffic, sum_traffic
+from ood.model.security.sandbox import SandboxStatus
 
 Runs = Callable[[str, str], bool]
 """``runs(app, machine)``: whether the app should run there."""
@@ -72,11 +72,11 @@ class ClusterHandlers(MonitoringHandlers):
         self,
         controller: IController,
         *given: Any,
-        others: OtherMachines,
+        others: FanoutClient,
         runs: Runs,
         clock: IReactorTime,
         logs: ClusterLogs,
-        history: IHistory,
+        history: IStatsHistory,
         **named: Any,
     ) -> None:
         super().__init__(controller, *given, clock=clock, history=history, **named)
@@ -88,12 +88,12 @@ class ClusterHandlers(MonitoringHandlers):
     async def apps(self) -> list[Plain]:
         answers = await self._others.ask("/apps")
         statuses = (msgspec.to_builtins(one) for one in self._controller.statuses())
-        here = await in_slices(self._clock, statuses)
+        here = await collect_in_slices(self._clock, statuses)
         reports = {self._others.me: here}
         reports.update((name, answer["apps"]) for name, answer in answers.items())
         by_name = {name: {app["name"]: app for app in apps} for name, apps in reports.items()}
-        return await in_slices(
-            self._clock, merged_apps(here, by_name, self._silent([*reports]), self._runs)
+        return await collect_in_slices(
+            self._clock, merge_app_statuses(here, by_name, self._silent([*reports]), self._runs)
         )
 
     async def _app(self, name: str) -> Plain:
@@ -102,7 +102,7 @@ class ClusterHandlers(MonitoringHandlers):
         answers = await self._others.ask(app_path(name))
         reports = {self._others.me: {name: here}}
         reports.update((machine, {name: answer}) for machine, answer in answers.items())
-        return next(merged_apps([here], reports, self._silent([*reports]), self._runs))
+        return next(merge_app_statuses([here], reports, self._silent([*reports]), self._runs))
 
     def _silent(self, reports: list[str]) -> list[str]:
         return [name for name in self._others.names() if name not in reports]
@@ -110,29 +110,31 @@ class ClusterHandlers(MonitoringHandlers):
     async def list_apps(self, request: WebRequest) -> bytes:
         """Answer with the state of all apps, and of the machines."""
         apps = await self.apps()
-        return answer(request, 200, {"apps": apps, **self._others.summary()})
+        return json_response(request, 200, {"apps": apps, **self._others.summary()})
 
     async def get_app(self, request: WebRequest, app: str) -> bytes:
-        return answer(request, 200, await self._app(app))
+        return json_response(request, 200, await self._app(app))
 
     async def list_deaths(self, request: WebRequest, app: str) -> bytes:
         here = msgspec.to_builtins(await self._controller.diagnose(app))
         reports = await self._others.ask(app_path(app, "deaths"))
-        deaths = merged_deaths({self._others.me: here, **reports})
-        return answer(request, 200, {**deaths, "silent": self._others.silent()})
+        deaths = merge_deaths({self._others.me: here, **reports})
+        return json_response(request, 200, {**deaths, "silent": self._others.unresponsive()})
 
     async def get_history(self, request: WebRequest, app: str) -> bytes:
-        hours = hours_of(request)
+        hours = requested_hours(request)
         self._controller.status(app)  # reports that there is no such app
         here = msgspec.to_builtins(await self._history.history(app, hours))
         reports = await self._others.ask(f"{app_path(app, 'history')}?hours={hours}")
-        return answer(request, 200, merged_history([here, *reports.values()]))
+        return json_response(request, 200, merge_history([here, *reports.values()]))
 
-    async def traffic(self, app: str | None) -> list[SiteTraffic]:
+    async def traffic(self, app: str | None) -> list[AppTraffic]:
         here = await super().traffic(app)
         answers = await self._others.ask(app_path(app, "traffic") if app else "/traffic")
-        sites = [site for found in answers.values() for site in ([found] if app else found["apps"])]
-        return added_traffic([*here, *msgspec.convert(sites, list[SiteTraffic])])
+        reports = [
+            report for found in answers.values() for report in ([found] if app else found["apps"])
+        ]
+        return sum_traffic([*here, *msgspec.convert(reports, list[AppTraffic])])
 
     async def actions(self, query: Mapping[str, Any]) -> list[Action]:
         found = {self._others.me: await super().actions(query)}
@@ -148,7 +150,9 @@ class ClusterHandlers(MonitoringHandlers):
     async def tail(self, app: str, lines: int, stream: str | None) -> Sequence[object]:
         return await self._logs.tail(app, lines, stream)
 
-    async def show_log(self, app: str, lines: int, stream: str | None, follower: Follower) -> None:
+    async def show_log(
+        self, app: str, lines: int, stream: str | None, follower: ResponseStream
+    ) -> None:
         """Send the last lines of an app's log, and new ones until the client disconnects."""
         end: Callable[[], None] = await self._logs.follow(
             app, lines, stream, follower.start, follower.send
@@ -178,42 +182,42 @@ class ClusterRouter(LeafResource):
         self._applies = applies
 
     def render(self, request: WebRequest) -> Any:
-        found = self._router if self._applies() and self._router.knows(request) else self._api
+        found = self._router if self._applies() and self._router.has_route(request) else self._api
         return found.render(request)
 
 
-def connect(cluster: Cluster, parts: Parts) -> None:
+def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Extend this machine's API to all machines."""
-    clock, controller = parts.clock, parts.controller
-    others = OtherMachines(cluster.members, cluster.shared, clock)
+    clock, controller = deps.clock, deps.controller
+    others = FanoutClient(cluster.members, cluster.shared, clock)
 
     def runs(name: str, machine: str) -> bool:
-        app, member = parts.store.document.apps.get(name), cluster.members.machines.get(machine)
+        app, member = deps.store.document.apps.get(name), cluster.members.machines.get(machine)
         return app is not None and member is not None and runs_on(app, member)
 
-    events = ClusterEvents(parts.events, others, clock)
-    events.bus.subscribe(parts.edges.caches.follow)  # visitors of all machines see a new release
-    problems = ClusterProblems(parts.problems, others)
-    parts.problems.add("the machines", lambda: machine_troubles(others.summary()))
-    parts.problems.add(
-        "the apps' machines", lambda: stranded_troubles(cluster.members, parts.store.document.apps)
+    events = ClusterEvents(deps.events, others, clock)
+    events.bus.subscribe(deps.proxies.caches.follow)  # visitors of all machines see a new release
+    problems = ClusterProblems(deps.problems, others)
+    deps.problems.add("the machines", lambda: find_unreachable_machines(others.summary()))
+    deps.problems.add(
+        "the apps' machines", lambda: find_stranded_apps(cluster.members, deps.store.document.apps)
     )
 
     async def read_states() -> list[Plain]:
         await problems.refresh()
         return await handlers.apps()
 
-    async def other_sandboxes() -> list[ConfinementStatus]:
+    async def other_sandboxes() -> list[SandboxStatus]:
         answers = await others.ask("/confinement")
-        return msgspec.convert([*answers.values()], list[ConfinementStatus])
+        return msgspec.convert([*answers.values()], list[SandboxStatus])
 
-    parts.api.grants.other_sandboxes = other_sandboxes
+    deps.api.grants.other_sandboxes = other_sandboxes
     streams = EventStreams(
         controller,
         events.bus,
         clock,
         read_states=read_states,
-        extras=lambda: {**parts.api.extras(), **problems.stream_extras(), **others.summary()},
+        extras=lambda: {**deps.api.extras(), **problems.stream_extras(), **others.summary()},
     )
     handlers: ClusterHandlers = ClusterHandlers(
         controller,
@@ -222,13 +226,13 @@ def connect(cluster: Cluster, parts: Parts) -> None:
         others=others,
         runs=runs,
         logs=ClusterLogs(controller, others, clock),
-        history=parts.history,
-        actions=parts.api.actions,
+        history=deps.history,
+        actions=deps.api.actions,
     )
-    root = parts.api.root
-    checkup = Checkup(others, parts.home.path / CLUSTER_DIRECTORY / MACHINE_FILE)
-    parts.api.cluster_handlers.refreshed = checkup.refreshed
-    local = LogSearch(controller, parts.home.path, parts.reactor)
+    root = deps.api.root
+    checkup = MachineCheckup(others, deps.home.path / CLUSTER_DIRECTORY / MACHINE_FILE)
+    deps.api.cluster_handlers.refreshed = checkup.refreshed
+    local = LogSearch(controller, deps.home.path, deps.reactor)
     search = ClusterLogSearch(local, others)
     operations = {one.name: one for one in (*CLUSTER_OPERATIONS, *OPERATIONS)}
     machines, search_log = operations["list_machines"], operations["search_log"]
@@ -246,4 +250,4 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     assert isinstance(metrics, MetricsResource)
     metrics.add(others.metrics)
     events.on_stop(handlers.stop)  # ends the streams
-    events.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+    events.setServiceParent(deps.service)  # type: ignore[no-untyped-call]

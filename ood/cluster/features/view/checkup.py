@@ -12,23 +12,23 @@ from cryptography import x509
 from twisted.internet.defer import Deferred, gatherResults
 
 import ood
-from ood.api.problems import WebRequest, answer
-from ood.cluster.features.view.machines import OtherMachines
+from ood.api.problems import WebRequest, json_response
+from ood.cluster.features.view.machines import FanoutClient
 from ood.cluster.features.view.merging import Plain
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.model.cluster.members import ClusterStatus
-from ood.net.interfaces import addresses
+from ood.net.interfaces import machine_addresses
 
 MACHINES_PATH = "/machines"
 VERSION_PATH = "/version"
 
 
-class Checkup:
+class MachineCheckup:
     """:param certificate: the file with this machine's certificate for the others."""
 
     def __init__(
         self,
-        others: OtherMachines,
+        others: FanoutClient,
         certificate: Path,
         now: Callable[[], datetime] = wall_time,
     ) -> None:
@@ -42,24 +42,24 @@ class Checkup:
         return {
             "name": self._others.me,
             "version": ood.__version__,
-            "time": stamp(self._now()),
-            "certificateNotAfter": stamp(certificate.not_valid_after_utc),
-            "addresses": sorted(addresses()),
+            "time": to_rfc3339(self._now()),
+            "certificateNotAfter": to_rfc3339(certificate.not_valid_after_utc),
+            "addresses": sorted(machine_addresses()),
         }
 
     async def here(self, request: WebRequest) -> bytes:
         """Respond to another machine with this machine's state."""
-        return answer(request, 200, self._here())
+        return json_response(request, 200, self._here())
 
     async def everywhere(self, request: WebRequest) -> bytes:
         """Respond with the state of every reachable machine."""
         names = self._others.all_names()
-        asked = [Deferred.fromCoroutine(self.compared(name)) for name in names]
+        asked = [Deferred.fromCoroutine(self.state_with_clock_offset(name)) for name in names]
         reports = dict(zip(names, await gatherResults(asked), strict=True))
         reports[self._others.me] = {**self._here(), "clockAheadMs": 0}
         known = self._others.summary()
         machines = [{**one, **reports.get(one["name"], {})} for one in known["machines"]]
-        return answer(request, 200, {**known, "machines": machines})
+        return json_response(request, 200, {**known, "machines": machines})
 
     async def refreshed(self, status: ClusterStatus) -> ClusterStatus:
         """Update a cluster's status by querying its machines now.
@@ -77,7 +77,7 @@ class Checkup:
         )
         return msgspec.structs.replace(status, machines=machines)
 
-    async def compared(self, name: str) -> dict[str, Any]:
+    async def state_with_clock_offset(self, name: str) -> dict[str, Any]:
         """Return a machine's state with its clock offset; empty if it doesn't respond."""
         before = self._now()
         found = (await self._others.ask(MACHINES_PATH, [name])).get(name)

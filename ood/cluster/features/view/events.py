@@ -7,8 +7,8 @@ from functools import partial
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.cluster.features.view.machines import OtherMachines, StreamFollower
-from ood.cluster.versions import FIRST_EVENTS
+from ood.cluster.features.view.machines import FanoutClient, StreamFollower
+from ood.cluster.versions import EVENTS_0_1
 from ood.common.background import BackgroundService
 from ood.events import KINDS, Event, EventBus
 
@@ -26,7 +26,7 @@ class ClusterEvents(BackgroundService):
     :ivar bus: all events; their data includes the machine.
     """
 
-    def __init__(self, here: EventBus, others: OtherMachines, clock: IReactorTime) -> None:
+    def __init__(self, here: EventBus, others: FanoutClient, clock: IReactorTime) -> None:
         super().__init__()
         self.bus = EventBus()
         self._others = others
@@ -48,7 +48,7 @@ class ClusterEvents(BackgroundService):
 
     async def _follow(self, name: str) -> None:
         def path() -> str:
-            known = FIRST_EVENTS if self._others.is_first_series(name) else KINDS
+            known = EVENTS_0_1 if self._others.runs_ood_0_1(name) else KINDS
             kinds = ",".join(kind for kind in known if kind != COMMON)
             return f"/events?kinds={kinds}&last={LAST_EVENTS}"
 

@@ -12,12 +12,12 @@ import msgspec
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.problems import WebRequest, answer
+from ood.api.problems import WebRequest, json_response
 from ood.api.types import LOG_LINES_MAX, SEARCH_SECONDS_MAX, app_path
-from ood.cluster.features.view.machines import OtherMachines, StreamFollower
+from ood.cluster.features.view.machines import FanoutClient, StreamFollower
 from ood.cluster.features.view.merging import Plain
 from ood.common.background import Background
-from ood.common.clock import stamp, wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.control.logs.search import LogSearch, parse_search
 from ood.errors import OodError
 from ood.interfaces import IController
@@ -32,7 +32,7 @@ TAIL_LINES_MIN = 20
 OnLine = Callable[[Plain], None]
 
 
-class _Seen:
+class _LineDeduplicator:
     """Recognizes new lines when a log is read again from further back.
 
     :param lines: the last lines shown; None if unknown, in which case all further lines are new.
@@ -40,7 +40,7 @@ class _Seen:
 
     def __init__(self, lines: list[Plain] | None) -> None:
         known = lines or []
-        begun = stamp(wall_time()) if lines is None else ""
+        begun = to_rfc3339(wall_time()) if lines is None else ""
         self._time = known[-1]["time"] if known else begun
         self._shown_at_time = Counter(
             _identity(line) for line in known if line["time"] == self._time
@@ -81,7 +81,7 @@ def _identity(line: Plain) -> tuple[Any, ...]:
 class ClusterLogs:
     """:param controller: provides this machine's logs."""
 
-    def __init__(self, controller: IController, others: OtherMachines, clock: IReactorTime) -> None:
+    def __init__(self, controller: IController, others: FanoutClient, clock: IReactorTime) -> None:
         self._controller = controller
         self._others = others
         self._clock = clock
@@ -143,7 +143,7 @@ class ClusterLogs:
     def _follower(
         self, app: str, stream: str | None, name: str, tail: list[Plain] | None, on_line: OnLine
     ) -> StreamFollower:
-        seen = _Seen(tail)
+        seen = _LineDeduplicator(tail)
 
         def line(text: bytes) -> None:
             plain = msgspec.json.decode(text)  # noqa: TID251 - another ood's answer
@@ -165,7 +165,7 @@ class ClusterLogs:
 def _missing(name: str) -> Plain:
     """Return a log line reporting that a machine doesn't respond."""
     line = LogLine(
-        time=stamp(wall_time()),
+        time=to_rfc3339(wall_time()),
         instance=-1,
         stream="ood",
         text=f"{name} doesn't respond: its log lines are missing until it does",
@@ -194,10 +194,10 @@ class ClusterLogSearch:
     :param search: searches this machine's log files.
     """
 
-    def __init__(self, search: LogSearch, others: OtherMachines) -> None:
+    def __init__(self, search: LogSearch, others: FanoutClient) -> None:
         self._search = search
         self._others = others
-        self.here = search.here
+        self.here = search.search_locally
 
     async def everywhere(self, request: WebRequest, app: str) -> bytes:
         """Answer with the last lines of all machines, by time."""
@@ -214,7 +214,7 @@ class ClusterLogSearch:
         tails.update(await others)
         count = wanted.lines
         lines = _by_time(tails)[:count] if wanted.first else last_lines(tails, count)
-        return answer(request, 200, {"lines": lines})
+        return json_response(request, 200, {"lines": lines})
 
     async def _elsewhere(self, path: str) -> dict[str, Any]:
         """Search the other machines, skipping unresponsive ones because the timeout is long."""

@@ -13,10 +13,10 @@ from twisted.internet.task import deferLater
 from ood.api.types import PREFIX
 from ood.cluster.features.view.merging import Plain
 from ood.cluster.features.view.problems import PROBLEMS
-from ood.cluster.versions import is_first_series
-from ood.common.lines import Lines, TooLongError
+from ood.cluster.versions import runs_ood_0_1
+from ood.common.lines import LineSplitter, TooLongError
 from ood.errors import OodError, UnavailableError
-from ood.interfaces import IMembers, IShared, Metric
+from ood.interfaces import IMembers, IReplicatedStore, Metric
 
 TOPIC = "seeing"
 """Prefix below ``/cluster/`` for the API's routes about a single machine."""
@@ -34,12 +34,12 @@ LINE_BYTES_MAX = 4 << 20
 """Longer than any line of a log or any event."""
 
 
-class OtherMachines:
+class FanoutClient:
     """:param shared: knows whether there is a majority.
     :param clock: for timeouts.
     """
 
-    def __init__(self, members: IMembers, shared: IShared, clock: IReactorTime) -> None:
+    def __init__(self, members: IMembers, shared: IReplicatedStore, clock: IReactorTime) -> None:
         self._members = members
         self._shared = shared
         self._clock = clock
@@ -65,7 +65,7 @@ class OtherMachines:
         """Return the names of all other machines, including witnesses."""
         return sorted(self._members.machines.keys() - {self.me})
 
-    def answers(self, name: str) -> bool:
+    def is_responding(self, name: str) -> bool:
         """Whether a machine is known to answer."""
         answering = self._members.answering
         if name == self.me:
@@ -74,13 +74,13 @@ class OtherMachines:
             return False
         return self._silent.get(name, self._clock.seconds()) <= self._clock.seconds()
 
-    def is_first_series(self, name: str) -> bool:
+    def runs_ood_0_1(self, name: str) -> bool:
         machine = self._members.machines.get(name)
-        return machine is not None and is_first_series(machine)
+        return machine is not None and runs_ood_0_1(machine)
 
-    def silent(self) -> list[str]:
+    def unresponsive(self) -> list[str]:
         """Return the other machines that should run apps but don't respond."""
-        return [name for name in self.names() if not self.answers(name)]
+        return [name for name in self.names() if not self.is_responding(name)]
 
     def problems(self, name: str) -> tuple[str, ...]:
         """Return a machine's problems, except those of its apps."""
@@ -94,25 +94,25 @@ class OtherMachines:
                 "address": one.address,
                 "witness": one.witness,
                 "version": one.version,
-                "answers": self.answers(one.name),
+                "answers": self.is_responding(one.name),
                 "here": one.name == self.me,
                 "troubles": self.problems(one.name),
             }
             for one in sorted(self._members.machines.values(), key=lambda one: one.name)
         ]
-        return {"machines": machines, "majority": self._shared.majority}
+        return {"machines": machines, "majority": self._shared.quorum}
 
     async def metrics(self) -> list[Metric]:
         """Return the cluster's metrics, besides this machine's."""
         machines = self._members.machines
-        answering = sum(map(self.answers, machines))
+        answering = sum(map(self.is_responding, machines))
         return [
             Metric("ood_cluster_machines", "Servers in the cluster.", len(machines), {}),
             Metric("ood_cluster_machines_answering", "Servers that respond.", answering, {}),
             Metric(
                 "ood_cluster_majority",
                 "1 if this server has quorum.",
-                self._shared.majority,
+                self._shared.quorum,
                 {},
             ),
         ]
@@ -127,7 +127,9 @@ class OtherMachines:
         :param among: the machines to ask; by default all that run apps.
         :param seconds: the timeout per machine.
         """
-        names = [name for name in (self.names() if among is None else among) if self.answers(name)]
+        names = [
+            name for name in (self.names() if among is None else among) if self.is_responding(name)
+        ]
         asked = [Deferred.fromCoroutine(self._ask(name, path, seconds)) for name in names]
         try:
             results = await DeferredList(asked, fireOnOneErrback=True, consumeErrors=True)
@@ -178,7 +180,7 @@ class StreamFollower:
 
     def __init__(
         self,
-        others: OtherMachines,
+        others: FanoutClient,
         clock: IReactorTime,
         name: str,
         path: str | Callable[[], str],
@@ -203,7 +205,7 @@ class StreamFollower:
         unsubscribe = self._others.subscribe(self._changed)
         try:
             while self._name in self._others.names():
-                ended = self._others.answers(self._name) and await self._read()
+                ended = self._others.is_responding(self._name) and await self._read()
                 self._misses += not ended
                 if not ended and self._misses == MISSES_MAX:
                     self._gone()
@@ -213,7 +215,7 @@ class StreamFollower:
 
     async def _read(self) -> bool:
         """Read to the end; return whether the stream ended cleanly."""
-        lines = Lines(LINE_BYTES_MAX)
+        lines = LineSplitter(LINE_BYTES_MAX)
 
         def received(data: bytes) -> None:
             self._misses = 0
@@ -240,6 +242,6 @@ class StreamFollower:
 
     def _changed(self) -> None:
         """Abort the connection to a hung machine, which might otherwise stay open forever."""
-        if self._reading is not None and not self._others.answers(self._name):
+        if self._reading is not None and not self._others.is_responding(self._name):
             self._cut = True
             self._reading.cancel()

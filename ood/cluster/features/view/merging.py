@@ -33,27 +33,27 @@ def _merged_app(here: Plain, reports: Mapping[str, Plain], silent: Iterable[str]
     :param reports: the states of machines that run the app, by name.
     :param silent: machines that should run it and don't answer.
     """
-    parts = list(reports.values())
-    machines = [_on_machine(name, part) for name, part in reports.items()]
+    entries = list(reports.values())
+    machines = [_on_machine(name, report) for name, report in reports.items()]
     unknown = [{"name": name, "state": UNKNOWN, "online": 0, "wanted": 0} for name in silent]
-    first = parts[0] if parts else {**here, "state": UNKNOWN if unknown else "stopped"}
+    first = entries[0] if entries else {**here, "state": UNKNOWN if unknown else "stopped"}
     return {
         **first,
-        **({"state": _worst(part["state"] for part in parts)} if parts else {}),
-        **{key: sum(part[key] for part in parts) for key in SUMS},
-        **{key: _highest(part[key] for part in parts) for key in HIGHEST},
-        **{key: _unique(part[key] for part in parts) for key in LISTS},
-        "running": any(part["running"] for part in parts),
-        "pendingRestart": any(part["pendingRestart"] for part in parts),
+        **({"state": _worst(report["state"] for report in entries)} if entries else {}),
+        **{key: sum(report[key] for report in entries) for key in SUMS},
+        **{key: _highest(report[key] for report in entries) for key in HIGHEST},
+        **{key: _unique(report[key] for report in entries) for key in LISTS},
+        "running": any(report["running"] for report in entries),
+        "pendingRestart": any(report["pendingRestart"] for report in entries),
         "trouble": _problems(reports),
-        "advice": _advice(parts),
-        "findings": _findings(parts or [here]),
+        "advice": _advice(entries),
+        "findings": _findings(entries or [here]),
         "problems": [
             {**problem, "machine": name}
             for name in sorted(reports)
             for problem in reports[name].get("problems", ())  # an older ood has none
         ],
-        "upstreams": _upstreams([part["upstreams"] for part in parts]),
+        "upstreams": _upstreams([report["upstreams"] for report in entries]),
         **_processes(reports),
         "tasks": _tasks(reports),
         "machines": sorted([*machines, *unknown], key=lambda one: str(one["name"])),
@@ -68,14 +68,14 @@ def _processes(reports: Mapping[str, Plain]) -> Plain:
             for name in sorted(reports)
             for worker in reports[name]["workers"]
         ],
-        "job": _latest_job([part["job"] for part in reports.values() if part["job"]]),
+        "job": _latest_job([report["job"] for report in reports.values() if report["job"]]),
     }
 
 
 def _tasks(reports: Mapping[str, Plain]) -> list[Plain]:
     found: dict[tuple[str, str], dict[str, Plain]] = {}
-    for machine, part in reports.items():
-        for task in part.get("tasks", ()):  # an older ood has none
+    for machine, report in reports.items():
+        for task in report.get("tasks", ()):  # an older ood has none
             found.setdefault((task["kind"], task["name"]), {})[machine] = task
     return [
         {
@@ -90,14 +90,14 @@ def _tasks(reports: Mapping[str, Plain]) -> list[Plain]:
     ]
 
 
-def _on_machine(name: str, part: Plain) -> Plain:
+def _on_machine(name: str, report: Plain) -> Plain:
     """Return a summary of an app on a machine."""
-    servers = part["upstreams"]
-    workers = servers or part["workers"]
+    servers = report["upstreams"]
+    workers = servers or report["workers"]
     online = sum(one["state"] == "online" and reason_code(one) != HELD for one in workers)
-    has_parts = part["type"] != "static" and part["running"]
-    wanted = (len(servers) or part["wanted"]) if has_parts else 0
-    return {"name": name, "state": part["state"], "online": online, "wanted": wanted}
+    has_workers = report["type"] != "static" and report["running"]
+    wanted = (len(servers) or report["wanted"]) if has_workers else 0
+    return {"name": name, "state": report["state"], "online": online, "wanted": wanted}
 
 
 def _worst(states: Iterable[str]) -> str:
@@ -117,25 +117,25 @@ def _unique(lists: Iterable[Sequence[Any]]) -> list[Any]:
 
 def _problems(reports: Mapping[str, Plain]) -> list[str]:
     """Return the problems, naming the affected machines unless all are affected."""
-    texts = _unique(part["trouble"] for part in reports.values())
+    texts = _unique(report["trouble"] for report in reports.values())
     return [
         _named(text, [name for name in reports if text in reports[name]["trouble"]], reports)
         for text in texts
     ]
 
 
-def _advice(parts: Iterable[Plain]) -> list[Plain]:
+def _advice(entries: Iterable[Plain]) -> list[Plain]:
     """Return each piece of advice once, even if an older ood reports it without a code."""
     merged: dict[tuple[str, str, str], Plain] = {}
-    for advice in (advice for part in parts for advice in part["advice"]):
+    for advice in (advice for report in entries for advice in report["advice"]):
         key = advice["text"], advice["key"], advice["value"]
         merged[key] = {**merged.get(key, {}), **advice, "code": advice_code(advice)}
     return list(merged.values())
 
 
-def _findings(parts: Iterable[Plain]) -> list[Plain]:
+def _findings(entries: Iterable[Plain]) -> list[Plain]:
     """Return each finding once, from the machine that saw it first; an older ood reports none."""
-    findings = [finding for part in parts for finding in part.get("findings", ())]
+    findings = [finding for report in entries for finding in report.get("findings", ())]
     earliest: dict[str, Plain] = {}
     for finding in sorted(findings, key=lambda finding: str(finding["since"])):
         earliest.setdefault(finding["cause"], finding)
@@ -154,12 +154,12 @@ def _upstreams(lists: Sequence[Sequence[Plain]]) -> list[Plain]:
             found.setdefault(upstream["address"], []).append(upstream)
     return [
         {
-            **parts[0],
-            "state": _worst(part["state"] for part in parts),
-            "reason": next((part["reason"] for part in parts if part["reason"]), ""),
-            **{key: sum(part[key] for part in parts) for key in UPSTREAM_SUMS},
+            **entries[0],
+            "state": _worst(report["state"] for report in entries),
+            "reason": next((report["reason"] for report in entries if report["reason"]), ""),
+            **{key: sum(report[key] for report in entries) for key in UPSTREAM_SUMS},
         }
-        for parts in found.values()
+        for entries in found.values()
     ]
 
 
@@ -168,9 +168,9 @@ def _latest_job(jobs: Sequence[Plain]) -> Plain | None:
     return max(jobs, key=lambda job: (job["lastRun"] or {}).get("started", ""), default=None)
 
 
-def merged_deaths(reports: Mapping[str, Plain]) -> Plain:
+def merge_deaths(reports: Mapping[str, Plain]) -> Plain:
     """Return the deaths of an app's workers on all machines, newest first."""
-    patterns = {name: part["pattern"] for name, part in reports.items() if part["pattern"]}
+    patterns = {name: report["pattern"] for name, report in reports.items() if report["pattern"]}
     distinct = dict.fromkeys(patterns.values())
     texts = [
         _named(text, [name for name in patterns if patterns[name] == text], reports)
@@ -182,7 +182,7 @@ def merged_deaths(reports: Mapping[str, Plain]) -> Plain:
         "resizings": _newest(reports, "resizings"),
         "refusals": _newest(reports, "refusals"),
         **{
-            key: sorted({text for part in reports.values() for text in part.get(key, ())})
+            key: sorted({text for report in reports.values() for text in report.get(key, ())})
             for key in ("needs", "symptoms")
         },
     }
@@ -191,33 +191,35 @@ def merged_deaths(reports: Mapping[str, Plain]) -> Plain:
 def _newest(reports: Mapping[str, Plain], key: str) -> list[Plain]:
     """Return the newest entries of the machines' lists ``key``, each with its machine."""
     entries: list[Plain] = [
-        {**entry, "machine": name} for name, part in reports.items() for entry in part.get(key, ())
+        {**entry, "machine": name}
+        for name, report in reports.items()
+        for entry in report.get(key, ())
     ]
     return sorted(entries, key=lambda entry: str(entry["time"]), reverse=True)[:DEATHS_MAX]
 
 
-def merged_history(reports: Sequence[Plain]) -> Plain:
+def merge_history(reports: Sequence[Plain]) -> Plain:
     points: dict[int, list[Plain]] = {}
-    for part in reports:
-        for point in part["points"]:
+    for report in reports:
+        for point in report["points"]:
             points.setdefault(point["time"], []).append(point)
-    current = [part["current"] for part in reports if part.get("current")]
+    current = [report["current"] for report in reports if report.get("current")]
     return {
         "stepSeconds": reports[0]["stepSeconds"],
-        "points": [_merged_point(parts) for _, parts in sorted(points.items())],
+        "points": [_merged_point(entries) for _, entries in sorted(points.items())],
         "current": _merged_point(current) if current else None,
     }
 
 
-def _merged_point(parts: Sequence[Plain]) -> Plain:
+def _merged_point(entries: Sequence[Plain]) -> Plain:
     return {
-        "time": parts[0]["time"],
-        **{key: sum(point[key] for point in parts) for key in POINT_SUMS},
-        **{key: _highest(point[key] for point in parts) for key in POINT_HIGHEST},
+        "time": entries[0]["time"],
+        **{key: sum(point[key] for point in entries) for key in POINT_SUMS},
+        **{key: _highest(point[key] for point in entries) for key in POINT_HIGHEST},
     }
 
 
-def merged_apps(
+def merge_app_statuses(
     here: Iterable[Plain],
     reports: Mapping[str, Mapping[str, Plain]],
     silent: Sequence[str],
@@ -232,10 +234,10 @@ def merged_apps(
     """
     for app in here:
         name = app["name"]
-        parts = {machine: apps[name] for machine, apps in reports.items() if name in apps}
+        entries = {machine: apps[name] for machine, apps in reports.items() if name in apps}
         concerned = {
-            machine: part
-            for machine, part in parts.items()
-            if part["workers"] or runs(name, machine)  # while it is removed, it still has workers
+            machine: report
+            for machine, report in entries.items()
+            if report["workers"] or runs(name, machine)  # while it is removed, it still has workers
         }
         yield _merged_app(app, concerned, [one for one in silent if runs(name, one)])

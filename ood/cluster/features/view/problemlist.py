@@ -10,9 +10,9 @@ import msgspec
 
 from ood.api.operations.problems import SILENCE
 from ood.api.problems import WebRequest
-from ood.cluster.features.view.machines import OtherMachines
+from ood.cluster.features.view.machines import FanoutClient
 from ood.cluster.features.view.merging import Plain
-from ood.cluster.versions import FIRST_SERIES, spokesman
+from ood.cluster.versions import VERSION_0_1, choose_coordinator
 from ood.errors import NotFoundError
 from ood.interfaces import IMembers
 from ood.interfaces.problems import IProblems
@@ -23,18 +23,18 @@ AWAY_SECONDS = 45.0
 """A machine is away for less than this when ood restarts or is upgraded."""
 
 
-def machine_troubles(cluster: Plain) -> Iterator[Trouble]:
+def find_unreachable_machines(cluster: Plain) -> Iterator[Trouble]:
     """Report unreachable machines; only the first that answers and can does, so it is told once.
 
     Without a majority no machine knows who else is alive, so each reports that.
 
-    :param cluster: as :meth:`OtherMachines.summary` returns it.
+    :param cluster: as :meth:`FanoutClient.summary` returns it.
     """
     machines = cluster["machines"]
     able = (
         found
         for found in machines
-        if found["answers"] and not found["version"].startswith(FIRST_SERIES)
+        if found["answers"] and not found["version"].startswith(VERSION_0_1)
     )
     causes = {}
     if not cluster["majority"]:
@@ -58,9 +58,9 @@ def machine_troubles(cluster: Plain) -> Iterator[Trouble]:
         )
 
 
-def stranded_troubles(members: IMembers, apps: Mapping[str, App]) -> Iterator[Trouble]:
+def find_stranded_apps(members: IMembers, apps: Mapping[str, App]) -> Iterator[Trouble]:
     """Report apps that should run, but only on machines that are no longer in the cluster."""
-    if spokesman(members) != members.me:
+    if choose_coordinator(members) != members.me:
         return
     known = members.machines.keys()
     stranded: dict[str, list[str]] = {}
@@ -80,7 +80,7 @@ def stranded_troubles(members: IMembers, apps: Mapping[str, App]) -> Iterator[Tr
 class ClusterProblems:
     """Handlers for the operations on problems."""
 
-    def __init__(self, here: IProblems, others: OtherMachines) -> None:
+    def __init__(self, here: IProblems, others: FanoutClient) -> None:
         self._here = here
         self._others = others
         self._theirs: Mapping[str, Plain] = {}
@@ -93,7 +93,7 @@ class ClusterProblems:
         """Return the problems for the event stream, as of the last :meth:`refresh`."""
         if not self._others.all_names():
             return {}
-        here = {"problems": msgspec.to_builtins(self._here.lasting())}
+        here = {"problems": msgspec.to_builtins(self._here.unresolved())}
         return {"problems": self._merged(here, "problems", "since")}
 
     def _merged(self, here: Plain, key: str, order: str) -> list[Plain]:
@@ -103,7 +103,7 @@ class ClusterProblems:
 
     async def list_problems(self, _request: WebRequest) -> object:
         await self.refresh()
-        here = msgspec.to_builtins(self._here.look())
+        here = msgspec.to_builtins(self._here.refresh())
         return {
             "problems": self._merged(here, "problems", "since"),
             "ended": self._merged(here, "ended", "ended")[::-1],

@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator
 
 import msgspec
 
-from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.parts import ClusterContext, FeatureDependencies
 from ood.common.background import BackgroundService
-from ood.common.clock import Periodic
-from ood.model.monitoring.problems import Trouble, sentence
+from ood.common.clock import PeriodicCall
+from ood.model.monitoring.problems import Trouble, with_full_stop
 
 PROBLEMS = "troubles/"
 CHECK_SECONDS = 5.0
@@ -21,28 +21,28 @@ programs are restarted within that time.
 """
 
 
-def connect(cluster: Cluster, parts: Parts) -> None:
+def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Monitor the programs that ood runs for the cluster."""
-    ProblemReporter(cluster, parts).setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+    ProblemReporter(cluster, deps).setServiceParent(deps.service)  # type: ignore[no-untyped-call]
 
 
 class ProblemReporter(BackgroundService):
     name = "troubles"
 
-    def __init__(self, cluster: Cluster, parts: Parts) -> None:
+    def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
         super().__init__()
         self._cluster = cluster
-        self._events = parts.events
-        self._periodic = Periodic(parts.clock, CHECK_SECONDS, self._check)
+        self._events = deps.events
+        self._periodic = PeriodicCall(deps.clock, CHECK_SECONDS, self._check)
         self._seen: frozenset[str] = frozenset()
         self._reported: frozenset[str] = frozenset()
         self._withdraw: Callable[[], None] = lambda: None
-        parts.problems.add("the cluster's programs", self._troubles)
+        deps.problems.add("the cluster's programs", self._troubles)
 
     def _troubles(self) -> Iterator[Trouble]:
         if self._reported:
             me = self._cluster.members.me
-            cause = sentence(f"{me}: {'; '.join(sorted(self._reported))}")
+            cause = with_full_stop(f"{me}: {'; '.join(sorted(self._reported))}")
             yield Trouble(kind="cluster", subject=me, cause=cause, command="journalctl -u ood")
 
     def startService(self) -> None:

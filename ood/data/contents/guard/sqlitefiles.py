@@ -11,7 +11,7 @@ from itertools import islice
 
 from ood.common import userfiles
 from ood.data.contents.guard import sqlitetables
-from ood.data.core.losses import Contents
+from ood.data.core.losses import TableStats
 from ood.model.data.persistent_files import ASIDE, SQLITE_HEADER, STAGING, UNWATCHED
 from ood.model.data.tables import ROWS_COUNTED_MAX
 from ood.system.accounts import SystemUser
@@ -33,7 +33,7 @@ _SKIPPED = frozenset({*UNWATCHED, STAGING, ASIDE})
 _USUAL_NAME = re.compile(r"(?i)(?:\.s?3?db|sqlite)3?\Z")
 
 
-def search(trees: Sequence[str], account: SystemUser) -> list[str]:
+def find_databases(trees: Sequence[str], account: SystemUser) -> list[str]:
     candidates = (
         entry.path
         for tree in reversed(trees)  # the data directory comes last
@@ -67,7 +67,9 @@ def _is_database(path: str) -> bool:
     return False
 
 
-def read(paths: Sequence[str], account: SystemUser, exact: bool) -> dict[str, Contents | str]:
+def read_table_stats(
+    paths: Sequence[str], account: SystemUser, exact: bool
+) -> dict[str, TableStats | str]:
     """Return the contents of each database, or why it can't be read."""
     names = [os.fsencode(path).decode(errors="replace") for path in paths]
     request = sqlitetables.TablesRequest([*map(os.fsencode, paths)], ROWS_COUNTED_MAX, exact)
@@ -78,7 +80,7 @@ def read(paths: Sequence[str], account: SystemUser, exact: bool) -> dict[str, Co
     return {
         name: answer
         if isinstance(answer, str)
-        else Contents(
+        else TableStats(
             answer.rows,
             {(table, column): kind for table, column, kind in answer.columns},
             answer.exact,

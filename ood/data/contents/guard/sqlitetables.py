@@ -11,7 +11,7 @@ from contextlib import closing
 
 import msgspec
 
-from ood.data.contents.sqliteprogram import IMMUTABLE, has_log, opened
+from ood.data.contents.sqliteprogram import IMMUTABLE, is_wal_mode, open_database
 from ood.system.program_protocol import HelperProgram
 
 NO_LIMIT = -1
@@ -53,10 +53,10 @@ def main(request: TablesRequest) -> list[SqliteTables | str]:
 
 def _answer(path: str, limit: int, exact: bool) -> SqliteTables | str:
     try:
-        exact = exact and (has_log(path) or os.path.getsize(path) <= EXACT_BYTES_MAX)
+        exact = exact and (is_wal_mode(path) or os.path.getsize(path) <= EXACT_BYTES_MAX)
         # A read-only connection would create a write-ahead log, and leave it behind.
-        is_closed = has_log(path) and not os.path.exists(f"{os.path.realpath(path)}-wal")
-        with closing(opened(path, IMMUTABLE if is_closed else "mode=ro")) as database:
+        is_closed = is_wal_mode(path) and not os.path.exists(f"{os.path.realpath(path)}-wal")
+        with closing(open_database(path, IMMUTABLE if is_closed else "mode=ro")) as database:
             return _contents(database, NO_LIMIT if exact else limit)
     except OSError as error:
         return error.strerror or str(error)

@@ -18,38 +18,38 @@ from twisted.logger import Logger
 
 from ood.common.background import InThread, with_timeout
 from ood.data.contents.guard import sqlitefiles
-from ood.data.core.losses import HALF, Changes, Contents, compare
-from ood.data.inventory import site_trees
+from ood.data.core.losses import HALF, TableChanges, TableStats, compare_table_stats
+from ood.data.inventory import app_trees
 from ood.deploy.releases.rowcounts import count_rows
 from ood.errors import OodError
 from ood.interfaces.data import IDatabases, IDescribingEngine
 from ood.model.data.engines import REDIS
 from ood.model.document import App
 from ood.model.logins import Login
-from ood.system.accounts import find
+from ood.system.accounts import find_account
 
 READ_SECONDS_MAX = 10.0
 """Timeout for one database. A restart must not wait for the locks of the workers it replaces."""
 EXACT_SECONDS_MAX = 300.0
 """The same for counting all rows, where a command waits for a whole dump anyway."""
 
-Reader = Callable[[], Coroutine[Any, Any, Mapping[str, Contents | str]]]
+StatsReader = Callable[[], Coroutine[Any, Any, Mapping[str, TableStats | str]]]
 """Returns the contents of some databases by name, or why one can't be read."""
 
 _log = Logger()
 
 
 @dataclass
-class Watch:
+class LossWatch:
     """:ivar faults: describes the databases that couldn't be read.
     :ivar found: the result of :meth:`during`.
     :ivar losses: the warnings about that.
     """
 
-    readers: list[Reader] = field(default_factory=list)
-    before: Mapping[str, Contents] = field(default_factory=dict)
+    readers: list[StatsReader] = field(default_factory=list)
+    before: Mapping[str, TableStats] = field(default_factory=dict)
     faults: dict[str, str] = field(default_factory=dict)
-    found: Changes = field(default_factory=Changes)
+    found: TableChanges = field(default_factory=TableChanges)
     losses: list[str] = field(default_factory=list)
     is_compared: bool = False
 
@@ -62,7 +62,7 @@ class Watch:
     def has_rows(self) -> bool:
         return any(any(contents.rows.values()) for contents in self.before.values())
 
-    async def read(self, readers: list[Reader]) -> dict[str, Contents]:
+    async def read(self, readers: list[StatsReader]) -> dict[str, TableStats]:
         found = {}
         for reader in readers:
             for name, result in (await reader()).items():
@@ -73,12 +73,12 @@ class Watch:
                     found[name] = result
         return found
 
-    async def changes(self, share: float = HALF) -> Changes:
+    async def changes(self, share: float = HALF) -> TableChanges:
         """Compare the databases with their state when the watch began."""
         before = {name: contents for name, contents in self.before.items() if contents.tables}
         after = await self.read(self.readers) if before else {}
         pairs = ((before[name], after[name]) for name in before if name in after)
-        return compare(pairs, share)
+        return compare_table_stats(pairs, share)
 
     @asynccontextmanager
     async def during(
@@ -101,7 +101,7 @@ class Watch:
 
 
 @dataclass(frozen=True)
-class DataGuard:
+class LossDetector:
     """:ivar apps: directory with all apps' files."""
 
     apps: Path
@@ -109,22 +109,24 @@ class DataGuard:
     clock: IReactorTime
     in_thread: InThread
 
-    async def watch(self, name: str, app: App, exact: bool) -> Watch:
+    async def watch(self, name: str, app: App, exact: bool) -> LossWatch:
         """Begin to watch an app's databases and SQLite files.
 
         The files keep their paths during an update, which leaves links in the old release.
         """
         watch = await self.watch_servers(name, {}, exact=exact)
         if app.is_program:
-            trees = [*site_trees(self.apps, name, app).values()]
+            trees = [*app_trees(self.apps, name, app).values()]
             try:
-                account = find(app.user, app.group)
+                account = find_account(app.user, app.group)
             except OodError:  # it can't run here, so it has no files to lose
                 return watch
-            if paths := await self.in_thread(sqlitefiles.search, trees, account):
+            if paths := await self.in_thread(sqlitefiles.find_databases, trees, account):
 
-                async def read() -> Mapping[str, Contents | str]:
-                    return dict(await self.in_thread(sqlitefiles.read, paths, account, exact))
+                async def read() -> Mapping[str, TableStats | str]:
+                    return dict(
+                        await self.in_thread(sqlitefiles.read_table_stats, paths, account, exact)
+                    )
 
                 watch.readers.append(read)
                 watch.before = {**watch.before, **await watch.read([read])}
@@ -132,9 +134,9 @@ class DataGuard:
 
     async def watch_servers(
         self, name: str, counted: Mapping[str, Mapping[str, int]], *, exact: bool = False
-    ) -> Watch:
+    ) -> LossWatch:
         """:param counted: rows by engine and table, for databases that needn't be read now."""
-        watch, before = Watch(), dict[str, Contents]()
+        watch, before = LossWatch(), dict[str, TableStats]()
         for login in self.databases.of(name):
             if login.engine == REDIS:  # it has no tables, and apps flush their caches
                 continue
@@ -143,11 +145,11 @@ class DataGuard:
             if (rows := counted.get(login.engine)) is None:
                 before |= await watch.read([reader])
             else:
-                before[title] = Contents(rows, {})
+                before[title] = TableStats(rows, {})
         watch.before = before
         return watch
 
-    async def _read(self, title: str, login: Login, exact: bool) -> Mapping[str, Contents | str]:
+    async def _read(self, title: str, login: Login, exact: bool) -> Mapping[str, TableStats | str]:
         seconds = EXACT_SECONDS_MAX if exact else READ_SECONDS_MAX
         try:
             return {title: await with_timeout(self._contents(login, exact), seconds, self.clock)}
@@ -156,9 +158,9 @@ class DataGuard:
         except OodError as error:
             return {title: error.message}
 
-    async def _contents(self, login: Login, exact: bool) -> Contents:
+    async def _contents(self, login: Login, exact: bool) -> TableStats:
         engine = self.databases.engine_of(login)
         rows = await (engine.counts(login) if exact else count_rows(self.databases, login))
         describing = IDescribingEngine(engine, None)
         columns = await describing.column_types(login) if describing and rows else {}
-        return Contents(rows, columns, exact)
+        return TableStats(rows, columns, exact)

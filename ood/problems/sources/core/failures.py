@@ -38,7 +38,7 @@ SERVED_DESPITE_HOME = 500
 """The same while the home page fails, which the clients of an API may never request."""
 
 
-class Responses(NamedTuple):
+class ResponseCounts(NamedTuple):
     """:ivar served: with a status below 400, by the site itself.
     :ivar refused: with a status of 400 to 499, or to a scanner; these show nothing about it.
     :ivar failed: with a status of 500 or more, or without a response.
@@ -50,14 +50,14 @@ class Responses(NamedTuple):
     failed: int = 0
     repeated: int = 0
 
-    def since(self, before: Responses) -> Responses:
-        return Responses(*(max(now - then, 0) for now, then in zip(self, before, strict=True)))
+    def since(self, before: ResponseCounts) -> ResponseCounts:
+        return ResponseCounts(*(max(now - then, 0) for now, then in zip(self, before, strict=True)))
 
-    def fail(self, share: float) -> bool:
+    def has_error_share(self, share: float) -> bool:
         return self.failed > 0 and self.failed >= share * (self.served + self.failed)
 
 
-class Failures:
+class FailureDetector:
     """The recent errors of one site.
 
     :param failing: whether an earlier run of ood has found it failing.
@@ -67,8 +67,8 @@ class Failures:
 
     def __init__(self, now: float, *, failing: bool = False, home_fails: bool = False) -> None:
         self.failing = failing
-        self.counted = Responses()
-        self._periods: deque[tuple[float, Responses]] = deque()
+        self.counted = ResponseCounts()
+        self._periods: deque[tuple[float, ResponseCounts]] = deque()
         self._failed_at = now
         self._served_since = 0
         self._is_home_known = False
@@ -103,9 +103,9 @@ class Failures:
         """Let the home page decide on the next period, whose failures may mean nothing."""
         self._is_doubted = True
 
-    def add(self, now: float, responses: Responses) -> None:
+    def add(self, now: float, responses: ResponseCounts) -> None:
         """Add the responses of a period that ends ``now``."""
-        is_bad = responses.fail(SHARE_GOING_ON if self.failing else SHARE_MIN)
+        is_bad = responses.has_error_share(SHARE_GOING_ON if self.failing else SHARE_MIN)
         if is_bad:
             self._failed_at, self._served_since, self._is_home_known = now, 0, False
         elif self._is_doubted and (self.home_fails or not self.failing):
@@ -162,7 +162,7 @@ class Failures:
             self.failing, self.counted = True, _total([period for _, period in self._periods])
 
     def forget(self) -> None:
-        self.failing, self.counted, self._home_fails_since = False, Responses(), None
+        self.failing, self.counted, self._home_fails_since = False, ResponseCounts(), None
         self._home_works_since, self._has_relapsed, self._was_home_spared = None, False, False
         self._periods.clear()
 
@@ -177,25 +177,25 @@ class Failures:
         """Look for a start from which the errors have lasted until now."""
         times, periods = zip(*self._periods, strict=True)
         for start, time in enumerate(times):
-            if times[-1] - time >= LASTING_SECONDS and _last(periods[start:]):
+            if times[-1] - time >= LASTING_SECONDS and _errors_persist(periods[start:]):
                 self.failing, self.counted = True, _total(periods[start:])
                 return
 
 
-def _last(periods: Sequence[Responses]) -> bool:
+def _errors_persist(periods: Sequence[ResponseCounts]) -> bool:
     total = _total(periods)
     if total.refused > max(total.served, total.failed):
         periods = [period._replace(failed=period.repeated) for period in periods]
         total = _total(periods)
-    bad = sum(period.fail(SHARE_MIN) for period in periods)
+    bad = sum(period.has_error_share(SHARE_MIN) for period in periods)
     telling = sum(bool(period.served or period.failed) for period in periods)
     least = PERIODS_AMONG_SUCCESSES_MIN if total.served else PERIODS_MIN
     return (
-        periods[0].fail(SHARE_MIN)
+        periods[0].has_error_share(SHARE_MIN)
         and bad >= max(least, PERIODS_SHARE_MIN * telling)
-        and total.fail(SHARE_MIN)
+        and total.has_error_share(SHARE_MIN)
     )
 
 
-def _total(periods: Sequence[Responses]) -> Responses:
-    return Responses(*map(sum, zip(*periods, strict=True)))
+def _total(periods: Sequence[ResponseCounts]) -> ResponseCounts:
+    return ResponseCounts(*map(sum, zip(*periods, strict=True)))

@@ -1,7 +1,7 @@
 """The shortest conversations that show whether a database server works.
 
 Each is a generator: it yields what to send, gets all that has arrived since, and returns a
-:class:`Verdict`. Yielding nothing waits for more.
+:class:`HandshakeResult`. Yielding nothing waits for more.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import NamedTuple
 from ood.model.logins import Login
 
 
-class Verdict(NamedTuple):
+class HandshakeResult(NamedTuple):
     """:ivar complaint: why the server can't be used; empty if it can.
     :ivar farewell: to send before closing the connection.
     """
@@ -24,9 +24,9 @@ class Verdict(NamedTuple):
     farewell: bytes = b""
 
 
-Greeting = Generator[bytes, bytes, Verdict]
+Handshake = Generator[bytes, bytes, HandshakeResult]
 
-STRANGER = "another program answers on its port"
+WRONG_PROGRAM = "another program answers on its port"
 POSTGRES_VERSION = 3 << 16
 POSTGRES_UNABLE = (b"53", b"57", b"58")
 """Classes of errors that any client gets: resources, operator intervention, system errors."""
@@ -53,23 +53,23 @@ class NeedsClientError(Exception):
     """Only the engine's own client can talk to this server."""
 
 
-def postgres(login: Login) -> Greeting:
+def postgres_handshake(login: Login) -> Handshake:
     """Begin a login, as pg_isready does; a server logs nothing if it ends at the password."""
     words = ("user", login.user, "database", login.database, "")
     body = struct.pack("!I", POSTGRES_VERSION) + "".join(f"{word}\0" for word in words).encode()
     data = yield struct.pack("!I", len(body) + 4) + body
     if data.startswith(b"R"):
-        return Verdict()
+        return HandshakeResult()
     if not data.startswith(b"E"):
-        return Verdict(STRANGER)
+        return HandshakeResult(WRONG_PROGRAM)
     while not data.endswith(b"\0\0") or len(data) <= 5:
         data = yield b""
     fields = {field[:1]: field[1:] for field in data[5:].split(b"\0")}
     is_unable = fields.get(b"C", b"").startswith(POSTGRES_UNABLE)
-    return _complaint(fields.get(b"M", b"")) if is_unable else Verdict()
+    return _complaint(fields.get(b"M", b"")) if is_unable else HandshakeResult()
 
 
-def mariadb(login: Login) -> Greeting:
+def mariadb_handshake(login: Login) -> Handshake:
     """Log in and out: a server blocks a host after a hundred unfinished handshakes."""
     packet = yield from _mariadb_packet(b"")
     hello = _MARIADB_HELLO.match(packet)
@@ -79,12 +79,12 @@ def mariadb(login: Login) -> Greeting:
         body += b"%b\0%c%b%b\0" % (login.user.encode(), len(token), token, MARIADB_PLUGIN)
         packet = yield from _mariadb_packet(len(body).to_bytes(3, "little") + b"\x01" + body)
         if packet.startswith(b"\0"):
-            return Verdict(farewell=MARIADB_QUIT)
+            return HandshakeResult(farewell=MARIADB_QUIT)
     code = int.from_bytes(packet[1:3], "little") if packet.startswith(b"\xff") else 0
     if code in MARIADB_UNABLE:
         return _complaint(re.sub(rb"^#.{5}", b"", packet[3:]))
     if code in MARIADB_USER_LIMITS:
-        return Verdict()
+        return HandshakeResult()
     raise NeedsClientError
 
 
@@ -106,20 +106,20 @@ def _mariadb_token(password: bytes, salt: bytes) -> bytes:
     return bytes(left ^ right for left, right in pairs) if password else b""
 
 
-def mongodb(_login: Login) -> Greeting:
+def mongodb_handshake(_login: Login) -> Handshake:
     """Ask whether the server takes writes, which needs no login."""
     body = struct.pack("<IBI", 0, 0, len(MONGODB_HELLO) + 4) + MONGODB_HELLO
     data = yield struct.pack("<III", len(body) + 16, 1, 0) + MONGODB_MESSAGE + body
     while len(data) < 16:
         data = yield b""
     if data[12:16] != MONGODB_MESSAGE:
-        return Verdict(STRANGER)
+        return HandshakeResult(WRONG_PROGRAM)
     while len(data) < int.from_bytes(data[:4], "little"):
         data = yield b""
-    return Verdict("" if MONGODB_PRIMARY in data else "it rejects writes")
+    return HandshakeResult("" if MONGODB_PRIMARY in data else "it rejects writes")
 
 
-def redis(login: Login) -> Greeting:
+def redis_handshake(login: Login) -> Handshake:
     """Log in and PING, which fails while the server can't save its data."""
     credentials = [word for word in (login.user, login.password) if word]
     commands = [["AUTH", *credentials], ["PING"]] if login.password else [["PING"]]
@@ -127,21 +127,21 @@ def redis(login: Login) -> Greeting:
         words = b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in map(str.encode, command))
         data = yield b"*%d\r\n%b" % (len(command), words)
         if not data.startswith((b"+", b"-")):
-            return Verdict(STRANGER)
+            return HandshakeResult(WRONG_PROGRAM)
         while b"\n" not in data:
             data = yield b""
         if data.startswith(REDIS_UNABLE):
             return _complaint(data[1:].partition(b". ")[0])
-    return Verdict()
+    return HandshakeResult()
 
 
-def _complaint(message: bytes) -> Verdict:
-    return Verdict(message.decode("utf-8", "replace").strip().rstrip("."))
+def _complaint(message: bytes) -> HandshakeResult:
+    return HandshakeResult(message.decode("utf-8", "replace").strip().rstrip("."))
 
 
-GREETINGS: Mapping[str, Callable[[Login], Greeting]] = {
-    "postgres": postgres,
-    "mariadb": mariadb,
-    "mongodb": mongodb,
-    "redis": redis,
+HANDSHAKES: Mapping[str, Callable[[Login], Handshake]] = {
+    "postgres": postgres_handshake,
+    "mariadb": mariadb_handshake,
+    "mongodb": mongodb_handshake,
+    "redis": redis_handshake,
 }

@@ -24,7 +24,7 @@ MARGIN = 2.0
 _Sample = tuple[float, float]
 
 
-class Growth:
+class GrowthForecast:
     """The use of one resource of a disk, bytes or inodes.
 
     :param predicted: whether an earlier run of ood has predicted its end.

@@ -22,7 +22,7 @@ _ID = re.compile(r"(?<=.)/[^/\d]*\d[^/]*")
 """A segment with a digit, other than the first: all products' pages run the same code."""
 
 
-class Findings(NamedTuple):
+class RepeatedFailures(NamedTuple):
     """:ivar repeated: errors of pages that have failed before.
     :ivar hung: requests that were given up, for pages that hung before and are not just slow.
     :ivar page: one of these pages.
@@ -33,7 +33,7 @@ class Findings(NamedTuple):
     page: str = ""
 
 
-class Pages:
+class FailingPages:
     def __init__(self) -> None:
         self._failed: dict[str, float] = {}  # until when each is remembered
         self._slow: dict[str, float] = {}
@@ -48,7 +48,7 @@ class Pages:
         errors: Iterable[tuple[str, int]] = (),
         given_up: Iterable[tuple[str, int]] = (),
         slow: Iterable[tuple[str, int]] = (),
-    ) -> Findings:
+    ) -> RepeatedFailures:
         """Add the requests of a period that ends ``now``, as paths with their counts."""
         errors, given_up, slow = (_by_page(paths) for paths in (errors, given_up, slow))
         _remember(self._slow, slow, now + SLOW_MEMORY_SECONDS)
@@ -63,7 +63,9 @@ class Pages:
             if is_in(self._failed, page) and not is_in(self._slow, page)
         ]
         _remember(self._failed, (*errors, *given_up), now + WINDOW_SECONDS)
-        return Findings(repeated, sum(count for count, _ in hung), max(hung, default=(0, ""))[1])
+        return RepeatedFailures(
+            repeated, sum(count for count, _ in hung), max(hung, default=(0, ""))[1]
+        )
 
 
 def _by_page(paths: Iterable[tuple[str, int]]) -> list[tuple[str, int]]:

@@ -8,19 +8,19 @@ NAMES_MAX = 5
 """Names to list in a sentence; the problem itself has all of its apps."""
 
 
-def listed(names: Sequence[str]) -> str:
+def join_names(names: Sequence[str]) -> str:
     """Return names as in "shop, blog and wiki"."""
     if len(names) > NAMES_MAX:
         names = (*names[: NAMES_MAX - 1], f"{len(names) - NAMES_MAX + 1} more")
     return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
-def needed_by(apps: Sequence[str]) -> str:
+def needed_by_clause(apps: Sequence[str]) -> str:
     """Return the end of a sentence about something that ``apps`` depend on."""
-    return f"; {listed(apps)} {'needs' if len(apps) == 1 else 'need'} it." if apps else "."
+    return f"; {join_names(apps)} {'needs' if len(apps) == 1 else 'need'} it." if apps else "."
 
 
-def size(count: float) -> str:
+def format_size(count: float) -> str:
     if count >= 1 << 30:
         return f"{count / (1 << 30):.1f} GB"
     return f"{count / (1 << 20):.0f} MB" if count >= 1 << 20 else f"{count / 1024:.0f} KB"

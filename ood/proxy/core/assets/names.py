@@ -51,7 +51,7 @@ def is_hashed(path: str) -> bool:
     return _is_random(found) and (is_hexadecimal or _BUNDLER_DIRECTORY.search(path) is not None)
 
 
-def hashed_among(built: Collection[str]) -> list[str]:
+def select_hashed(built: Collection[str]) -> list[str]:
     """Return the hashed ones of the files that a build has written.
 
     Some hashes read like words. They count beside a file that proves a bundler at work.
@@ -98,6 +98,6 @@ def without_hash(path: str) -> str:
     return f"{directory}/{stem}{posixpath.splitext(name)[1]}"
 
 
-def spellings(path: str) -> set[bytes]:
+def url_spellings(path: str) -> set[bytes]:
     """Return the targets by which pages name a hashed file; only some escape its brackets."""
     return {quote(path, safe=safe).encode("ascii") for safe in ("/", "/@+$()", "/@+$()[]")}

@@ -29,7 +29,7 @@ class HashedFiles(msgspec.Struct, frozen=True):
         return self.base + (common and f"{common}/")
 
 
-class Survey(msgspec.Struct, frozen=True):
+class AssetSurvey(msgspec.Struct, frozen=True):
     """What a release gave to a stranger.
 
     :ivar public: the hashed files that it sent.
@@ -46,7 +46,7 @@ class Survey(msgspec.Struct, frozen=True):
     in_place: bool = False
 
 
-class SiteAssets(msgspec.Struct, frozen=True):
+class AppAssets(msgspec.Struct, frozen=True):
     """A site's public hashed files, for edges.
 
     :ivar current: those of the releases that answer now.
@@ -61,19 +61,25 @@ class SiteAssets(msgspec.Struct, frozen=True):
     surveying: bool = False
 
 
-def of_files(surveys: Mapping[str, Survey], current: str, guards: str) -> SiteAssets:
+def static_site_assets(
+    surveys: Mapping[str, AssetSurvey], current: str, rules_digest: str
+) -> AppAssets:
     """Return the assets of a site whose files ood serves itself.
 
     :param surveys: by release, oldest first.
-    :param guards: see :attr:`Survey.guards`; those in force.
+    :param rules_digest: see :attr:`AssetSurvey.guards`; those in force.
     """
-    kept = [files for name, files in _lasting(surveys, guards) if name != current]
-    return SiteAssets(surveys.get(current, Survey()).public, tuple(kept))
+    kept = [files for name, files in _lasting(surveys, rules_digest) if name != current]
+    return AppAssets(surveys.get(current, AssetSurvey()).public, tuple(kept))
 
 
-def of_program(
-    surveys: Mapping[str, Survey], running: Collection[str], guards: str, *, has_workers: bool
-) -> SiteAssets:
+def program_assets(
+    surveys: Mapping[str, AssetSurvey],
+    running: Collection[str],
+    rules_digest: str,
+    *,
+    has_workers: bool,
+) -> AppAssets:
     """Return the assets of a site whose workers decide who gets a file.
 
     A file is kept if its own release gave it to a stranger, and no running release withholds
@@ -90,27 +96,29 @@ def of_program(
     # The next worker may be of another release.
     settled = has_workers and not pending
     everywhere = (
-        set.intersection(*(paths_of(survey.public) for survey in known)) if settled else set()
+        set.intersection(*(url_paths(survey.public) for survey in known)) if settled else set()
     )
     # A request wakes the app, and is then decided again.
     undecided = pending and not has_workers
     kept = [
         _without(files, everywhere, withheld)
-        for name, files in _lasting(surveys, guards)
+        for name, files in _lasting(surveys, rules_digest)
         if name in running or undecided or (not pending and _top(files.prefix) in open_directories)
     ]
     prefixes = tuple(sorted({files.prefix for each in surveys.values() for files in each.public}))
     surveying = has_workers and pending and bool(prefixes)
-    return SiteAssets(current, tuple(files for files in kept if files.names), prefixes, surveying)
+    return AppAssets(current, tuple(files for files in kept if files.names), prefixes, surveying)
 
 
-def _lasting(surveys: Mapping[str, Survey], guards: str) -> Iterator[tuple[str, HashedFiles]]:
+def _lasting(
+    surveys: Mapping[str, AssetSurvey], rules_digest: str
+) -> Iterator[tuple[str, HashedFiles]]:
     """Yield the files that may outlast their release, each with its name.
 
     An app's own directory can change at any time, and new guards may not cover an old release.
     """
     for name, survey in surveys.items():
-        if not survey.in_place and survey.guards in ("", guards):
+        if not survey.in_place and survey.guards in ("", rules_digest):
             yield from ((name, files) for files in survey.public)
 
 
@@ -118,7 +126,7 @@ def _top(prefix: str) -> Sequence[str]:
     return tuple(prefix.split("/")[:2])
 
 
-def paths_of(trees: Iterable[HashedFiles]) -> set[str]:
+def url_paths(trees: Iterable[HashedFiles]) -> set[str]:
     """Return the paths of files for visitors."""
     return {files.base + name for files in trees for name in files.names}
 

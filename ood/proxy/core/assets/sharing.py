@@ -12,11 +12,11 @@ from collections.abc import Mapping
 from ood.proxy.core.caching import fields as read
 from ood.proxy.core.caching.sharing import vary_names
 
-STRANGER = "198.41.0.4"
+ANONYMOUS_ADDRESS = "198.41.0.4"
 """The client address that apps see. It belongs to a root name server, so it is no visitor's.
 Addresses reserved for examples wouldn't do: common libraries count them as private.
 """
-STRANGER_FIELDS = b"User-Agent: ood\r\nAccept: */*\r\n"
+ANONYMOUS_FIELDS = b"User-Agent: ood\r\nAccept: */*\r\n"
 FRESH_SECONDS = 60
 """How long an asset is served before the app is asked again whether it still gives it out."""
 
@@ -47,11 +47,11 @@ def is_shareable(fields: Mapping[bytes, bytes]) -> bool:
 
 
 def is_immutable(fields: Mapping[bytes, bytes]) -> bool:
-    directives = read.directives(fields.get(b"cache-control", b""))
+    directives = read.parse_cache_control(fields.get(b"cache-control", b""))
     return (
         b"immutable" in directives
         and b"no-cache" not in directives
-        and (read.seconds(directives, b"max-age") or 0) >= FRESH_SECONDS
+        and (read.directive_seconds(directives, b"max-age") or 0) >= FRESH_SECONDS
     )
 
 

@@ -34,7 +34,7 @@ _DATES = (
 _ASCTIME = re.compile(rb"[a-z]{3} ([a-z]{3}) ([0-9 ][0-9]) " + _TIME + rb" ([0-9]{4})")
 
 
-def named(fields: bytes) -> dict[bytes, bytes]:
+def fields_by_name(fields: bytes) -> dict[bytes, bytes]:
     """Return fields by lower-case name, joining repeated ones."""
     found: dict[bytes, bytes] = {}
     for name, value in _FIELD.findall(fields):
@@ -43,7 +43,7 @@ def named(fields: bytes) -> dict[bytes, bytes]:
     return found
 
 
-def members(value: bytes) -> Iterator[bytes]:
+def list_members(value: bytes) -> Iterator[bytes]:
     """Yield the non-empty members of a list."""
     for member in _MEMBER.findall(value):
         stripped = member.strip(b" \t")
@@ -51,13 +51,13 @@ def members(value: bytes) -> Iterator[bytes]:
             yield stripped
 
 
-def directives(value: bytes) -> dict[bytes, bytes]:
+def parse_cache_control(value: bytes) -> dict[bytes, bytes]:
     """Parse Cache-Control into a mapping of lower-case directive names to arguments.
 
     If a directive is repeated, the shorter time wins.
     """
     found: dict[bytes, bytes] = {}
-    for member in members(value):
+    for member in list_members(value):
         match = _DIRECTIVE.fullmatch(member)
         if match is None:
             continue
@@ -69,10 +69,10 @@ def directives(value: bytes) -> dict[bytes, bytes]:
     return found
 
 
-def targeted(value: bytes) -> dict[bytes, bytes] | None:
+def parse_cdn_cache_control(value: bytes) -> dict[bytes, bytes] | None:
     """Parse CDN-Cache-Control (RFC 9213); None if it is invalid, and so to be ignored."""
     found: dict[bytes, bytes] = {}
-    for member in members(value):
+    for member in list_members(value):
         if not _TARGETED.fullmatch(member):
             return None
         name, _, argument = member.partition(b";")[0].partition(b"=")
@@ -87,18 +87,18 @@ def _number(value: bytes) -> int:
     return min(int(value), SECONDS_MAX) if _DIGITS.fullmatch(value) else 0
 
 
-def seconds(found: Mapping[bytes, bytes], name: bytes) -> int | None:
+def directive_seconds(found: Mapping[bytes, bytes], name: bytes) -> int | None:
     """Return a directive's time; None without the directive."""
     value = found.get(name)
     return None if value is None else _number(value)
 
 
-def age(value: bytes) -> int:
+def parse_age(value: bytes) -> int:
     """Return the seconds in Age; 0 if it is invalid."""
     return _number(value.partition(b",")[0].strip(b" \t"))
 
 
-def http_time(value: bytes | None, now: float) -> float | None:
+def parse_http_date(value: bytes | None, now: float) -> float | None:
     """Parse a date of any of the three formats to seconds since the epoch.
 
     :param now: decides the century of two-digit years.

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from enum import Enum
 
 from ood.proxy.core.caching import fields as read
-from ood.proxy.core.caching.sharing import BROWSER_FIELDS, credential
-from ood.proxy.core.caching.stored import Stored, selected
+from ood.proxy.core.caching.sharing import BROWSER_FIELDS, credential_field
+from ood.proxy.core.caching.stored import StoredResponse, normalised_field
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import TITLES
 from ood.proxy.core.static import conditional
@@ -24,7 +24,7 @@ _NOT_STORED = re.compile(rb"\n(?i:age|trailer):[^\n]*(?=\n)")
 _TAG = re.compile(rb'(?:W/)?("[^"]*")')
 
 
-class State(Enum):
+class FreshnessState(Enum):
     """:cvar FRESH: use it.
     :cvar REVALIDATING: use it, and fetch a new one meanwhile.
     :cvar STALE: ask the app first.
@@ -35,30 +35,30 @@ class State(Enum):
     STALE = 3
 
 
-def matches(stored: Stored, request_fields: Mapping[bytes, bytes]) -> bool:
+def matches_request(stored: StoredResponse, request_fields: Mapping[bytes, bytes]) -> bool:
     """Whether a stored variant fits a request and may be shown to this visitor.
 
     :param request_fields: the request's fields by their names in lower case.
     """
     for name, value in stored.selecting:
-        if selected(name, request_fields) != value:
+        if normalised_field(name, request_fields) != value:
             return False
     if not stored.freshness.personal or BROWSER_FIELDS.issuperset(request_fields):
         return True
-    return not credential(request_fields, [name for name, _ in stored.selecting])
+    return not credential_field(request_fields, [name for name, _ in stored.selecting])
 
 
-def state(stored: Stored, now: float) -> State:
+def freshness_state(stored: StoredResponse, now: float) -> FreshnessState:
     """Return how a stored response may be used at a time of the monotonic clock."""
     freshness, age = stored.freshness, now - stored.created
     if age < freshness.lifetime:
-        return State.FRESH
+        return FreshnessState.FRESH
     if age < freshness.lifetime + freshness.while_revalidate:
-        return State.REVALIDATING
-    return State.STALE
+        return FreshnessState.REVALIDATING
+    return FreshnessState.STALE
 
 
-def may_serve_stale(stored: Stored, now: float, *, answered: bool) -> bool:
+def may_serve_stale(stored: StoredResponse, now: float, *, answered: bool) -> bool:
     """Whether a stale response may be served instead of an error.
 
     :param answered: the app itself sent the error; otherwise it didn't answer.
@@ -68,15 +68,20 @@ def may_serve_stale(stored: Stored, now: float, *, answered: bool) -> bool:
     return now - stored.created < freshness.lifetime + longer
 
 
-def answer(
-    stored: Stored, request_fields: Mapping[bytes, bytes], now: float, *, get: bool, status: bytes
+def build_response(
+    stored: StoredResponse,
+    request_fields: Mapping[bytes, bytes],
+    now: float,
+    *,
+    get: bool,
+    status: bytes,
 ) -> tuple[Response, int, int]:
     """Return the response to a request, with the start and end offsets in the stored body.
 
     :param status: the value for Cache-Status.
     """
     fields, size = stored.fields, len(stored.body)
-    piece = conditional.Piece(stored.status, 0, size)
+    piece = conditional.SelectedRange(stored.status, 0, size)
     if stored.status == 200 and (b"range" in request_fields or _is_conditional(request_fields)):
         piece = _piece(stored, request_fields, get=get)
     if piece.status == 206:
@@ -104,27 +109,29 @@ def _is_conditional(request_fields: Mapping[bytes, bytes]) -> bool:
 
 
 def _piece(
-    stored: Stored, request_fields: Mapping[bytes, bytes], *, get: bool
-) -> conditional.Piece:
+    stored: StoredResponse, request_fields: Mapping[bytes, bytes], *, get: bool
+) -> conditional.SelectedRange:
     """Evaluate the preconditions that apply to caches (RFC 9111 4.3.2)."""
-    response_fields = read.named(stored.fields)
+    response_fields = read.fields_by_name(stored.fields)
     tag = _TAG.fullmatch(response_fields.get(b"etag", b""))
-    now = read.http_time(response_fields.get(b"date"), 0) or 0
-    modified = read.http_time(response_fields.get(b"last-modified"), now) or now
-    version = conditional.Version(b"" if tag is None else tag[1], int(modified), len(stored.body))
+    now = read.parse_http_date(response_fields.get(b"date"), 0) or 0
+    modified = read.parse_http_date(response_fields.get(b"last-modified"), now) or now
+    version = conditional.FileVersion(
+        b"" if tag is None else tag[1], int(modified), len(stored.body)
+    )
     conditions = {
         name: request_fields[name]
         for name in (b"if-none-match", b"if-range")
         if name in request_fields
     }
-    since = read.http_time(request_fields.get(b"if-modified-since"), now)
+    since = read.parse_http_date(request_fields.get(b"if-modified-since"), now)
     if since is not None:
         conditions[b"if-modified-since"] = conditional.http_date(since)
     # ood compresses only whole responses; the client would expect a part of the original.
     recoded = b"content-encoding" in response_fields and b"accept-ranges" not in response_fields
     if b"range" in request_fields and not recoded:
         conditions[b"range"] = request_fields[b"range"]
-    return conditional.decide(version, conditions, get=get)
+    return conditional.select_range(version, conditions, get=get)
 
 
 def _without(pattern: re.Pattern[bytes], fields: bytes) -> bytes:
@@ -134,12 +141,12 @@ def _without(pattern: re.Pattern[bytes], fields: bytes) -> bytes:
 # Validation (RFC 9111 4.3).
 
 
-def conditions(stored: Stored, request_fields: Mapping[bytes, bytes]) -> bytes:
+def revalidation_fields(stored: StoredResponse, request_fields: Mapping[bytes, bytes]) -> bytes:
     """Return the conditional fields that revalidate ``stored``.
 
     They also cover the client's own cached copy.
     """
-    response_fields = read.named(stored.fields)
+    response_fields = read.fields_by_name(stored.fields)
     tag, changed = response_fields.get(b"etag"), response_fields.get(b"last-modified")
     fields = b"" if changed is None else b"If-Modified-Since: %b\r\n" % changed
     if tag is None:
@@ -154,12 +161,14 @@ def with_conditions(fields: bytes, new: bytes) -> bytes:
     return _without(_CONDITIONS, fields) + new
 
 
-def confirms(
-    stored: Stored, response_fields: Mapping[bytes, bytes], request_fields: Mapping[bytes, bytes]
+def is_validated_by(
+    stored: StoredResponse,
+    response_fields: Mapping[bytes, bytes],
+    request_fields: Mapping[bytes, bytes],
 ) -> bool:
     """Whether a 304 validates the stored response rather than the client's own copy."""
     tag = _TAG.fullmatch(response_fields.get(b"etag", b""))
-    stored_tag = _TAG.fullmatch(read.named(stored.fields).get(b"etag", b""))
+    stored_tag = _TAG.fullmatch(read.fields_by_name(stored.fields).get(b"etag", b""))
     return (
         tag is None
         or stored_tag is None
@@ -168,9 +177,9 @@ def confirms(
     )
 
 
-def updated(fields: bytes, response_fields: bytes) -> bytes:
+def merge_304_fields(fields: bytes, response_fields: bytes) -> bytes:
     """Update a stored response's fields with those of a 304."""
-    names = [line for line in read.named(response_fields) if line not in NOT_FROM_304]
+    names = [line for line in read.fields_by_name(response_fields) if line not in NOT_FROM_304]
     lines = response_fields.split(b"\r\n")[:-1]
     new = [line for line in lines if line.partition(b":")[0].lower() in names]
     old = fields.split(b"\r\n")[:-1]
@@ -178,7 +187,7 @@ def updated(fields: bytes, response_fields: bytes) -> bytes:
     return b"".join(line + b"\r\n" for line in (*kept, *new))
 
 
-def complete(fields: bytes, status: int, size: int) -> bytes:
+def fields_to_store(fields: bytes, status: int, size: int) -> bytes:
     """Return the fields of a response whose body was received in full."""
     fields = _without(_NOT_STORED, fields)
     if status == 204:

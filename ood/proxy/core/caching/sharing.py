@@ -41,7 +41,7 @@ def is_anonymous(fields: bytes) -> bool:
     return BROWSER_FIELDS.issuperset(_NAME.findall(b"\n" + fields.lower()))
 
 
-def credential(request_fields: Mapping[bytes, bytes], keyed: Collection[bytes]) -> bytes:
+def credential_field(request_fields: Mapping[bytes, bytes], keyed: Collection[bytes]) -> bytes:
     """Return the name of a field that may identify the visitor; empty if there is none.
 
     :param keyed: fields that select the response, so that only the same values get it again.
@@ -60,7 +60,7 @@ def vary_names(*responses: Mapping[bytes, bytes]) -> tuple[bytes, ...]:
 
 @lru_cache(maxsize=VARY_VALUES_MAX)
 def _names(vary: bytes) -> tuple[bytes, ...]:
-    return tuple(sorted(set(read.members(vary.lower()))))
+    return tuple(sorted(set(read.list_members(vary.lower()))))
 
 
 def expects_own_cdn(response_fields: Mapping[bytes, bytes]) -> bool:

@@ -26,7 +26,7 @@ _BROWSER_FORMATS = re.compile(
 """Accept as browsers send it for a page."""
 
 
-class Stored(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class StoredResponse(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A stored response.
 
     :ivar path: the path that the visitor asked for, which decides the rules for its headers.
@@ -67,7 +67,7 @@ def _normalised(path: bytes) -> bytes:
     return posixpath.normpath(b"/" + plain.lstrip(b"/")).rstrip(b"/")
 
 
-def selecting(
+def selecting_fields(
     vary: Iterable[bytes], request_fields: Mapping[bytes, bytes], *, implicit: bool
 ) -> tuple[tuple[bytes, bytes], ...]:
     """Return the request's fields on which its response depends.
@@ -76,10 +76,10 @@ def selecting(
     :param implicit: the app doesn't expect to be cached, so it may have left out Vary.
     """
     names = (*vary, *(IMPLIED if implicit else ()))
-    return tuple((name, selected(name, request_fields)) for name in names)
+    return tuple((name, normalised_field(name, request_fields)) for name in names)
 
 
-def selected(name: bytes, request_fields: Mapping[bytes, bytes]) -> bytes:
+def normalised_field(name: bytes, request_fields: Mapping[bytes, bytes]) -> bytes:
     """Return a field's value, without the white space around commas.
 
     Any other difference counts, even if the standard gives it no meaning: the app may read it, and
@@ -100,13 +100,13 @@ def selected(name: bytes, request_fields: Mapping[bytes, bytes]) -> bytes:
 
 def _language(request_fields: Mapping[bytes, bytes]) -> bytes:
     """Return a browser's preferred language without its country; any other value in full."""
-    value = selected(b"accept-language", request_fields)
+    value = normalised_field(b"accept-language", request_fields)
     return value[:2] if _BROWSER_LANGUAGES.fullmatch(value) else value
 
 
 def _format(request_fields: Mapping[bytes, bytes]) -> bytes:
     """Return one value for all browsers' requests for a page; any other value in full."""
-    value = selected(b"accept", request_fields) if b"accept" in request_fields else b"*/*"
+    value = normalised_field(b"accept", request_fields) if b"accept" in request_fields else b"*/*"
     return b"text/html" if _BROWSER_FORMATS.fullmatch(value) else value
 
 

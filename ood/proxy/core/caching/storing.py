@@ -10,7 +10,7 @@ from ood.proxy.core.caching import fields as read
 from ood.proxy.core.caching.sharing import (
     BROWSER_FIELDS,
     UNKEYED,
-    credential,
+    credential_field,
     expects_own_cdn,
     vary_names,
 )
@@ -53,7 +53,7 @@ class Freshness(msgspec.Struct, frozen=True, array_like=True, gc=False):
     implicit: bool = False
 
 
-class Arrival(msgspec.Struct, frozen=True):
+class ResponseTiming(msgspec.Struct, frozen=True):
     """Timing of a response.
 
     :ivar now: in seconds since the epoch.
@@ -64,11 +64,11 @@ class Arrival(msgspec.Struct, frozen=True):
     delay: float = 0.0
 
 
-def freshness(
+def compute_freshness(
     status: int,
     request_fields: Mapping[bytes, bytes],
     response_fields: Mapping[bytes, bytes],
-    arrival: Arrival,
+    arrival: ResponseTiming,
     *,
     default_lifetime: float = 0.0,
     own_fields: Mapping[bytes, bytes] | None = None,
@@ -79,7 +79,7 @@ def freshness(
     can't make a response less private than the app did.
 
     :param request_fields: the client's fields that the app got, parsed by
-        :func:`~ood.proxy.core.caching.fields.named`.
+        :func:`~ood.proxy.core.caching.fields.fields_by_name`.
     :param response_fields: the fields that the client gets.
     :param default_lifetime: the lifetime if the response specifies none.
     :param own_fields: the fields that the app sent, if the site's rules may have changed them.
@@ -99,7 +99,7 @@ def freshness(
     if b"no-store" in request_fields.get(b"cache-control", b"").lower():
         return "request"
     anonymous = BROWSER_FIELDS.issuperset(request_fields)
-    name = b"" if anonymous else credential(request_fields, vary_names(own, response_fields))
+    name = b"" if anonymous else credential_field(request_fields, vary_names(own, response_fields))
     if not name:
         return found
     # File servers send "public, max-age=0" by default, also from behind a login.
@@ -114,7 +114,10 @@ def _credential_reason(name: bytes) -> str:
 
 
 def _stated(
-    status: int, response_fields: Mapping[bytes, bytes], arrival: Arrival, default_lifetime: float
+    status: int,
+    response_fields: Mapping[bytes, bytes],
+    arrival: ResponseTiming,
+    default_lifetime: float,
 ) -> Freshness | str:
     """Return what a response's fields allow, whoever asked for it."""
     get = response_fields.get
@@ -127,7 +130,7 @@ def _stated(
     public = b"public" in directives
     explicit = expires is not None or not _LIFETIMES.isdisjoint(directives)
     age = max(
-        read.age(response_fields.get(b"age", b"")) + arrival.delay,
+        read.parse_age(response_fields.get(b"age", b"")) + arrival.delay,
         _apparent_age(response_fields, arrival.now),
     )
     if b"no-cache" in directives:
@@ -145,7 +148,7 @@ def _stated(
     return Freshness(
         age,
         lifetime,
-        float(read.seconds(directives, b"stale-while-revalidate") or 0),
+        float(read.directive_seconds(directives, b"stale-while-revalidate") or 0),
         _if_error(directives, explicit=explicit, default_lifetime=default_lifetime),
         0.0 if b"s-maxage" in directives and not _allows_stale(directives) else OUTAGE_SECONDS,
         personal=not public,
@@ -158,11 +161,11 @@ def _directives(
 ) -> tuple[Mapping[bytes, bytes], bytes | None]:
     """Return the directives and the Expires that apply to ood."""
     if b"cdn-cache-control" in response_fields:
-        targeted = read.targeted(response_fields[b"cdn-cache-control"])
+        targeted = read.parse_cdn_cache_control(response_fields[b"cdn-cache-control"])
         if targeted is not None:
             return targeted, None
     value = response_fields.get(b"cache-control", b"")
-    directives = read.directives(value)
+    directives = read.parse_cache_control(value)
     if b"no-store" in value.lower():  # also in a malformed list, such as "no-store; no-cache"
         directives[b"no-store"] = b""
     if not directives and b"no-cache" in response_fields.get(b"pragma", b"").lower():
@@ -182,7 +185,7 @@ def _refusal(directives: Mapping[bytes, bytes], response_fields: Mapping[bytes, 
 
 
 def _apparent_age(response_fields: Mapping[bytes, bytes], now: float) -> float:
-    created = read.http_time(response_fields.get(b"date"), now)
+    created = read.parse_http_date(response_fields.get(b"date"), now)
     return 0.0 if created is None else max(0.0, float(int(now) - created))
 
 
@@ -194,17 +197,20 @@ def _explicit_lifetime(
 ) -> float | None:
     """Return the lifetime that a response states; None if it doesn't."""
     for name in (b"s-maxage", b"max-age"):
-        found = read.seconds(directives, name)
+        found = read.directive_seconds(directives, name)
         if found is not None:
             return float(found)
     if expires is None:
         return None
-    end, created = read.http_time(expires, now), read.http_time(response_fields.get(b"date"), now)
+    end, created = (
+        read.parse_http_date(expires, now),
+        read.parse_http_date(response_fields.get(b"date"), now),
+    )
     return 0.0 if end is None else max(0.0, end - (int(now) if created is None else created))
 
 
 def _heuristic_lifetime(response_fields: Mapping[bytes, bytes], now: float) -> float:
-    changed = read.http_time(response_fields.get(b"last-modified"), now)
+    changed = read.parse_http_date(response_fields.get(b"last-modified"), now)
     if changed is None:
         return 0.0
     return min(max(0.0, (now - changed) * HEURISTIC_SHARE), HEURISTIC_SECONDS_MAX)
@@ -222,7 +228,7 @@ def _if_error(
 
     If the administrator has set the lifetime, it is as long as for an outage.
     """
-    found = read.seconds(directives, b"stale-if-error")
+    found = read.directive_seconds(directives, b"stale-if-error")
     if found is not None:
         return float(found)
     return OUTAGE_SECONDS if default_lifetime and not explicit else 0.0

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from ood.model.http.passwords import verify
-from ood.model.http.path_variants import Scope
+from ood.model.http.path_variants import RuleScope
 from ood.model.http.urlpath import UrlPath
 
 VERDICTS_MAX = 4096
@@ -44,7 +44,7 @@ class PasswordCheck(msgspec.Struct, frozen=True):
         return verify(self.stored, self.password)
 
 
-def credentials(fields: bytes) -> Credentials | None:
+def parse_credentials(fields: bytes) -> Credentials | None:
     """Return the credentials in a request's fields; None if there are none, or two."""
     found = _AUTHORIZATION.findall(b"\n" + fields)
     match = _BASIC.fullmatch(found[0]) if len(found) == 1 else None
@@ -105,13 +105,13 @@ class BasicAuth:
 
     def __init__(self, users: Mapping[str, str], paths: Sequence[str]) -> None:
         self._users = dict(users)
-        self._scopes = tuple(map(Scope, paths))
+        self._scopes = tuple(map(RuleScope, paths))
         # For unknown names, as expensive as the others, so that the duration doesn't reveal which
         # names exist.
         first = next(iter(self._users.values()))
         self._dummy_hash = first.rpartition("$")[0] + "$" + "A" * 43
 
-    def guards(self, paths: Sequence[UrlPath]) -> bool:
+    def protects(self, paths: Sequence[UrlPath]) -> bool:
         """Whether any of ``paths`` needs a password."""
         return not self._scopes or any(
             scope.may_cover(path.readings) for path in paths for scope in self._scopes

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Generic, TypeVar
 
-from ood.model.http.path_variants import Scope
+from ood.model.http.path_variants import RuleScope
 from ood.model.http.rules import PathRule
 from ood.model.http.urlpath import UrlPath, is_below
 from ood.proxy.core.heads import Response
@@ -18,7 +18,7 @@ PAGES = frozenset((b"*.html", b"*.htm"))
 """Rules for these patterns also apply to pages whose URL has no extension."""
 
 
-class ByPath(Generic[V]):
+class PathSettings(Generic[V]):
     """Settings by path prefix; the longest one wins.
 
     :param otherwise: for all other paths.
@@ -27,7 +27,7 @@ class ByPath(Generic[V]):
     def __init__(self, entries: Iterable[tuple[str, V]], otherwise: V) -> None:
         deepest = sorted(entries, key=lambda value: len(value[0]), reverse=True)
         self._entries = [
-            (path.rstrip("/").encode("ascii"), Scope(path), value) for path, value in deepest
+            (path.rstrip("/").encode("ascii"), RuleScope(path), value) for path, value in deepest
         ]
         self._otherwise = otherwise
 
@@ -55,7 +55,7 @@ class ByPath(Generic[V]):
         return [first, *(value for value in found if value is not first)]
 
 
-class ByExtension:
+class ExtensionHeaders:
     """Headers for files with an extension."""
 
     def __init__(self, rules: Mapping[str, PathRule]) -> None:

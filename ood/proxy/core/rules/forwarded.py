@@ -7,8 +7,8 @@ import re
 import msgspec
 
 from ood.proxy.core.forward import Peer
-from ood.proxy.core.grammar import collect
-from ood.proxy.core.rules.networks import Networks, read_address
+from ood.proxy.core.grammar import collect_fields
+from ood.proxy.core.rules.networks import NetworkTable, read_address
 
 HOPS_MAX = 32
 """Maximum number of addresses to examine, from the right."""
@@ -27,14 +27,14 @@ _PREFIX = re.compile(rb"(?:/[A-Za-z0-9._~!$&'()*+;=:@%-]+){1,32}")
 _DEFAULT_PORTS = {b"http": 80, b"https": 443}
 
 
-def real_peer(peer: Peer, fields: bytes, trusted: Networks) -> Peer:
+def real_peer(peer: Peer, fields: bytes, trusted: NetworkTable) -> Peer:
     """Return the client of a request, trusting only the configured proxies.
 
     Addresses are read from right to left: each proxy appends the one it sees, so the first that
     isn't a trusted proxy is the client; everything left of it may be forged. ``X-Forwarded-For``
     has precedence over ``Forwarded``.
     """
-    found = collect(_FIELDS.findall(b"\n" + fields))
+    found = collect_fields(_FIELDS.findall(b"\n" + fields))
     if b"x-forwarded-for" in found:
         hops = _list(found[b"x-forwarded-for"]) or [b""]
         protos = _list(found.get(b"x-forwarded-proto", b""))
@@ -84,7 +84,7 @@ def _elements(value: bytes) -> list[dict[bytes, bytes]]:
     return [element for element in elements if element]
 
 
-def _client(peer: Peer, hops: list[bytes], trusted: Networks) -> tuple[str, int, int]:
+def _client(peer: Peer, hops: list[bytes], trusted: NetworkTable) -> tuple[str, int, int]:
     """Return the client's address, its port if known, and its index in ``hops``."""
     address, port, index = peer.address, peer.port, len(hops)
     for position in range(len(hops) - 1, max(-1, len(hops) - 1 - HOPS_MAX), -1):

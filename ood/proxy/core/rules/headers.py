@@ -98,7 +98,7 @@ class PathRestore(msgspec.Struct, frozen=True):
         return target if is_below(path, self.path) else self.path + target
 
 
-Fresh = Callable[[int], str]
+RandomHex = Callable[[int], str]
 """``fresh(count)`` returns ``count`` random bytes in hexadecimal."""
 
 _ID = re.compile(rb"\n(?i:x[-_]request[-_]id):[ \t]*([^\r\n]*?)[ \t]*\r(?=\n)")
@@ -110,7 +110,7 @@ _VALID_PARENT = re.compile(
 _STATE = re.compile(rb"\n(?i:tracestate):[^\n]*(?=\n)")
 
 
-def with_request_id(fields: bytes, *, trusted: bool, fresh: Fresh) -> bytes:
+def with_request_id(fields: bytes, *, trusted: bool, random_hex: RandomHex) -> bytes:
     """Return a request's fields with a trustworthy id and trace.
 
     :param trusted: a trusted proxy sent it; its id is kept.
@@ -118,12 +118,12 @@ def with_request_id(fields: bytes, *, trusted: bool, fresh: Fresh) -> bytes:
     lines = b"\n" + fields
     ids = _ID.findall(lines)
     if not (trusted and len(ids) == 1 and _SANE_ID.fullmatch(ids[0])):
-        lines = _ID.sub(b"", lines) + b"X-Request-Id: %b\r\n" % fresh(16).encode("ascii")
+        lines = _ID.sub(b"", lines) + b"X-Request-Id: %b\r\n" % random_hex(16).encode("ascii")
     parents = _PARENT.findall(lines)
     if len(parents) != 1 or not _valid(parents[0]):
         lines = _STATE.sub(b"", _PARENT.sub(b"", lines))
         # "01": recorded. Tracers in apps by default follow their caller in whether they record.
-        lines += b"traceparent: 00-%b-%b-01\r\n" % (_some(fresh, 16), _some(fresh, 8))
+        lines += b"traceparent: 00-%b-%b-01\r\n" % (_some(random_hex, 16), _some(random_hex, 8))
     return lines[1:]
 
 
@@ -132,7 +132,7 @@ def _valid(value: bytes) -> bool:
     return _VALID_PARENT.fullmatch(value) is not None and (value[:2] != b"00" or len(value) == 55)
 
 
-def _some(fresh: Fresh, count: int) -> bytes:
+def _some(random_hex: RandomHex, count: int) -> bytes:
     """Return random bytes that aren't all zero."""
-    text = fresh(count)
+    text = random_hex(count)
     return (text if text.strip("0") else text[:-1] + "1").encode("ascii")

@@ -25,7 +25,7 @@ def read_address(text: str) -> Address | None:
     return address
 
 
-class Networks:
+class NetworkTable:
     """Maps networks to a boolean; the longest match wins.
 
     :param decisions: the value of each network; among duplicates, False wins.
@@ -57,12 +57,12 @@ class Networks:
         return None
 
 
-class AccessRules:
+class AddressRules:
     """``allow`` and ``deny``: with an ``allow``, other clients are refused."""
 
     def __init__(self, allow: Iterable[str], deny: Iterable[str]) -> None:
         allowed = tuple(allow)
-        self._networks = Networks(
+        self._networks = NetworkTable(
             [*((network, True) for network in allowed), *((network, False) for network in deny)]
         )
         self._otherwise = not allowed
@@ -72,9 +72,9 @@ class AccessRules:
         return self._otherwise if allowed is None else allowed
 
 
-def among(networks: Iterable[str]) -> Networks:
+def network_matcher(networks: Iterable[str]) -> NetworkTable:
     """Return an object that matches ``networks``."""
-    return Networks((network, True) for network in networks)
+    return NetworkTable((network, True) for network in networks)
 
 
 CLIENTS_MAX = 65_536

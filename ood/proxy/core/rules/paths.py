@@ -10,7 +10,7 @@ import msgspec
 
 from ood.model.http.rules import GONE, Redirect, Route
 from ood.model.http.urlpath import UrlPath
-from ood.proxy.core.route import normalise
+from ood.proxy.core.route import normalise_host
 
 V = TypeVar("V")
 
@@ -18,7 +18,7 @@ _ORIGIN = re.compile(r"(?i:https?)://[^/?#]+")
 _PORT = re.compile(rb":[0-9]{1,5}$")
 
 
-class Patterns(Generic[V]):
+class PathPatterns(Generic[V]):
     """Maps exact paths and path prefixes to values; the longest match wins.
 
     :param entries: by ``/path``, or ``/path/*``.
@@ -118,11 +118,13 @@ class Redirects:
                 paths.append((source, _compiled(redirect)))
             else:
                 self._hosts[source] = _compiled(redirect, for_host=True)
-        self._paths = Patterns(paths)
+        self._paths = PathPatterns(paths)
 
     def find(self, host: bytes | None, scheme: bytes, path: UrlPath) -> tuple[int, bytes] | None:
         """Return status and Location for a request; None if there is no redirect."""
-        redirect = self._hosts.get(normalise(host)) if self._hosts and host is not None else None
+        redirect = (
+            self._hosts.get(normalise_host(host)) if self._hosts and host is not None else None
+        )
         full_path = path.sent if path.sent.startswith(b"/") else b"/"
         if redirect is not None:
             rest = full_path
@@ -147,7 +149,7 @@ def _location(target: Destination, rest: bytes, query: bytes) -> bytes:
     return (where or b"/") + (target.query or query) + target.fragment
 
 
-class ListedRedirects:
+class FileRedirects:
     """Redirects from a file, which may have many thousands.
 
     Such files contain URLs, not rules: a final slash makes no difference, a path may include its
@@ -161,12 +163,12 @@ class ListedRedirects:
         for source, redirect in redirects.items():
             host, slash, path = source.partition("/")
             hosts.setdefault(host, []).append((slash + path, _compiled(redirect)))
-        self._hosts = {host: Patterns(entries) for host, entries in hosts.items()}
+        self._hosts = {host: PathPatterns(entries) for host, entries in hosts.items()}
 
     def find(self, host: bytes | None, scheme: bytes, path: UrlPath) -> tuple[int, bytes] | None:
         """Return status and Location for a request; None if there is no redirect."""
         query = path.rest.partition(b"#")[0]
-        own = normalise(host).removeprefix("www.") if host is not None else ""
+        own = normalise_host(host).removeprefix("www.") if host is not None else ""
         found = own in self._hosts and self._find(self._hosts[own], path.exact, query)
         found = found or self._find(self._hosts[""], path.exact, query)
         if not found:
@@ -183,7 +185,7 @@ class ListedRedirects:
 
     @staticmethod
     def _find(
-        paths: Patterns[CompiledRedirect], path: bytes, query: bytes
+        paths: PathPatterns[CompiledRedirect], path: bytes, query: bytes
     ) -> tuple[CompiledRedirect, bytes, bytes] | None:
         """Return the redirect, and the parts of path and query to append to its target."""
         exact = paths.find_exact
@@ -202,7 +204,7 @@ class Rewrites:
     """Rewrites request paths before the app sees them."""
 
     def __init__(self, rewrites: Mapping[str, str]) -> None:
-        self._paths = Patterns((source, _target(to)) for source, to in rewrites.items())
+        self._paths = PathPatterns((source, _target(to)) for source, to in rewrites.items())
 
     def apply(self, path: UrlPath) -> bytes | None:
         """Return the target for the app; None if no rule matches."""
@@ -234,7 +236,7 @@ class Routes:
 
     def __init__(self, routes: Mapping[str, Route]) -> None:
         entries = ((path.rstrip("/") + "/*", route) for path, route in routes.items())
-        self._paths = Patterns(entries)
+        self._paths = PathPatterns(entries)
 
     def find(self, path: UrlPath) -> RouteMatch | None:
         """Return the route of a path; None if it belongs to no other app."""

@@ -30,7 +30,7 @@ def is_preflight(request: Request) -> bool:
     )
 
 
-class PreflightAnswer:
+class PreflightFilter:
     """Reduces the response to a preflight to what browsers need.
 
     Anybody can send one, and some apps answer OPTIONS like GET: protected content must not be
@@ -42,12 +42,12 @@ class PreflightAnswer:
         return response.changed(fields, length=0), ReplacedBody()
 
 
-def hides_answer(routed: RoutedRequest) -> bool:
+def has_preflight_filter(routed: RoutedRequest) -> bool:
     """Whether the client has shown no password, so that it gets no interim responses either."""
-    return any(isinstance(change, PreflightAnswer) for change in routed.changes)
+    return any(isinstance(change, PreflightFilter) for change in routed.changes)
 
 
-class GrantedPreflight:
+class PreflightGrant:
     """Grants a preflight that the app doesn't handle.
 
     Many apps only know GET and POST; which requests are allowed is in the site's ``headers``.

@@ -52,7 +52,7 @@ _OFF = frozenset({"disabled", "off", "no", "false", "inactive"})
 _EXPRESSION = frozenset({"1", "yes", "true", "regex"})
 
 
-class Row(msgspec.Struct, frozen=True):
+class RedirectRow(msgspec.Struct, frozen=True):
     """:ivar rest: may have a status, or conditions."""
 
     source: str
@@ -100,7 +100,7 @@ def _addressed(found: Mapping[tuple[str, str], Redirect]) -> dict[str, Redirect]
 # -- lines
 
 
-def _rows(lines: list[str]) -> Iterator[tuple[int, Row | ValueError]]:
+def _rows(lines: list[str]) -> Iterator[tuple[int, RedirectRow | ValueError]]:
     """Yield the rows that define a redirect, with their line numbers."""
     delimiter = next((found[1] or found[2] for found in map(_TABLE.search, lines) if found), "")
     columns: Mapping[str, int] = {}
@@ -125,14 +125,14 @@ def _rows(lines: list[str]) -> Iterator[tuple[int, Row | ValueError]]:
                 yield number, row
 
 
-def _cells(cells: list[str], columns: Mapping[str, int]) -> Row | None:
+def _cells(cells: list[str], columns: Mapping[str, int]) -> RedirectRow | None:
     """Parse a row of a table; return None if it is empty, or turned off.
 
     :raises ValueError: it can't be used.
     """
     if not columns:
         source, target, *others = *_status_last(cells), ""
-        return Row(source, target, tuple(others)) if any(cells) else None
+        return RedirectRow(source, target, tuple(others)) if any(cells) else None
     values = {name: cells[at] for name, at in columns.items() if at < len(cells)}
     if not any(cells) or values.get("enabled", "").lower() in _OFF:
         return None
@@ -141,7 +141,7 @@ def _cells(cells: list[str], columns: Mapping[str, int]) -> Row | None:
     # A column "status" may say whether a row is enabled, or hold its HTTP status.
     titled = tuple(values[name] for name in ("status", "enabled") if name in values)
     rest = titled if "status" in values else (*titled, *cells[2:])
-    return Row(values.get("source", ""), values.get("target", ""), rest)
+    return RedirectRow(values.get("source", ""), values.get("target", ""), rest)
 
 
 def _status_last(cells: list[str]) -> list[str]:
@@ -165,7 +165,7 @@ def _columns(titles: list[str]) -> dict[str, int]:
     return found if {"source", "target"} <= found.keys() else {}
 
 
-def _words(line: str) -> Row:
+def _words(line: str) -> RedirectRow:
     """Parse a line of Netlify, nginx or Apache.
 
     :raises ValueError: it has a condition, or is incomplete.
@@ -186,23 +186,23 @@ def _words(line: str) -> Row:
     for word in (target, *rest):
         if "=" in word and not word.startswith(("/", "http")):
             raise ValueError(f"conditions can't be used: {word}")
-    return Row(source, target, tuple(rest))
+    return RedirectRow(source, target, tuple(rest))
 
 
-def _of_apache(words: list[str], status: str) -> Row:
+def _of_apache(words: list[str], status: str) -> RedirectRow:
     """Return the row of a ``Redirect``, which also applies below its path."""
     if words and not words[0].startswith("/"):
         status = words.pop(0)
     source, target, *_ = *words, "", ""
     if target and "?" not in target and "#" not in target:
         source, target = (f"{path.rstrip('/')}/*" for path in (source, target))
-    return Row(source, target, (status or "302",))
+    return RedirectRow(source, target, (status or "302",))
 
 
 # -- redirects
 
 
-def _redirect(row: Row) -> tuple[str, str, Redirect]:
+def _redirect(row: RedirectRow) -> tuple[str, str, Redirect]:
     """Return host, path and redirect; an empty host matches any."""
     status = _status(row.rest)
     if not row.target and status != GONE:

@@ -10,7 +10,7 @@ from functools import lru_cache
 
 import msgspec
 
-from ood.proxy.core.grammar import collect
+from ood.proxy.core.grammar import collect_fields
 
 RANGES_MAX = 16
 """Maximum number of ranges; a request for more gets the whole file, as only attackers send
@@ -33,7 +33,7 @@ _MONTHS = {
 NEVER, ALWAYS = float("inf"), float("-inf")
 
 
-class Version(msgspec.Struct, frozen=True):
+class FileVersion(msgspec.Struct, frozen=True):
     """:ivar etag: its strong entity tag, with quotes.
     :ivar modified: modification time, in whole seconds since the epoch.
     :ivar size: its length in bytes.
@@ -44,7 +44,7 @@ class Version(msgspec.Struct, frozen=True):
     size: int
 
 
-class Piece(msgspec.Struct, frozen=True):
+class SelectedRange(msgspec.Struct, frozen=True):
     """The part of a file to send.
 
     :ivar status: 200, 206, 304, 412 or 416.
@@ -68,33 +68,35 @@ def http_date(seconds: float) -> bytes:
     return formatdate(seconds, usegmt=True).encode("ascii")
 
 
-def asked(fields: bytes) -> dict[bytes, bytes]:
+def conditional_fields(fields: bytes) -> dict[bytes, bytes]:
     """Return the request's relevant fields by their names in lower case.
 
     Repeated ones are joined, as lists are.
     """
-    return collect(_FIELDS.findall(b"\n" + fields))
+    return collect_fields(_FIELDS.findall(b"\n" + fields))
 
 
-def decide(version: Version, fields: Mapping[bytes, bytes], *, get: bool) -> Piece:
+def select_range(
+    version: FileVersion, fields: Mapping[bytes, bytes], *, get: bool
+) -> SelectedRange:
     """Return the part of an existing file to send, by the order of RFC 9110 13.2.2.
 
-    :param fields: a result of :func:`asked`.
+    :param fields: a result of :func:`conditional_fields`.
     :param get: whether the method is GET: HEAD has no ranges.
     """
     match = fields.get(b"if-match")
     if match is not None:
         if not _matches(match, version.etag, weak=False):
-            return Piece(412)
+            return SelectedRange(412)
     elif version.modified > _date(fields.get(b"if-unmodified-since"), NEVER):
-        return Piece(412)
+        return SelectedRange(412)
     none_match = fields.get(b"if-none-match")
     if none_match is not None:
         if _matches(none_match, version.etag, weak=True):
-            return Piece(304)
+            return SelectedRange(304)
     elif version.modified <= _date(fields.get(b"if-modified-since"), ALWAYS):
-        return Piece(304)
-    full = Piece(200, 0, version.size)
+        return SelectedRange(304)
+    full = SelectedRange(200, 0, version.size)
     ranges = fields.get(b"range")
     if not get or ranges is None or not _same(fields.get(b"if-range"), version):
         return full
@@ -107,7 +109,7 @@ def _matches(value: bytes, etag: bytes, *, weak: bool) -> bool:
     return any(tag == etag and (weak or not prefix) for prefix, tag in _TAG.findall(value))
 
 
-def _same(if_range: bytes | None, version: Version) -> bool:
+def _same(if_range: bytes | None, version: FileVersion) -> bool:
     """Whether the client's partial copy is of this version."""
     if if_range is None:
         return True
@@ -116,7 +118,7 @@ def _same(if_range: bytes | None, version: Version) -> bool:
     return _date(if_range, NEVER) == version.modified
 
 
-def _piece(value: bytes, size: int) -> Piece | None:
+def _piece(value: bytes, size: int) -> SelectedRange | None:
     """Return the only requested part; None means the whole file.
 
     Overlapping or adjacent parts are combined. Others would need a multipart response, which hardly
@@ -141,7 +143,7 @@ def _piece(value: bytes, size: int) -> Piece | None:
         if span is not None:
             spans.append(span)
     if not spans:
-        return Piece(416)
+        return SelectedRange(416)
     return _joined(sorted(spans))
 
 
@@ -154,13 +156,13 @@ def _span(first: bytes, last: bytes, size: int) -> tuple[int, int] | None:
     return (begin, end) if begin < end else None
 
 
-def _joined(spans: list[tuple[int, int]]) -> Piece | None:
+def _joined(spans: list[tuple[int, int]]) -> SelectedRange | None:
     begin, end = spans[0]
     for first, last in spans[1:]:
         if first > end:
             return None
         end = max(end, last)
-    return Piece(206, begin, end - begin)
+    return SelectedRange(206, begin, end - begin)
 
 
 def _date(value: bytes | None, otherwise: float) -> float:

@@ -78,7 +78,7 @@ class FileName(msgspec.Struct, frozen=True):
         return self.target.rpartition(b"/")[0] + b"/*"
 
 
-def with_shorter(names: Iterable[FileName]) -> Iterator[FileName]:
+def with_suffixless_names(names: Iterable[FileName]) -> Iterator[FileName]:
     """Yield each name, and the names without suffixes for which the same content is sent."""
     for name in names:
         yield name
@@ -89,7 +89,7 @@ def with_shorter(names: Iterable[FileName]) -> Iterator[FileName]:
                 yield FileName(path, derived=True)
 
 
-def place_of(target: bytes) -> StaticPath | None:
+def parse_static_path(target: bytes) -> StaticPath | None:
     """Return the file path for ``target``; None if it can't name a file.
 
     No name in it is ``.`` or ``..``, hidden (except ``.well-known``), or contains a slash or NUL,
