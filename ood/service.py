@@ -20,12 +20,12 @@ from ood.common.bootstrap import use_utf8
 from ood.common.descriptors import raise_descriptor_limit
 from ood.common.home import StateDirectory
 from ood.common.paths import DOCUMENT_FILE, MEMBER_FILE, default_home
-from ood.edgesupervisor.helper import start_helper
 from ood.errors import OodError
 from ood.model.conflicts import check_listeners
 from ood.model.schema.checks import read_document
 from ood.net.systemd import SystemdNotifier
-from ood.upgrade.execve import read_inheritance, take_over_state
+from ood.procmon.service_exec import read_inheritance, take_over_state
+from ood.proxysupervisor.helper import start_helper
 
 if TYPE_CHECKING:
     from ood.composition import OodService
@@ -114,7 +114,7 @@ def check_configuration(home: Path) -> None:
     except OodError as error:
         raise SystemExit(f"{path}: {error}") from None
     if (home / MEMBER_FILE).exists():
-        from ood.cluster.features.clusterpart import check_cluster_files  # noqa: PLC0415 - only members load it
+        from ood.cluster.features.subsystem import check_cluster_files  # noqa: PLC0415 - only members load it
 
         try:
             check_cluster_files(home)

@@ -11,10 +11,10 @@ from typing import Any
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood import actionlog
-from ood.actionlog import ActionLog
 from ood.errors import OodError
-from ood.events import EventBus
+from ood.events import action_log
+from ood.events.action_log import ActionLog
+from ood.events.bus import EventBus
 from ood.model.monitoring.actions import COMMAND, DONE, Actor
 
 ANN = Actor(COMMAND, "ann")
@@ -73,7 +73,7 @@ class ActionLogTests(SynchronousTestCase):
         self.assertEqual(self.lines(), [("by cronRestart", DONE, 1)])
 
     def test_oods_lines_do_not_displace_those_of_people(self) -> None:
-        self.patch(actionlog, "ACTIONS_KEPT", 3)
+        self.patch(action_log, "ACTIONS_KEPT", 3)
         self.do("Delete blog")
         for number in range(10):
             self.events.publish("death", f"crash {number}", "shop")
@@ -100,6 +100,6 @@ class ActionLogTests(SynchronousTestCase):
     def test_line_is_short_and_has_no_password(self) -> None:
         self.do("Fetch https://ann:secret@git.example/shop\n\ud800" + "x" * 1000)
         [(text, _, _)] = self.lines()
-        self.assertEqual(len(text), actionlog.TEXT_LENGTH_MAX)
+        self.assertEqual(len(text), action_log.TEXT_LENGTH_MAX)
         self.assertNotIn("secret", text)
         self.assertTrue(text.isprintable())

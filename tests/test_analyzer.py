@@ -13,9 +13,9 @@ from msgspec.structs import replace
 from twisted.internet import reactor
 from twisted.trial.unittest import TestCase
 
-from ood.analyzer.service import Analyzer
 from ood.common import landlock
 from ood.common.clock import MonotonicClock
+from ood.detect.analyzer.service import Analyzer
 from ood.detect.request import SOURCES, AnalysisRequest
 from ood.errors import ReleaseError
 from ood.model.document import App
@@ -100,7 +100,7 @@ class AnalyzerTests(TestCase):
 
     @skipUnless(landlock.version(), "the kernel has no Landlock")
     def test_program_cannot_change_the_files_of_its_own_user(self):
-        code = "from ood.analyzer.program import restrict; restrict(); open('web/a.js', 'w')"
+        code = "from ood.detect.analyzer.program import restrict; restrict(); open('web/a.js', 'w')"
         done = subprocess.run(
             (sys.executable, "-c", code), cwd=self.root, capture_output=True, check=False
         )

@@ -8,12 +8,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from ood.control.apps.registry import AppRegistry
-from ood.edgesupervisor.apps import StaticApps, UpstreamApps
 from ood.errors import NotFoundError
 from ood.interfaces import IApp, IApps, IBackends
 from ood.model.apps.types import PROXY, STATIC
 from ood.model.document import App, Document
 from ood.model.http.upstreams import UPSTREAMS
+from ood.proxysupervisor.apps import StaticApps, UpstreamApps
 from ood.testing.monitor import MemoryMonitor
 from ood.testing.workerpool import FakeWorkerPool
 from ood.traffic.traffic import Traffic

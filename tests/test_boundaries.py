@@ -14,14 +14,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parent.parent
 
-SITES = (
+APP_PACKAGES = (
     "ood/backups",
     "ood/control",
-    "ood/data/appdata",
-    "ood/data/contents",
+    "ood/persistent_files",
+    "ood/snapshots",
     "ood/deploy",
     "ood/detect",
-    "ood/edgesupervisor/opener",
+    "ood/proxysupervisor/opener",
     "ood/procmon",
     "ood/system",
 )
@@ -35,36 +35,36 @@ OWN_FILES: Mapping[str, str] = {
     "ood/control/startup.py": "ood's home",
     "ood/control/housekeeping/storage.py": "ood's home",
     "ood/control/settings/users.py": "looks at modes only",
-    "ood/data/contents/*.py": "copies are root's; in sites' directories by open ones",
+    "ood/snapshots/*.py": "copies are root's; in sites' directories by open ones",
     "ood/detect/directory.py": "tells whether a path, read with userfiles, lies in a release",
-    "ood/data/appdata/*.py": "below ood's home; in trees of apps by open directories",
+    "ood/persistent_files/*.py": "below ood's home; in trees of apps by open directories",
     "ood/deploy/archives/*.py": "runs as the site's user",
     "ood/procmon/commands.py": "ood's run directory",
     "ood/procmon/crashes/evidence.py": "reads a plain file of the app's user, and no link",
-    "ood/procmon/crashes/site.py": "acts as the app's user",
+    "ood/procmon/crashes/app_facts.py": "acts as the app's user",
     "ood/procmon/datafiles.py": "only unlinks, in a directory whose name is root's",
     "ood/procmon/endpoints/*.py": "ood's run directory, closed to apps meanwhile",
     "ood/procmon/jobs/timetable.py": "the machine's time zone",
     "ood/procmon/leftovers.py": "ood's run directory",
     "ood/procmon/monitor.py": "ood's run directory",
-    "ood/procmon/inforce.py": "/proc",
+    "ood/procmon/sandbox_status.py": "/proc",
     "ood/procmon/rolling/overlap.py": "/proc",
     "ood/procmon/fdstore/*.py": "ood's run directory",
     "ood/deploy/nodes/*.py": "versions of Node, which are root's",
     "ood/deploy/releases/selfcontained.py": "in releases by open directories",
-    "ood/deploy/releases/archive.py": "archives are root's; in releases by open directories",
+    "ood/deploy/releases/tarball.py": "archives are root's; in releases by open directories",
     "ood/deploy/releases/fetch.py": "the name of a release is root's",
     "ood/deploy/releases/buildcaches.py": "only root may enter; in caches by open directories",
-    "ood/deploy/releases/copies.py": "the name of a release is root's",
+    "ood/deploy/releases/archives.py": "the name of a release is root's",
     "ood/deploy/releases/deploykeys.py": "keys are root's",
     "ood/deploy/releases/files.py": "names of releases are root's",
-    "ood/deploy/releases/installing.py": "Node's headers",
-    "ood/deploy/releases/packages.py": "only root may enter; in releases by open directories",
+    "ood/deploy/releases/installation.py": "Node's headers",
+    "ood/deploy/releases/package_cache.py": "only root may enter; in releases by open directories",
     "ood/deploy/releases/relocation.py": "files that are open, or that only root can reach",
     "ood/deploy/releases/reuse.py": "a directory that only root may enter",
     "ood/deploy/releases/steps.py": "asks for free space only",
     "ood/deploy/releases/failed_build_cache.py": "a directory that only root may enter",
-    "ood/procmon/rolling/trust.py": "looks at files' times only",
+    "ood/procmon/rolling/proven_settings.py": "looks at files' times only",
     "ood/system/*.py": "/proc, /sys and programs; in trees of apps by open directories",
     "ood/procmon/watchedtree.py": "acts as the site's owner",
     "ood/procmon/workers/output.py": "/proc",
@@ -72,8 +72,8 @@ OWN_FILES: Mapping[str, str] = {
 
 STARTERS: Mapping[str, str] = {
     "ood/cli/data/database_client.py": "a database's own program, as the site's user",
-    "ood/data/contents/pausing.py": "says directory and environment",
-    "ood/data/engines/*program.py": "programs that ood has started without privileges",
+    "ood/snapshots/copying/suspend.py": "says directory and environment",
+    "ood/databases/*program.py": "programs that ood has started without privileges",
     "ood/cli/server/install.py": "systemd's programs, for who types the command",
     "ood/cli/move/transfer.py": "tar and ssh, for who types the command",
     "ood/cli/connection/ssh.py": "ssh, for who types the command",
@@ -83,9 +83,9 @@ STARTERS: Mapping[str, str] = {
     "ood/common/daemons.py": "servers of ood's own, with user, directory and environment",
     "ood/common/programs.py": "says user, directory and environment",
     "ood/deploy/archives/formats.py": "runs as the site's user",
-    "ood/system/child.py": "ood itself; says directory and environment",
+    "ood/system/programs/child.py": "ood itself; says directory and environment",
     "ood/system/process.py": "says user, directory and environment",
-    "ood/upgrade/execve.py": "ood itself",
+    "ood/procmon/service_exec.py": "ood itself",
     "ood/version.py": "git, only in the checkout that ood itself runs from",
 }
 
@@ -151,7 +151,7 @@ class BoundaryTests(SynchronousTestCase):
         """Modules that handle sites' directories open them with the rights of their owners."""
         found = {
             name
-            for package in SITES
+            for package in APP_PACKAGES
             for name, module in modules(package)
             if any(follows_names(*call) for call in calls(module))
         }

@@ -1,4 +1,4 @@
-"""Tests of :mod:`ood.events`."""
+"""Tests of :mod:`ood.events.bus`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from datetime import datetime, timezone
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.events import EVENTS_KEPT, Event, EventBus
+from ood.events.bus import EVENTS_KEPT, Event, EventBus
 
 
 def at_noon() -> datetime:

@@ -23,20 +23,20 @@ import ood
 from ood.audit.core.scan import ScanRequest
 from ood.common.userfiles import NOBODY
 from ood.control.logs.search_process import LogQuery, SearchRequest
-from ood.data.clients import ClientRunner
-from ood.data.contents.guard.sqlitetables import TablesRequest
-from ood.data.contents.sqliteprogram import SqliteRequest
-from ood.data.core.mongodb import Action, MongodbJob
-from ood.data.engines.mariadb_program import Inspect, MariadbRequest
-from ood.data.engines.postgres_program import DumpJob as PostgresJob
-from ood.data.relayprogram import RelayRequest
+from ood.databases.clients import ClientRunner
+from ood.databases.dumps.relay_program import RelayRequest
+from ood.databases.mariadb.dump_program import Inspect, MariadbRequest
+from ood.databases.mongodb.core import Action, MongodbJob
+from ood.databases.postgres.dump_program import DumpJob as PostgresJob
 from ood.deploy.archives.entry import UnpackRequest
 from ood.deploy.nodes.remote_request import NodeRequest
 from ood.detect.request import SOURCES, AnalysisRequest
 from ood.model.logins import Login
+from ood.snapshots.copying.sqlite_program import SqliteRequest
+from ood.snapshots.loss_detection.sqlite_stats_program import TablesRequest
 from ood.system.accounts import SystemUser
-from ood.system.program_protocol import HelperProgram, HelperProgramError
-from ood.system.subprograms import ProgramCrashError, call_blocking, memory_file
+from ood.system.programs.calling import ProgramCrashError, call_blocking, memory_file
+from ood.system.programs.protocol import HelperProgram, HelperProgramError
 from tests.deploy.test_releases import run
 
 PACKAGE = Path(ood.__file__).parent
@@ -45,7 +45,7 @@ SQL = "CREATE TABLE notes (id int);\n"
 PROBE = HelperProgram("the probe", "probe", str, str)
 PROBE_SOURCE = """
 import os, signal, sys
-from ood.system.program_protocol import HelperProgramError
+from ood.system.programs.protocol import HelperProgramError
 
 def main(request: str):
     exec(request, globals())
@@ -75,7 +75,7 @@ class DeclarationTests(TestCase):
     def test_no_program_changes_its_user_by_itself(self):
         self.assertEqual(
             {*modules_matching(rb"os\.set(e|re|res)?uid\(")},
-            {"ood.system.program_user", "ood.system.process", "ood.proxy.process.privileges"},
+            {"ood.system.programs.user", "ood.system.process", "ood.proxy.process.privileges"},
         )
 
 

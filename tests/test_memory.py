@@ -15,7 +15,7 @@ ROOT = Path(__file__).parent.parent
 ON_DEMAND = (
     "click",
     "ood.balancer.engines",
-    "ood.balancer.layer4",
+    "ood.balancer.admin",
     "ood.certs.manager",
     "ood.cli",
     "ood.cluster",
@@ -33,10 +33,12 @@ ON_DEMAND = (
 SERVICE_ONLY = (
     "ood.api",
     "ood.backups",
-    "ood.certs.part",
+    "ood.certs.service",
     "ood.control",
-    "ood.data",
+    "ood.databases",
     "ood.detect",
+    "ood.persistent_files",
+    "ood.snapshots",
     "sqlite3",
     "twisted.web",
 )

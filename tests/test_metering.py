@@ -9,7 +9,7 @@ from twisted.internet.task import Clock, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.progress import track_progress
-from ood.metering import RATE_SAMPLES, reporting_tasks
+from ood.events.progress import RATE_SAMPLES, reporting_tasks
 from ood.model.deployment.release import Step
 
 

@@ -7,7 +7,7 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.reporting import log_on_error
-from ood.data.clients import undo_on_failure
+from ood.databases.clients import undo_on_failure
 from ood.errors import OodError, StoreError
 
 

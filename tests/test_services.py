@@ -17,10 +17,10 @@ from zope.interface.verify import verifyObject
 
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
-from ood.balancer.part import BalancerSubsystem
-from ood.certs.part import CertificateService
+from ood.balancer.subsystem import BalancerSubsystem
+from ood.certs.service import CertificateService
 from ood.common.clock import MonotonicClock
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.model.document import App, Document, Settings
 from ood.model.http.upstreams import UPSTREAMS
 from ood.model.monitoring.notify import NotifyTarget
@@ -31,7 +31,7 @@ from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.proxy.external.loadbalancer import ExternalApps
 from ood.service import Options, makeService
-from ood.store.file import FileStore
+from ood.store.config_file import FileStore
 from ood.system.runner import Runner
 from ood.testing.controller import MemoryController
 from ood.testing.workerpool import FakeWorkerPool

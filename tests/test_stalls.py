@@ -9,8 +9,8 @@ from pathlib import Path
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.procmon.service_exec import NewVersionError, check_new_version
 from ood.system import stalls
-from ood.upgrade.execve import NewVersionError, check_new_version
 
 
 class StallTests(SynchronousTestCase):

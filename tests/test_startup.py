@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.control.startup import start_with_document
 from ood.errors import OodError, StartupError
 from ood.model.document import Document, Settings
-from ood.store.file import LastGoodDocument
+from ood.store.config_file import LastGoodDocument
 
 
 class StartupTests(SynchronousTestCase):

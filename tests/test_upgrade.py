@@ -9,16 +9,16 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.upgrade import inplace
-from ood.upgrade.inplace import ANSWER_SECONDS, InPlaceUpgrade
+from ood.composition import upgrade
+from ood.composition.upgrade import ANSWER_SECONDS, InPlaceUpgrade
 
 
 class RenewalTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.signals: list[int] = []
-        self.patch(inplace, "check_foreground", lambda: None)
-        self.patch(inplace, "check_new_version", lambda _home: None)
-        self.patch(inplace, "deferToThread", lambda call, *more: succeed(call(*more)))
+        self.patch(upgrade, "check_foreground", lambda: None)
+        self.patch(upgrade, "check_new_version", lambda _home: None)
+        self.patch(upgrade, "deferToThread", lambda call, *more: succeed(call(*more)))
         self.patch(signal, "raise_signal", self.signals.append)
         self.clock, self.edges, self.part = Clock(), Mock(), Mock()
         self.part.stopService.return_value = None
@@ -41,7 +41,7 @@ class RenewalTests(SynchronousTestCase):
     def test_concurrent_requests_cause_a_single_handover(self) -> None:
         """Concurrent requests all succeed and cause a single handover."""
         become = Mock()
-        self.patch(inplace, "exec_new_version", become)
+        self.patch(upgrade, "exec_new_version", become)
         for _ in range(2):
             self.successResultOf(self.in_place.upgrade())
         self.clock.advance(ANSWER_SECONDS)
@@ -60,7 +60,7 @@ class RenewalTests(SynchronousTestCase):
     def test_service_told_to_stop_during_the_handover_stops(self) -> None:
         """A service that is told to stop during the handover stops, instead of starting anew."""
         become = Mock()
-        self.patch(inplace, "exec_new_version", become)
+        self.patch(upgrade, "exec_new_version", become)
         stopped = self.part.stopService.return_value = Deferred()
         self.successResultOf(self.in_place.upgrade())
         self.clock.advance(ANSWER_SECONDS)

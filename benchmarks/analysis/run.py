@@ -21,7 +21,7 @@ import tree_sitter_javascript
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from ood.analyzer.blocking import analyse_blocking
+from ood.detect.analyzer.blocking import analyse_blocking
 from ood.detect.request import BUILT, SOURCES, AnalysisRequest
 from tests.support.ood import RunningOod
 

@@ -24,7 +24,7 @@ ROOT = Path(__file__).parents[2]
 sys.path.insert(0, str(ROOT))
 
 from benchmarks.idle.run import FreshOod, add_sites, memory, own_processes  # noqa: E402
-from ood.problems.sources.looking import SHARED_MACHINE  # noqa: E402
+from ood.problems.sources.checks import SHARED_MACHINE  # noqa: E402
 from tests.support.ood import wait_until  # noqa: E402 - needs the path above
 
 SETTLE_SECONDS = 40

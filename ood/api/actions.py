@@ -15,16 +15,16 @@ import msgspec
 from twisted.python.failure import Failure
 from twisted.web.resource import IResource
 
-from ood.actionlog import ActionLog
 from ood.api.browser import SAFE_METHODS, actor_of
 from ood.api.operation import ActionTemplate, Operation
 from ood.api.operations.apps import PURGE_QUERY
 from ood.api.outcomes import Outcome
-from ood.api.problems import WebRequest, error_body
 from ood.api.requests import peek_body, read_query
+from ood.api.responses import WebRequest, error_body
 from ood.api.router import Handler
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError
+from ood.events.action_log import ActionLog
 from ood.model.monitoring.actions import DONE, FAILED, INTERRUPTED, Action
 from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 

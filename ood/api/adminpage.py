@@ -17,7 +17,7 @@ from twisted.internet.address import IPv4Address
 from twisted.python.failure import Failure
 
 from ood.api.browser import session_cookie_of, set_cookie
-from ood.api.problems import (
+from ood.api.responses import (
     MethodNotAllowedError,
     NoRouteError,
     UnauthorizedError,

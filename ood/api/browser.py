@@ -11,9 +11,9 @@ from urllib.parse import unquote
 
 from twisted.logger import Logger
 
-from ood.api.access.gate import insufficient_role_error
+from ood.api.access.authorizer import insufficient_role_error
 from ood.api.operation import Role
-from ood.api.problems import ForbiddenError, UnauthorizedError, WebRequest
+from ood.api.responses import ForbiddenError, UnauthorizedError, WebRequest
 from ood.api.sessions import TOKEN_HOLDER, Caller, LimitedCaller, Sessions, SystemUser
 from ood.api.types import (
     KEY_HEADER,

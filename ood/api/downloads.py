@@ -21,7 +21,12 @@ from twisted.internet.interfaces import IDelayedCall, IPushProducer, IReactorTim
 from twisted.web.server import NOT_DONE_YET
 from zope.interface import implementer
 
-from ood.api.problems import MethodNotAllowedError, TooManyRequestsError, WebRequest, error_response
+from ood.api.responses import (
+    MethodNotAllowedError,
+    TooManyRequestsError,
+    WebRequest,
+    error_response,
+)
 from ood.common.atomic import unreserved_bytes
 from ood.common.clock import run_with_checks
 from ood.common.leafresource import LeafResource

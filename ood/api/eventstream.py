@@ -17,14 +17,14 @@ from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 
 from ood.api.access.view import RestrictedView
-from ood.api.follow import ResponseStream
-from ood.api.problems import WebRequest
-from ood.api.snapshot import Plain, StatusTracker, change_for_app
+from ood.api.responses import WebRequest
+from ood.api.status_changes import Plain, StatusTracker, change_for_app
+from ood.api.streams import ResponseStream
 from ood.api.types import EVENT_STREAM_TYPE, STATUS_EVENT
 from ood.common.background import Background, collect_in_slices
 from ood.common.clock import PeriodicCall
 from ood.errors import UnavailableError
-from ood.events import Event, EventBus
+from ood.events.bus import Event, EventBus
 from ood.interfaces import IController
 
 STREAMS_MAX = 128

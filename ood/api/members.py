@@ -6,14 +6,14 @@ from collections.abc import Callable
 
 from twisted.web.resource import IResource
 
-from ood.api.guard import (
+from ood.api.authentication import (
     AuthenticatingRoot,
     BranchResource,
     check_body_size,
     check_encoding,
     set_default_headers,
 )
-from ood.api.problems import ErrorResource, NoRouteError, WebRequest
+from ood.api.responses import ErrorResource, NoRouteError, WebRequest
 from ood.errors import OodError
 
 
@@ -32,7 +32,7 @@ class MemberRoutes(BranchResource):
         await cluster.members.ask("server2", "GET", "/cluster/releases/shop.example")
 
     A handler can read its body with :func:`~ood.api.requests.json_body`. Long or endless responses
-    are written with a :class:`~ood.api.follow.ResponseStream`, after which the handler returns ``b""``;
+    are written with a :class:`~ood.api.streams.ResponseStream`, after which the handler returns ``b""``;
     the other machine receives them with ``cluster.members.receive``.
     """
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.problems import MethodNotAllowedError, WebRequest, error_response
+from ood.api.responses import MethodNotAllowedError, WebRequest, error_response
 from ood.api.router import report_bug, respond
 from ood.common.background import collect_in_slices
 from ood.common.leafresource import LeafResource

@@ -12,9 +12,9 @@ from typing import Any, Protocol, TypeVar
 from twisted.internet.defer import Deferred
 
 from ood.api import outcomes
-from ood.api.follow import ResponseStream
-from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, QueryParameter, RequestBody, read_query
+from ood.api.responses import WebRequest
+from ood.api.streams import ResponseStream
 from ood.api.types import PREFIX
 from ood.errors import UnavailableError
 

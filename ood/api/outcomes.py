@@ -7,8 +7,8 @@ from typing import Any
 
 import msgspec
 
-from ood.actionlog import describe_gaps
-from ood.model.copies import DataGap
+from ood.events.action_log import describe_gaps
+from ood.model.data.snapshots import DataGap
 from ood.model.monitoring.actions import DONE, FAILED
 
 Response = Mapping[str, Any]

@@ -12,11 +12,11 @@ from twisted.internet.interfaces import IReactorSocket, IReactorTime
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
-from ood.api.follow import abort_response
-from ood.api.guard import BODY_BYTES_MAX, LimitedRequest
+from ood.api.authentication import BODY_BYTES_MAX, LimitedRequest
 from ood.api.public.page import LOGIN_PATH
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
+from ood.api.streams import abort_response
 from ood.api.types import LINES_TYPE, TEXT_TYPE
 from ood.model.apps.types import PROXY
 from ood.model.document import App, Document

@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl
 import msgspec
 
 from ood.api.jsonschema import TEXT, Schema, object_of
-from ood.api.problems import BadRequestError, MediaTypeError, WebRequest
+from ood.api.responses import BadRequestError, MediaTypeError, WebRequest
 from ood.api.types import JSON_TYPE
 from ood.errors import Fault, InvalidError, OodError
 from ood.model.values.kinds import ValueType

@@ -19,9 +19,9 @@ from twisted.python.failure import Failure
 from twisted.web.server import NOT_DONE_YET
 
 from ood.api.browser import caller_of, check_role
-from ood.api.follow import when_streaming
+from ood.api.client_queues import ClientQueues
 from ood.api.operation import Operation, Role
-from ood.api.problems import (
+from ood.api.responses import (
     InternalError,
     MethodNotAllowedError,
     NoRouteError,
@@ -31,7 +31,7 @@ from ood.api.problems import (
     json_response,
 )
 from ood.api.sessions import READ_ONLY_REQUESTS_MAX, REQUESTS_MAX, LimitedCaller
-from ood.api.turns import ClientQueues
+from ood.api.streams import when_streaming
 from ood.common.atomic import FULL_ERRORS
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError, UnavailableError

@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.follow import abort_response
-from ood.api.problems import TooManyRequestsError, WebRequest
+from ood.api.responses import TooManyRequestsError, WebRequest
+from ood.api.streams import abort_response
 
 SECRET_BYTES = 32
 """Random bytes of a code, a cookie and a key."""

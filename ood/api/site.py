@@ -15,27 +15,25 @@ from twisted.internet.task import Clock
 from twisted.web.resource import IResource
 from twisted.web.server import Site
 
-from ood.actionlog import ActionLog
-from ood.api.access.gate import AppAuthorizer
+from ood.api.access.authorizer import AppAuthorizer
 from ood.api.access.grants import AppGrants
 from ood.api.access.tokens import TokenStore
 from ood.api.actions import with_action_log
 from ood.api.adminpage import AdminPage
+from ood.api.authentication import AuthenticatingRoot, LimitedRequest, Mount
 from ood.api.downloads import MOUNT, Downloads
 from ood.api.eventstream import EventStreams
-from ood.api.guard import AuthenticatingRoot, LimitedRequest, Mount
 from ood.api.openapi import openapi_document
 from ood.api.operation import Dispatcher, Operation, Role
 from ood.api.operations import OPERATIONS
 from ood.api.operations.apps import AppHandlers
 from ood.api.operations.backups import BackupHandlers, MoveHandlers
-from ood.api.operations.breakins import IncidentHandlers
 from ood.api.operations.certificates import CertificateHandlers
 from ood.api.operations.clones import CloneHandlers
 from ood.api.operations.cluster import ClusterAccess, ClusterHandlers, FloatingIpHandlers
 from ood.api.operations.databases import DatabaseHandlers
+from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.monitoring import MonitoringHandlers, SearchLog
-from ood.api.operations.page import WebInterfaceHandlers
 from ood.api.operations.plans import PlanHandlers
 from ood.api.operations.problems import ProblemHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
@@ -43,23 +41,25 @@ from ood.api.operations.renames import RenameHandlers
 from ood.api.operations.service import ServiceHandlers
 from ood.api.operations.snapshots import SnapshotHandlers
 from ood.api.operations.tokens import TokenHandlers
-from ood.api.problems import WebRequest
+from ood.api.operations.web_interface import WebInterfaceHandlers
 from ood.api.public.accounts import PublicAccounts
-from ood.api.public.guard import PublicRoot
+from ood.api.public.authentication import PublicRoot
 from ood.api.public.page import PublicPage
+from ood.api.responses import WebRequest
 from ood.api.router import Handler, Router
 from ood.api.sessions import Sessions
-from ood.api.snapshot import Plain
+from ood.api.status_changes import Plain
 from ood.api.transcript import with_transcript
 from ood.api.uploads import Uploads
 from ood.api.users import UserStore
 from ood.common.background import InThread
-from ood.events import EventBus
+from ood.events.action_log import ActionLog
+from ood.events.bus import EventBus
 from ood.interfaces import IBuilds, ICertificateAdmin, IController, IStatsHistory, IStore
 from ood.interfaces.backups import IBackups, IMoves
-from ood.interfaces.breakins import IIncidentCommands
 from ood.interfaces.clones import IClones
 from ood.interfaces.data import IDatabaseAdmin
+from ood.interfaces.incidents import IIncidentCommands
 from ood.interfaces.problems import IProblems
 from ood.interfaces.renames import IRenames
 from ood.interfaces.storage import ISnapshotCommands, IStorageReports

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 import msgspec
 
 from ood.api.operation import Operation
-from ood.api.problems import BadRequestError, WebRequest
+from ood.api.responses import BadRequestError, WebRequest
 from ood.api.router import Handler
-from ood.api.snapshot import Plain
+from ood.api.status_changes import Plain
 from ood.api.types import TEXT_TYPE
 from ood.errors import Remedy, advice_lines
 from ood.model.remarks import NOT_READY, trouble_with

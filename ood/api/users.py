@@ -14,10 +14,10 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.api.factors import SecondFactor, UserInvitation
-from ood.api.problems import TooManyRequestsError
+from ood.api.client_queues import ClientQueues
+from ood.api.responses import TooManyRequestsError
+from ood.api.second_factor import SecondFactor, UserInvitation
 from ood.api.sessions import Caller, LimitedCaller
-from ood.api.turns import ClientQueues
 from ood.common.atomic import replace_file
 from ood.common.background import InThread
 from ood.errors import Fault, InvalidError, NotFoundError, StartupError

@@ -10,10 +10,10 @@ from contextlib import suppress
 from ood.audit.core import advisories
 from ood.audit.core.npmrc import Registry, registry_of
 from ood.audit.core.scan import AffectedPackage, ScanError, ScanRequest, ScanResult
-from ood.audit.installed import Package, installed_packages, locked_packages
+from ood.audit.packages import Package, installed_packages, locked_packages
 from ood.audit.registries import NoAdvisoriesError, RegistryClient, npm_settings
 from ood.model.security.vulnerabilities import SEVERITIES
-from ood.system.program_protocol import HelperProgramError
+from ood.system.programs.protocol import HelperProgramError
 
 MEMORY_BYTES_MAX = 1 << 30
 """Memory limit: twice the largest answer of a registry, with room to spare."""

@@ -22,7 +22,7 @@ from ood.common.recordfile import RecordFile
 from ood.deploy.archives.unpack import downloader_environment
 from ood.detect.facts import Facts
 from ood.errors import ConflictError, OodError
-from ood.events import Event, EventBus
+from ood.events.bus import Event, EventBus
 from ood.interfaces import IAudits
 from ood.model.deployment.release import cache_directory, release_directory, resolve_app
 from ood.model.document import App, Document
@@ -31,11 +31,11 @@ from ood.model.security.vulnerabilities import AuditReport
 from ood.system import environment
 from ood.system.accounts import find_account
 from ood.system.command import NodeRuntime
-from ood.system.confinement import outgoing
-from ood.system.confinement.confiner import build_home
-from ood.system.program_protocol import HelperProgram, HelperProgramError
+from ood.system.programs.calling import ProgramCrashError
+from ood.system.programs.protocol import HelperProgram, HelperProgramError
 from ood.system.runner import Runner
-from ood.system.subprograms import ProgramCrashError
+from ood.system.sandbox import outgoing
+from ood.system.sandbox.sandboxer import build_home
 
 CHECK_INTERVAL = timedelta(hours=4)
 """Holes are exploited within a day of their publication."""

@@ -14,7 +14,7 @@ import msgspec
 from twisted.internet.task import deferLater
 
 from ood.backups.context import SETTINGS_FILE, BackupContext, StepReporter, write_gaps
-from ood.backups.core.snapshots import (
+from ood.backups.core.restic_snapshots import (
     PARTIAL_TAG,
     RepositoryContents,
     ResticSnapshot,
@@ -35,8 +35,8 @@ from ood.common.progress import track_progress
 from ood.common.reporting import log_on_error
 from ood.errors import OodError, PartlySavedError
 from ood.model.apps.former_names import stable_app_id
-from ood.model.copies import DataGap
 from ood.model.data.backups import OFF, BackupInterruptedError
+from ood.model.data.snapshots import DataGap
 from ood.model.document import Settings, to_plain
 
 ALL_WITHIN = timedelta(days=1)

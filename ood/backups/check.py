@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from ood.backups.context import SETTINGS_FILE, BackupContext, StepReporter
-from ood.backups.core.snapshots import ResticSnapshot
+from ood.backups.core.restic_snapshots import ResticSnapshot
 from ood.backups.errors import BackupError
 from ood.backups.failures import SETTINGS, FailureCollector, translate_disk_errors
-from ood.backups.fetching import BackupFetcher
+from ood.backups.fetcher import BackupFetcher
 from ood.backups.restic import Restic
 from ood.common.progress import track_progress
 from ood.errors import OodError

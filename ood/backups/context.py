@@ -15,8 +15,8 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from ood.backups.core.plan import BackupRecord
+from ood.backups.core.restic_snapshots import BackupOrigin, ResticSnapshot
 from ood.backups.core.selection import RestoreSelection, select_snapshots
-from ood.backups.core.snapshots import BackupOrigin, ResticSnapshot
 from ood.backups.errors import BackupSpaceError
 from ood.backups.repositories import Repositories
 from ood.common.background import InThread, run_shielded
@@ -25,9 +25,9 @@ from ood.common.recordfile import RecordFile
 from ood.common.userfiles import remove_tree
 from ood.interfaces import IStore
 from ood.interfaces.data import IAppArchives
-from ood.model.copies import DataGap
 from ood.model.data.backups import RestoreOrder
 from ood.model.data.engines import TITLES
+from ood.model.data.snapshots import DataGap
 from ood.model.deployment.release import OnStep, Step
 from ood.model.document import App
 from ood.procmon.jobs.timetable import find_time_zone

@@ -13,7 +13,7 @@ from twisted.internet import defer
 from twisted.internet.interfaces import IReactorTime
 
 from ood.backups.errors import BackupSpaceError, RepositoryTimeoutError
-from ood.common import activity
+from ood.common import stall_detector
 from ood.common.atomic import unreserved_bytes
 from ood.common.background import Background, InThread
 from ood.common.clock import run_with_checks
@@ -48,7 +48,7 @@ class TimedDiskAccess:
         if directory not in self._hanging:
             with suppress(defer.TimeoutError):
                 result: T = await self._in_thread(call).addTimeout(
-                    activity.STALLED_SECONDS, self._clock
+                    stall_detector.STALLED_SECONDS, self._clock
                 )
                 return result
             self._hanging.add(directory)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from ood.backups.core.snapshots import BackupOrigin
+from ood.backups.core.restic_snapshots import BackupOrigin
 from ood.common.recordfile import RecordFile
 
 SYSTEM_IDS = (Path("/etc/machine-id"), Path("/sys/class/dmi/id/product_uuid"))

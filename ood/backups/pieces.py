@@ -12,7 +12,12 @@ from pathlib import Path
 from zope.interface import implementer
 
 from ood.backups.context import BackupContext
-from ood.backups.core.snapshots import BackupPiece, RepositoryContents, piece_tags, reference_tags
+from ood.backups.core.restic_snapshots import (
+    BackupPiece,
+    RepositoryContents,
+    piece_tags,
+    reference_tags,
+)
 from ood.backups.restic import Restic
 from ood.common.clock import run_with_checks
 from ood.common.progress import ProgressMeter, track_progress

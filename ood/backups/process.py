@@ -14,7 +14,7 @@ from pathlib import Path
 
 from ood.backups.diagnosis import INSTALL, NOISE, SILENT_HINT, diagnose_restic_failure
 from ood.backups.errors import BackupError, RepositoryTimeoutError
-from ood.common import activity
+from ood.common import stall_detector
 from ood.common.clock import run_with_checks
 from ood.model.data.backups import is_remote_repository
 from ood.system import accounts
@@ -86,7 +86,7 @@ class ResticRunner:
         }
         if not remote:
             argv += ("--no-cache",)
-        running: dict[int, activity.StallDetector] = {}
+        running: dict[int, stall_detector.StallDetector] = {}
         said: deque[str] = deque(maxlen=LINES_KEPT)
 
         def note(line: str) -> None:
@@ -95,15 +95,15 @@ class ResticRunner:
             on_line(line)
 
         def started(pid: int) -> None:
-            running[pid] = activity.StallDetector(pid, self._clock.seconds())
+            running[pid] = stall_detector.StallDetector(pid, self._clock.seconds())
             on_start(pid)
 
         def check_activity() -> None:
             now = self._clock.seconds()
             if stdin is not None and _is_empty(stdin):  # it waits for its input, not for the place
-                running.update({pid: activity.StallDetector(pid, now) for pid in running})
+                running.update({pid: stall_detector.StallDetector(pid, now) for pid in running})
             if any(process.has_stalled(now) for process in running.values()):
-                minutes = activity.STALLED_SECONDS / 60
+                minutes = stall_detector.STALLED_SECONDS / 60
                 text = f"{self._repository} hasn't responded for {minutes:g} minutes"
                 raise RepositoryTimeoutError(text, SILENT_HINT)
 

@@ -15,7 +15,7 @@ from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.backups.core.renames import with_present_names
-from ood.backups.core.snapshots import (
+from ood.backups.core.restic_snapshots import (
     LAST_TAG,
     TAG,
     RepositoryContents,

@@ -12,19 +12,19 @@ import msgspec
 from ood.backups.context import APP_FILE, SETTINGS_FILE, BackupContext, StepReporter
 from ood.backups.core.periods import backup_name
 from ood.backups.core.plan import UnfinishedRestore
+from ood.backups.core.restic_snapshots import ResticSnapshot, newest_complete_backup
 from ood.backups.core.selection import RestoreSelection
-from ood.backups.core.snapshots import ResticSnapshot, newest_complete_backup
 from ood.backups.errors import BackupError, RepositoryTimeoutError
 from ood.backups.failures import SETTINGS, FailureCollector, translate_disk_errors
-from ood.backups.fetching import BackupFetcher
+from ood.backups.fetcher import BackupFetcher
 from ood.backups.restic import Restic
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.clock import to_rfc3339
 from ood.common.paths import USERS_FILE
 from ood.errors import DataLossRiskError, Fault, InvalidError, OodError
-from ood.model.copies import DataGap, ReplacementResult, SnapshotOccasion
 from ood.model.data.backups import AppToRestore, RestoreOrder, RestorePlan, RestoreResult
+from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion
 from ood.model.document import to_plain
 from ood.model.schema import MACHINE_SETTINGS
 from ood.model.schema.checks import parse_document, read_document

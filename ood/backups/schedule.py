@@ -16,7 +16,7 @@ from ood.common.background import Background
 from ood.common.clock import to_rfc3339
 from ood.common.recordfile import RecordFile
 from ood.errors import OodError
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.model.document import App
 from ood.procmon.jobs.timetable import JobRecord, Timetable
 

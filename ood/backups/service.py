@@ -15,11 +15,10 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
-from ood.actionlog import ActionLog, describe_gaps
 from ood.backups import backup, check, readiness, restore
 from ood.backups.context import AppLock, BackupContext, Configure, StepReporter
 from ood.backups.core import plan
-from ood.backups.core.snapshots import group_into_backups
+from ood.backups.core.restic_snapshots import group_into_backups
 from ood.backups.diagnosis import INSTALL
 from ood.backups.repositories import Repositories
 from ood.backups.restic import is_installed
@@ -28,13 +27,13 @@ from ood.common.background import Background, InThread, TaskService, deferred
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.errors import NotFoundError
-from ood.events import EventBus
+from ood.events.action_log import ActionLog, describe_gaps
+from ood.events.bus import EventBus
+from ood.events.progress import reporting_tasks
 from ood.interfaces import IStore
 from ood.interfaces.backups import IBackups
 from ood.interfaces.data import IAppArchives
-from ood.metering import reporting_tasks
 from ood.model.apps.former_names import Rename
-from ood.model.copies import DataGap
 from ood.model.data.backups import (
     OFF,
     AppBackup,
@@ -45,6 +44,7 @@ from ood.model.data.backups import (
     RestoreResult,
     is_remote_repository,
 )
+from ood.model.data.snapshots import DataGap
 from ood.model.deployment.release import OnStep
 from ood.model.document import App, Document
 from ood.model.status import AppStatus

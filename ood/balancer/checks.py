@@ -16,11 +16,11 @@ from twisted.logger import Logger
 
 from ood.common.background import Background
 from ood.common.handshake import Handshake
-from ood.health import NoAnswerError, Probe, probe_status
 from ood.interfaces import RunCommand
 from ood.model.monitoring.health import HealthState
-from ood.model.services import HealthCheck, Server, Service, wire_bytes
+from ood.model.services import Check, Server, Service, wire_bytes
 from ood.net.connect import connecting_socket
+from ood.net.health_probes import NoAnswerError, Probe, probe_status
 
 Prober = Callable[[Service, Server], Awaitable[str | None]]
 """Probes a server. Returns None if it is alive, otherwise the reason why it isn't."""
@@ -47,7 +47,7 @@ verified.
 class _CheckedServer:
     service: Service
     server: Server
-    check: HealthCheck
+    check: Check
     health: HealthState = UNTIL_CHECKED
     stopped: bool = False
 
@@ -184,7 +184,7 @@ def _reason(error: OSError) -> str:
 
 
 def _send_probe(
-    reactor: Any, check: HealthCheck, server: Server, handshakes: Handshakes
+    reactor: Any, check: Check, server: Server, handshakes: Handshakes
 ) -> Deferred[str]:
     """Send the check's request; fire with the reason for a failure, or an empty string."""
     port = check.port or server.port
@@ -211,7 +211,7 @@ def _check_status(status: int, lowest: int, highest: int) -> str:
     return "" if lowest <= status <= highest else f"status {status}, expected {lowest} to {highest}"
 
 
-def _expect_parser(check: HealthCheck) -> Callable[[bytes], str | None]:
+def _expect_parser(check: Check) -> Callable[[bytes], str | None]:
     """Return a function that looks for the expected text; over TCP it may arrive in pieces."""
     expected = wire_bytes(check.expect)
     datagrams = check.type == "udp"

@@ -39,7 +39,7 @@ CHAINS_MAX = 8
 CHAIN_TYPE = "application/pem-certificate-chain"
 _ALTERNATE = re.compile(r'<([^<>]*)>\s*;[^<]*?\brel="?alternate\b', re.IGNORECASE)
 
-T = TypeVar("T", "AcmeOrder", "Authorization")
+T = TypeVar("T", "AcmeOrder", "AcmeAuthorization")
 
 
 class AcmeOrder(msgspec.Struct):

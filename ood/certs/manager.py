@@ -1,6 +1,6 @@
 """All certificates: from a CA, from files, and local ones.
 
-:mod:`ood.certs.part` imports this when the first certificate is needed.
+:mod:`ood.certs.service` imports this when the first certificate is needed.
 """
 
 from __future__ import annotations

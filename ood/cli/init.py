@@ -24,7 +24,7 @@ from ood.detect.directory import DiskFiles
 from ood.detect.inplace import DetectedStart, detect_start
 from ood.errors import NotFoundError
 from ood.model.apps.types import NODE, PROGRAMS
-from ood.model.sitefile import OWN_FILE
+from ood.model.project_config import OWN_FILE
 
 HTTP_OPTIONS = ("domains", "port", "default")
 """Options that only apply to sites."""

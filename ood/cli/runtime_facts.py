@@ -19,7 +19,7 @@ def runtime_facts(name: str, values: Mapping[str, Any]) -> RuntimeFacts:
     is_off = str(values.get("sourceAnalysis")).lower() in {"false", "no", "off", "0"}
     if is_off or values.get("interpreter", "node") != "node" or values.get("type", NODE) != NODE:
         return RuntimeFacts()
-    from ood.analyzer.blocking import analyse_blocking
+    from ood.detect.analyzer.blocking import analyse_blocking
 
     start = StartScript(str(values.get("script", "")))
     try:

@@ -32,7 +32,7 @@ LINKS_MAX = 40
 NOBODY = 65534
 """Id of a user and group that own nothing, on every Linux."""
 READ_ONLY_MODE = 0o1570
-"""Mode of a sealed release (``ood.system.sealing``). It is root's, but its site has chosen every
+"""Mode of a sealed release (``ood.system.readonly``). It is root's, but its site has chosen every
 name and link in it, so it counts as the site's here. Nobody uses this mode for anything else.
 """
 

@@ -9,8 +9,8 @@ from itertools import chain
 from twisted.internet.threads import deferToThread
 
 from ood.api.actions import RecordedResource
+from ood.api.authentication import Mount
 from ood.api.browser import caller_of
-from ood.api.guard import Mount
 from ood.api.metrics import MetricsResource
 from ood.api.operations.cluster import ClusterAccess
 from ood.api.publiclistener import WEB_INTERFACE_APP
@@ -32,8 +32,8 @@ from ood.control.metrics import (
     tls_metrics,
     traffic_metrics,
 )
-from ood.data.clients import ClientRunner
-from ood.data.unpacking import DumpUnpacker
+from ood.databases.clients import ClientRunner
+from ood.databases.dumps.unpacker import DumpUnpacker
 from ood.interfaces import Histogram, IClusterFounder, Metric
 from ood.model.monitoring.resources import MachineUsage
 
@@ -131,7 +131,7 @@ def _web_url(subsystems: Subsystems) -> str:
 
 def _make_founder(subsystems: Subsystems) -> IClusterFounder:
     """Return the service that creates or joins a cluster."""
-    from ood.cluster.features.lifecycle.founding import ClusterFounder  # noqa: PLC0415 - only members load it
+    from ood.cluster.features.lifecycle.founder import ClusterFounder  # noqa: PLC0415 - only members load it
 
     base = subsystems.base
     return ClusterFounder(

@@ -25,12 +25,12 @@ from ood.control.apps.registry import AppRegistry, AppSource
 from ood.control.controller import Controller
 from ood.control.records.builds import BuildRecorder
 from ood.control.settings.provenance import configure_for_release
-from ood.data.contents.sitedata import AppArchives
-from ood.edgesupervisor.apps import StaticApps
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.intrusions.service import IntrusionMonitor
 from ood.model.apps.types import PROGRAMS, PROXY, STATIC
+from ood.proxysupervisor.apps import StaticApps
+from ood.snapshots.service.app_archives import AppArchives
 from ood.traffic.history import TrafficHistory
 
 

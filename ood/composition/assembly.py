@@ -22,10 +22,10 @@ from ood.composition.network import NetworkSubsystem
 from ood.composition.notify import collect_evidence
 from ood.composition.records import RecordsSubsystem
 from ood.composition.runtime import RuntimeSubsystem
+from ood.composition.upgrade import InPlaceUpgrade
 from ood.control.controller import Controller
 from ood.control.renames.files import FileRenamer
 from ood.control.renames.service import RenameService
-from ood.edgesupervisor.helper import ForkServer
 from ood.interfaces import IStore
 from ood.model.deployment.public_url import USUAL_PORTS, public_url
 from ood.model.document import App
@@ -34,12 +34,12 @@ from ood.notify.senders import NotificationSender
 from ood.notify.service import Notifier, NotifierDependencies
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.upgrade import UpgradeState
+from ood.proxysupervisor.helper import ForkServer
 from ood.system.runner import Runner
-from ood.upgrade.inplace import InPlaceUpgrade
 
 if TYPE_CHECKING:
-    from ood.cluster.features.clusterpart import ClusterSubsystem
     from ood.cluster.features.lifecycle.damaged import DamagedCluster
+    from ood.cluster.features.subsystem import ClusterSubsystem
 
 
 class Subsystems:
@@ -215,7 +215,7 @@ class Subsystems:
         base = self.base
         if not (base.home.path / MEMBER_FILE).exists():
             return None
-        from ood.cluster.features.clusterpart import make_cluster_subsystem  # noqa: PLC0415 - only members load it
+        from ood.cluster.features.subsystem import make_cluster_subsystem  # noqa: PLC0415 - only members load it
 
         return make_cluster_subsystem(
             base.reactor, base.clock, base.home, base.file, restart_service=self.upgrade

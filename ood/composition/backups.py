@@ -15,8 +15,8 @@ from ood.composition.foundation import SharedResources
 from ood.composition.records import RecordsSubsystem
 from ood.composition.runtime import RuntimeSubsystem
 from ood.control.controller import Controller
-from ood.data.contents.sitedata import AppArchives
 from ood.interfaces import IStore
+from ood.snapshots.service.app_archives import AppArchives
 
 
 def make_backups(

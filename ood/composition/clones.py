@@ -7,20 +7,20 @@ from functools import partial
 
 from ood.composition.foundation import SharedResources
 from ood.composition.records import RecordsSubsystem
+from ood.control.clones.database_mover import DatabaseMover
 from ood.control.clones.lifecycle import CloneLifecycle
-from ood.control.clones.relocation import DatabaseMover
 from ood.control.clones.service import CloneService
 from ood.control.controller import Controller
 from ood.control.housekeeping.storage import StorageReports
 from ood.control.previews.lifecycle import PreviewLifecycle
 from ood.control.previews.queue import PreviewQueue
 from ood.control.previews.reports import PreviewReporter
-from ood.data.contents.sitedata import AppArchives
-from ood.data.databases import Databases
+from ood.databases.service import Databases
 from ood.interfaces import IStore
 from ood.model.document import App
 from ood.notify.senders import NotificationSender
-from ood.procmon.verification.visiting import PageVisitor
+from ood.procmon.verification.visitor import PageVisitor
+from ood.snapshots.service.app_archives import AppArchives
 
 
 class CloneSubsystem:

@@ -20,12 +20,12 @@ from ood.control.dependencies import Dependencies as ControlSubsystems
 from ood.control.incidents.secret_rotation import interrupted_rotation_findings
 from ood.control.records.interruptions import InterruptedDeployments
 from ood.control.verification.first_start import FirstStartCheck
-from ood.data.contents.guard.watch import LossDetector
 from ood.interfaces import IStore
 from ood.net.listen import port_is_free
 from ood.notify.service import Notifier
-from ood.procmon.inforce import collect_sandbox_status
-from ood.procmon.verification.visiting import PageVisitor
+from ood.procmon.sandbox_status import collect_sandbox_status
+from ood.procmon.verification.visitor import PageVisitor
+from ood.snapshots.loss_detection.detector import LossDetector
 from ood.system.runner import Runner
 
 

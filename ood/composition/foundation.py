@@ -21,7 +21,7 @@ from ood.common.paths import TOKEN_FILE
 from ood.control.listening import bind_ports
 from ood.control.startup import start_with_document
 from ood.errors import StartupError
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.model.document import Document
 from ood.net.systemd import SystemdNotifier
 from ood.system.runner import Runner

@@ -6,15 +6,15 @@ import os
 from functools import partial
 from pathlib import Path
 
-from ood.data.appdata.release import unchanged_shipped_files
 from ood.errors import WorkerError
-from ood.intrusions.sites import DATA, OWN_DIRECTORY, RELEASE, WatchTarget, WritableDirectory
+from ood.intrusions.targets import DATA, OWN_DIRECTORY, RELEASE, WatchTarget, WritableDirectory
 from ood.model.deployment.release import data_directory, private_directories, release_directory
 from ood.model.document import App
+from ood.persistent_files.release_tree import unchanged_shipped_files
 from ood.procmon.endpoints.joinlistener import socket_directory_name
 from ood.procmon.workers.launcher import BLOCKED_FILE
 from ood.system.accounts import find_account
-from ood.system.confinement.confiner import allowed_paths
+from ood.system.sandbox.sandboxer import allowed_paths
 
 
 def describe_watched_app(apps: Path, run: Path, name: str, app: App) -> WatchTarget | None:

@@ -5,28 +5,28 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 
-from ood.balancer.part import BalancerSubsystem
-from ood.certs.part import CertificateService
+from ood.balancer.subsystem import BalancerSubsystem
+from ood.certs.service import CertificateService
 from ood.common.paths import ASSETS_DIRECTORY, BALANCER_FILE, CERTS_DIRECTORY
 from ood.composition.foundation import SharedResources
 from ood.composition.records import RecordsSubsystem
 from ood.control.controller import Controller
 from ood.control.previews.queue import PreviewQueue
 from ood.control.pushes import PushHooks
-from ood.data.secrets import AppSecrets
 from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
 from ood.deploy.releases.files import ReleaseFiles
-from ood.edgesupervisor.counts import TrafficAggregator
-from ood.edgesupervisor.edges import ProxySupervisor
-from ood.edgesupervisor.edges import SupervisorDependencies as ProxySubsystems
-from ood.edgesupervisor.helper import ForkServer
 from ood.interfaces import IStore
 from ood.model.http.upstreams import UpstreamTlsOptions
-from ood.problems.sources.loops import RedirectLoopSource
+from ood.problems.sources.redirect_loops import RedirectLoopSource
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.upgrade import UpgradeState
 from ood.proxy.ipc.messages import Begin
 from ood.proxy.tls.upstream import UpstreamTlsContexts
+from ood.proxysupervisor.counts import TrafficAggregator
+from ood.proxysupervisor.helper import ForkServer
+from ood.proxysupervisor.supervisor import ProxySupervisor
+from ood.proxysupervisor.supervisor import SupervisorDependencies as ProxySubsystems
+from ood.snapshots.app_secrets import AppSecrets
 
 
 class NetworkSubsystem:

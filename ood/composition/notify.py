@@ -8,15 +8,15 @@ from pathlib import Path
 from urllib.parse import parse_qsl
 
 from ood.control.apps.registry import AppRegistry
-from ood.data.databases import Databases
+from ood.databases.service import Databases
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.model.monitoring.notify import Event
 from ood.notify.core.message import LOG_LINES, AppDiagnostics
 from ood.notify.core.secrets import mask, secrets_to_mask
-from ood.notify.formervalues import FormerSecrets
-from ood.procmon.inforce import MonitoredApp
+from ood.notify.former_secrets import FormerSecrets
 from ood.procmon.logs import Logs
+from ood.procmon.sandbox_status import MonitoredApp
 
 
 class SecretMasker:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from ood.composition.assembly import Subsystems
-from ood.composition.watching import MonitoringSubsystem
+from ood.composition.monitoring import MonitoringSubsystem
 from ood.control.apps.statuses import UNSAVED
-from ood.problems import known
+from ood.problems import state_sources
 from ood.problems.apps import AppStatusSource
 from ood.proxy.ipc.state import COMMON
 
@@ -52,25 +52,27 @@ def _add_known(subsystems: Subsystems) -> None:
     )
     subsystems.events.subscribe(apps.follow)
     problems.add("the apps", apps)
-    problems.add("the service", lambda: known.service_troubles(common()))
+    problems.add("the service", lambda: state_sources.service_troubles(common()))
     problems.add(
-        "the configuration", lambda: known.unsaved_config_troubles(store, problems.unresolved())
+        "the configuration",
+        lambda: state_sources.unsaved_config_troubles(store, problems.unresolved()),
     )
     problems.add(
         "the sites' data",
-        lambda: known.data_troubles(store.document.apps, subsystems.state.archives.trouble),
+        lambda: state_sources.data_troubles(store.document.apps, subsystems.state.archives.trouble),
     )
     problems.add(
-        "the apps' settings", lambda: known.time_zone_troubles(store.document.apps, is_mine)
+        "the apps' settings", lambda: state_sources.time_zone_troubles(store.document.apps, is_mine)
     )
-    problems.add("the service's settings", lambda: known.setting_troubles(unusable()))
+    problems.add("the service's settings", lambda: state_sources.setting_troubles(unusable()))
     problems.add(
-        "the backups", lambda: known.backup_troubles(subsystems.backups.status(), has_database)
+        "the backups",
+        lambda: state_sources.backup_troubles(subsystems.backups.status(), has_database),
     )
     problems.add(
-        "the balancer", lambda: known.balancer_troubles(subsystems.network.balancer.down())
+        "the balancer", lambda: state_sources.balancer_troubles(subsystems.network.balancer.down())
     )
-    certificates = known.CertificateSource(
+    certificates = state_sources.CertificateSource(
         problems.clock,
         subsystems.network.certificates.statuses_if_loaded,
         is_mine,

@@ -6,13 +6,13 @@ from collections.abc import Callable
 
 from twisted.internet.threads import deferToThread
 
-from ood.actionlog import ActionLog
 from ood.common.paths import ACTIONS_FILE, HOME_PAGES_FILE, PROBLEMS_FILE, RENAMES_FILE
 from ood.composition.foundation import SharedResources
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.controller import Controller
 from ood.control.renames.journal import RenameJournal
 from ood.control.verification.history import HomePageHistory
+from ood.events.action_log import ActionLog
 from ood.interfaces import IStore
 from ood.problems.service import ProblemService
 from ood.procmon.logs import Logs

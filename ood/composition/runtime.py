@@ -9,7 +9,6 @@ from pathlib import Path
 
 from twisted.internet.threads import deferToThread
 
-from ood.analyzer.service import Analyzer
 from ood.common.paths import COMMANDS_SOCKET, DATABASES_DIRECTORY, DATABASES_FILE, NODES_DIRECTORY
 from ood.common.registry import plugins
 from ood.composition.effective_document import EffectiveDocument
@@ -18,15 +17,16 @@ from ood.composition.records import RecordsSubsystem
 from ood.control.apps.registry import AppRegistry
 from ood.control.controller import Controller
 from ood.control.deploying.handover import WorkerFileHandover
-from ood.data.appdata.store import AppData, rescue_written_files
-from ood.data.databases import Databases
+from ood.databases.service import Databases
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.store import ReleaseStore
+from ood.detect.analyzer.service import Analyzer
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
 from ood.model.document import App
 from ood.model.logins import Login
+from ood.persistent_files.service import AppData, rescue_written_files
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.commands import CommandService
 from ood.procmon.context import MonitorContext
@@ -34,9 +34,9 @@ from ood.procmon.fdstore.store import FdStore
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.upgrade import InheritedWorkers, UpgradeState
 from ood.system.command import NodeRuntime
-from ood.system.confinement.confiner import Sandboxer
-from ood.system.memoryguard import OomKiller
+from ood.system.oomkiller import OomKiller
 from ood.system.runner import Runner
+from ood.system.sandbox.sandboxer import Sandboxer
 
 
 class RuntimeSubsystem:

@@ -21,20 +21,20 @@ from ood.common.home import StateDirectory
 from ood.common.paths import PUBLIC_API_SOCKET
 from ood.composition.api import api_services, make_api
 from ood.composition.assembly import Subsystems
+from ood.composition.monitoring import MonitoringSubsystem
 from ood.composition.problems import add_problem_sources
-from ood.composition.watching import MonitoringSubsystem
+from ood.composition.upgrade import InPlaceUpgrade
 from ood.control.records.changes import ConfigChangePublisher
 from ood.errors import OodError, StoreError
 from ood.interfaces import IStore
 from ood.model.document import Document, Settings
 from ood.net.systemd import SystemdNotifier
-from ood.store.file import LastGoodDocument
+from ood.store.config_file import LastGoodDocument
 from ood.system.process import RootProcess, kill_remaining, watch_child
-from ood.upgrade.inplace import InPlaceUpgrade
 
 if TYPE_CHECKING:
-    from ood.cluster.features.clusterpart import ClusterSubsystem
     from ood.cluster.features.lifecycle.damaged import DamagedCluster
+    from ood.cluster.features.subsystem import ClusterSubsystem
 
 
 class OodService(MultiService):
@@ -295,7 +295,7 @@ def _connect(
     first: list[Callable[[], Awaitable[None]]],
 ) -> None:
     """Connect the parts to their counterparts on other machines."""
-    from ood.cluster.features import parts as cluster_subsystems  # noqa: PLC0415 - only members load it
+    from ood.cluster.features import dependencies as cluster_subsystems  # noqa: PLC0415 - only members load it
 
     def withdraw(is_out: bool) -> None:
         if is_out != subsystems.runtime.effective.is_out:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from ood.common.rights import ClusterLock
+from ood.common.locks import ClusterLock
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.model.status import Remark

@@ -16,12 +16,12 @@ from ood.control.apps.configuration import ConfigCommands
 from ood.control.apps.creation import AppCreator
 from ood.control.apps.deletion import AppDeleter
 from ood.control.apps.lifecycle import AppLifecycle
+from ood.control.apps.proxy_commands import ProxyCommands
 from ood.control.apps.releases import ReleaseCommands
-from ood.control.apps.serving import ProxyCommands
 from ood.control.apps.statuses import AppStatuses
 from ood.control.apps.workers import WorkerCommands
-from ood.control.clones.copying import Cloner
-from ood.control.databases.health import ReadinessChecker
+from ood.control.clones.cloner import Cloner
+from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.disk_cleanup import DiskCleanup

@@ -16,9 +16,8 @@ from ood.common.background import InThread
 from ood.control.records.builds import BuildRecorder
 from ood.control.records.interruptions import InterruptedDeployments
 from ood.control.verification.first_start import FirstStartCheck
-from ood.data.contents.guard.watch import LossWatch
 from ood.detect.facts import Facts
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.interfaces import (
     IAppData,
     IApps,
@@ -38,6 +37,7 @@ from ood.model.monitoring.problems import Problem
 from ood.model.security.findings import SecurityFinding
 from ood.model.security.sandbox import SandboxStatus
 from ood.model.status import AppCertificate
+from ood.snapshots.loss_detection.detector import LossWatch
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -10,11 +10,11 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from ood.common.rights import check_locks_held, hold_lock
+from ood.common.locks import check_locks_held, hold_lock
 from ood.control.cluster import ClusterOperations, RemoteRequest
 from ood.control.dependencies import Dependencies, with_app_values
 from ood.errors import OodError
-from ood.model.copies import DataGap
+from ood.model.data.snapshots import DataGap
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.model.status import Remark, WorkerStatus
@@ -132,7 +132,7 @@ class Machines:
 
     @asynccontextmanager
     async def cluster_lock(self, name: str) -> AsyncIterator[None]:
-        """Lock an app's releases on other machines; see :mod:`ood.common.rights`.
+        """Lock an app's releases on other machines; see :mod:`ood.common.locks`.
 
         :raises ConflictError: another machine already holds the lock.
         """

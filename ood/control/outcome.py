@@ -19,7 +19,7 @@ from ood.procmon.verification.home_page import (
     serves_home_page,
     warm_up_seconds,
 )
-from ood.procmon.verification.visiting import UNAVAILABLE, PageVisit
+from ood.procmon.verification.visitor import UNAVAILABLE, PageVisit
 
 
 class ReadinessVerdict(NamedTuple):

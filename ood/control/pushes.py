@@ -17,9 +17,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from ood.actionlog import ActionLog, outcome_of
 from ood.common.background import Background
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
+from ood.events.action_log import ActionLog, outcome_of
 from ood.interfaces import IStore
 from ood.model.deployment.previews import BranchEvent, branch_events
 from ood.model.deployment.pushes import Push, PushHook, PushSecret, is_signed, may_be_git, read_push

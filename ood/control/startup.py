@@ -18,14 +18,14 @@ from twisted.logger import Logger
 from ood.common.paths import APPS_DIRECTORY, TOKEN_FILE
 from ood.control.settings.provenance import tighten_access_rules
 from ood.control.settings.users import with_default_users
-from ood.data.appdata.users import home_of
-from ood.data.core.usernames import choose_username
 from ood.errors import OodError
 from ood.model.conflicts import check_listeners
 from ood.model.deployment.release import data_directory
 from ood.model.document import Document, Settings
 from ood.model.schema import changed_settings
-from ood.store.file import FileStore, LastGoodDocument
+from ood.store.config_file import FileStore, LastGoodDocument
+from ood.system.users.app_users import home_of
+from ood.system.users.usernames import choose_username
 
 log = Logger()
 T = TypeVar("T")

@@ -22,7 +22,7 @@ from ood.common.clock import to_rfc3339, wall_time
 from ood.deploy.core import releases
 from ood.deploy.planning.orms import explain_failed_migration
 from ood.deploy.planning.situation import Situation
-from ood.deploy.releases.archive import digest_of
+from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
 from ood.deploy.releases.fetch import SourceFetcher
 from ood.deploy.releases.fixes import SecurityFixer
@@ -30,7 +30,7 @@ from ood.deploy.releases.inherited_state import InheritedState, build_settings_d
 from ood.deploy.releases.npm import LOCK, lacks_lock_file, unpack_project, write_lock_file
 from ood.deploy.releases.rowcounts import with_table_check
 from ood.deploy.releases.steps import StepRunner
-from ood.deploy.releases.tools import BuildDependencies
+from ood.deploy.releases.tarball import digest_of
 from ood.deploy.stages.build import BuildStage, sources_request
 from ood.deploy.stages.databases import DatabaseStage
 from ood.deploy.stages.migration import MigrationStage
@@ -47,7 +47,7 @@ from ood.model.deployment.build_variables import build_variables_digest
 from ood.model.deployment.release import HELD_BACK, PLANNING, DeployOrder, NothingNewError, Release
 from ood.model.document import App, to_plain
 from ood.model.plan import Plan, Suggestion, merge_plans
-from ood.model.sitefile import OWN_FILE, ProjectConfig, read_project_config
+from ood.model.project_config import OWN_FILE, ProjectConfig, read_project_config
 from ood.system.redaction import (
     blank_env_file,
     edit_text,

@@ -26,7 +26,6 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
-from ood.analyzer.service import Analyzer
 from ood.common.background import InThread, TaskService, run_shielded
 from ood.common.clock import PeriodicCall, wall_time
 from ood.deploy.core import releases
@@ -34,15 +33,16 @@ from ood.deploy.draft import Draft
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.planning.migrationplan import UndecidedMigrationError
 from ood.deploy.planning.situation import Situation
+from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.failed_build_cache import FailedBuildCache
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
 from ood.deploy.releases.inherited_state import InheritedState
-from ood.deploy.releases.installing import use_node
+from ood.deploy.releases.installation import use_node
 from ood.deploy.releases.manager_links import repair_manager_links
 from ood.deploy.releases.managers import fetch_manager
 from ood.deploy.releases.reuse import BuildReuse
 from ood.deploy.releases.steps import BuildContext, Progress, StepRunner
-from ood.deploy.releases.tools import BuildDependencies
+from ood.detect.analyzer.service import Analyzer
 from ood.detect.core.plan import PackageManager
 from ood.errors import OodError, ReleaseError, Remedy
 from ood.interfaces import IReleaseDraft, IReleases
@@ -55,10 +55,10 @@ from ood.model.values.kinds import DURATION_MS_MAX
 from ood.system import environment
 from ood.system.accounts import SystemUser, find_account
 from ood.system.command import NodeRuntime
-from ood.system.confinement.confiner import Sandboxer
-from ood.system.memoryguard import OomKiller
+from ood.system.oomkiller import OomKiller
+from ood.system.readonly import can_make_read_only
 from ood.system.runner import Runner
-from ood.system.sealing import can_make_read_only
+from ood.system.sandbox.sandboxer import Sandboxer
 from ood.system.usertree import UserTree
 
 T = TypeVar("T")

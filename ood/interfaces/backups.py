@@ -8,9 +8,9 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
-from ood.model.copies import DataGap
 from ood.model.data.backups import BackupSet, BackupStatus, RestoreOrder, RestorePlan, RestoreResult
 from ood.model.data.moves import MoveOrder, MoveState, MoveStep
+from ood.model.data.snapshots import DataGap
 from ood.model.deployment.release import OnStep
 
 

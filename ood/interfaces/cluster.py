@@ -124,7 +124,7 @@ class IMembers(Interface):
         """
 
     def upgrade(machine: str, path: str) -> Deferred[Any]:
-        """Fire with a :class:`~ood.net.passing.RelayEnd` for a connection upgraded by a route of
+        """Fire with a :class:`~ood.net.relay.RelayEnd` for a connection upgraded by a route of
         another machine.
 
         Fails with :class:`~ood.errors.UnavailableError`; :meth:`ask` then tells the reason.

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
-from ood.model.copies import Snapshot
+from ood.model.data.snapshots import Snapshot
 from ood.model.death import DeathList
 from ood.model.deployment.pushes import PushHook
 from ood.model.deployment.release import Build, DeployOrder, OnStep, Release

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.interfaces import IReactorTime
 from zope.interface import Attribute, Interface
 
-from ood.model.copies import DataGap, ReplacementResult, Snapshot, SnapshotOccasion
+from ood.model.data.snapshots import DataGap, ReplacementResult, Snapshot, SnapshotOccasion
 from ood.model.logins import (
     ClientProgram,
     ConnectionUsage,
@@ -81,7 +81,7 @@ class IDatabaseEngine(Interface):
         After a failure the database has its previous content.
 
         :return: how the result differs from the dump, as sentences, if at all. The load counts as
-            incomplete unless each is an :class:`~ood.model.copies.AdaptationRemark`.
+            incomplete unless each is an :class:`~ood.model.data.snapshots.AdaptationRemark`.
         """
 
     def counts(login: Login) -> Awaitable[Mapping[str, int]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
-from ood.model.copies import Snapshot
+from ood.model.data.snapshots import Snapshot
 from ood.model.data.storage import AppStorage
 
 

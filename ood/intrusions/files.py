@@ -17,7 +17,7 @@ from contextlib import AbstractContextManager, suppress
 from itertools import islice
 from pathlib import Path
 
-from ood.intrusions.sites import WritableDirectory, is_skipped
+from ood.intrusions.targets import WritableDirectory, is_skipped
 from ood.system import inotify
 from ood.system.accounts import SystemUser
 from ood.system.executables import has_execute_bit

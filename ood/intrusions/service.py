@@ -20,15 +20,15 @@ from ood.common.background import (
     run_shielded,
 )
 from ood.common.clock import wall_time
-from ood.data.appdata.release import format_paths
-from ood.events import EventBus
-from ood.intrusions.busy import BusyProcesses, user_of
+from ood.events.bus import EventBus
+from ood.intrusions.alerts import IntrusionAlert
 from ood.intrusions.files import FileWatcher
-from ood.intrusions.signs import IntrusionAlert
-from ood.intrusions.sites import WatchTarget
+from ood.intrusions.processes import BusyProcesses, user_of
+from ood.intrusions.targets import WatchTarget
 from ood.intrusions.watch import IntrusionDetector
 from ood.model.document import App, Document
 from ood.model.security.findings import SecurityFinding
+from ood.persistent_files.release_tree import format_paths
 from ood.system.processes import Process
 
 LOOK_SECONDS = 10.0

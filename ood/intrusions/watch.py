@@ -13,9 +13,7 @@ import msgspec
 from ood.common import userfiles
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
-from ood.intrusions.busy import ProcessClassifier
-from ood.intrusions.files import DirectoryWatch, FileWatcher
-from ood.intrusions.signs import (
+from ood.intrusions.alerts import (
     BLOCKED,
     BUSY,
     EXECUTABLE,
@@ -24,7 +22,9 @@ from ood.intrusions.signs import (
     KnownFile,
     printable,
 )
-from ood.intrusions.sites import DATA, OWN_DIRECTORY, RELEASE, WatchTarget
+from ood.intrusions.files import DirectoryWatch, FileWatcher
+from ood.intrusions.processes import ProcessClassifier
+from ood.intrusions.targets import DATA, OWN_DIRECTORY, RELEASE, WatchTarget
 from ood.system.executables import Executable, identify_executable
 from ood.system.processes import Process
 

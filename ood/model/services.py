@@ -48,7 +48,7 @@ LOOPBACK = "127.0.0.1"
 _IPV4_ID = re.compile(r"\d{1,3}(_\d{1,3}){3}\Z")
 
 
-class HealthCheck(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class Check(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A health check of a service's servers.
 
     :ivar type: ``tcp`` connects, ``http`` and ``https`` fetch ``path``, ``udp`` sends a datagram,
@@ -142,7 +142,7 @@ class Service(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     mark: int = 0
     flags: tuple[str, ...] = ()
     drain: int = DRAIN_SECONDS
-    check: HealthCheck | None = None
+    check: Check | None = None
     proxy_protocol: int = 0
 
     @property

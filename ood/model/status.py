@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from ood.model.copies import ReplacementResult
+from ood.model.data.snapshots import ReplacementResult
 from ood.model.monitoring.problems import Problem
 from ood.model.remarks import NOT_READY, not_ready_text
 from ood.model.security.findings import SecurityFinding

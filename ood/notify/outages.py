@@ -10,7 +10,7 @@ import msgspec
 
 from ood.common.clock import to_rfc3339
 from ood.common.recordfile import RecordFile
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.text.durations import rough_duration
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")

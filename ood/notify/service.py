@@ -17,7 +17,7 @@ from zope.interface import implementer
 
 from ood.common.background import Background
 from ood.common.clock import PeriodicCall, to_rfc3339, wall_time
-from ood.events import Event, EventBus
+from ood.events.bus import Event, EventBus
 from ood.interfaces import INotifier, NotificationResult
 from ood.model.document import Document
 from ood.model.monitoring.notify import NotifyTarget, TargetStatus, target_status

@@ -13,13 +13,13 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.plugin import IPlugin
 from zope.interface import implementer
 
-from ood.data.clients import ClientRunner
-from ood.data.engines.mariadb_instance import MariadbCloneServer, MariadbProductionEngine
-from ood.data.engines.mariadb_server import USER, ManagedMariadb, SystemMariadb
-from ood.data.engines.mongodb import MongodbEngine
-from ood.data.engines.postgres import ADMINISTRATOR, ManagedPostgres, SystemPostgres
-from ood.data.engines.postgres_instance import PostgresCloneServer, PostgresProductionEngine
-from ood.data.engines.redis import RedisEngine
+from ood.databases.clients import ClientRunner
+from ood.databases.mariadb.clone_server import MariadbCloneServer, MariadbProductionEngine
+from ood.databases.mariadb.server import USER, ManagedMariadb, SystemMariadb
+from ood.databases.mongodb.engine import MongodbEngine
+from ood.databases.postgres.clone_server import PostgresCloneServer, PostgresProductionEngine
+from ood.databases.postgres.engine import ADMINISTRATOR, ManagedPostgres, SystemPostgres
+from ood.databases.redis.engine import RedisEngine
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
 
 SYSTEMD = Path("/run/systemd/system")

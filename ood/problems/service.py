@@ -23,7 +23,7 @@ from ood.common.clock import PeriodicCall, wall_time
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.common.speed import monitoring_clock
 from ood.errors import NotFoundError, mask_credentials
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.interfaces.problems import IProblems
 from ood.model.monitoring.problems import (
     BEGAN,

@@ -24,13 +24,13 @@ from ood.model.status import AppStatus
 from ood.procmon.baseapp import RUNTIME_KEYS, BaseApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.core.join import RoutingConfig
-from ood.procmon.endpoints.extras import ExtraPorts
+from ood.procmon.endpoints.extra_ports import ExtraPorts
 from ood.procmon.jobs.app import JobApp
 from ood.procmon.jobs.tasks import AppTasks, Task
 from ood.procmon.leftovers import OLD_PROCESSES
-from ood.procmon.report import app_status
+from ood.procmon.rolling.proven_settings import ProvenSettings
 from ood.procmon.rolling.restart import RollingRestart, start_timeout_seconds
-from ood.procmon.rolling.trust import ProvenSettings
+from ood.procmon.status import app_status
 from ood.procmon.watch import AppFileWatcher, watch_key
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot, SpareWorker

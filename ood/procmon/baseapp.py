@@ -20,7 +20,6 @@ from ood.model.document import App, Document
 from ood.model.settings.key import fields_where
 from ood.model.values.node_versions import PRELOAD_MAJOR_MIN
 from ood.net.returned import verify_returned_socket
-from ood.procmon.appsize import WorkerCount
 from ood.procmon.context import MonitorContext
 from ood.procmon.core import join
 from ood.procmon.core.advice import AS_WORKER, MORE_TIME
@@ -35,6 +34,7 @@ from ood.procmon.endpoints.joinlistener import socket_directory_name
 from ood.procmon.endpoints.node_ipc import SharedServers
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.procmon.upgrade import program_key
+from ood.procmon.worker_count import WorkerCount
 
 SUDDEN_CAUSES = frozenset({"heap", "oom-kill", "killed", "abort", "native", "hang"})
 """Causes of death after which a process can't run code, and so can't report its requests."""

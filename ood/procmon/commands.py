@@ -31,7 +31,7 @@ from ood.procmon.baseapp import BaseApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.endpoints.joinlistener import listen_unix, peer_credentials
 from ood.procmon.workers.launcher import Launcher
-from ood.system.memoryguard import MemoryConsumer
+from ood.system.oomkiller import MemoryConsumer
 from ood.system.process import RootProcess, StandardStreams
 from ood.system.processtree import ProcessTree
 

@@ -11,10 +11,10 @@ from typing import Any
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.analyzer.service import Analyzer
 from ood.common.background import Background
+from ood.detect.analyzer.service import Analyzer
 from ood.detect.facts import Facts
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.interfaces import IProxy
 from ood.model.document import App
 from ood.procmon.crashes.stacks import StackInspector
@@ -23,10 +23,10 @@ from ood.procmon.logs import Logs
 from ood.procmon.permits import StartPermits
 from ood.procmon.upgrade import InheritedWorkers
 from ood.system.command import NodeRuntime
-from ood.system.confinement.confiner import Sandboxer
 from ood.system.machine import FreeResources, KernelOomCounter, free_resources
-from ood.system.memoryguard import OomKiller
+from ood.system.oomkiller import OomKiller
 from ood.system.resources import AppVersionCache, ResourceSampler
+from ood.system.sandbox.sandboxer import Sandboxer
 from ood.traffic.traffic import Traffic
 
 
@@ -76,7 +76,7 @@ class MonitorContext:
     permits: StartPermits | None = None
     public_ports: frozenset[int] = frozenset()
     taken_ports: set[int] = field(default_factory=set)
-    machine: Callable[[], FreeResources] = machine
+    machine: Callable[[], FreeResources] = free_resources
     rng: random.Random = field(default_factory=random.Random)
 
     def __post_init__(self) -> None:

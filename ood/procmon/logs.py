@@ -18,8 +18,16 @@ from ood.common.background import InThread, PendingWork
 from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import mask_credentials
 from ood.interfaces import ILogs
-from ood.logfile import TAIL_LINES_MAX, Follower, LogFile, add_follower, compress, decode, encode
 from ood.model.status import LogLine
+from ood.store.log_file import (
+    TAIL_LINES_MAX,
+    Follower,
+    LogFile,
+    add_follower,
+    compress,
+    decode,
+    encode,
+)
 
 RETRY_SECONDS = 1.0
 """Pause after a failed write: a full disk stays full for a while."""

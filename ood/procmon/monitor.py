@@ -27,16 +27,16 @@ from ood.procmon.app import NodeApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.endpoints.pool import EndpointPool
+from ood.procmon.idle_scaler import IdleScaler
 from ood.procmon.jobs.app import JobApp
 from ood.procmon.leftovers import OLD_PROCESSES, LeftoverReaper
 from ood.procmon.permits import StartPermits
 from ood.procmon.rebalancer import Rebalancer
 from ood.procmon.scaler import Autoscaler
-from ood.procmon.sleeper import IdleScaler
-from ood.procmon.temporary import TmpCleaner
+from ood.procmon.tmp_cleaner import TmpCleaner
 from ood.procmon.upgrade import SavedWorker
 from ood.procmon.watchdog import Watchdog
-from ood.system.confinement.watch import RulesetWatch
+from ood.system.sandbox.watch import RulesetWatch
 
 Program = NodeApp | JobApp
 STOP_SLACK_SECONDS = 10.0
@@ -304,7 +304,7 @@ def install_preload(run: Path, *, in_use: bool = False) -> str:
         because these workers and their children may still load them.
     :raises StartupError: it can't be copied.
     """
-    source = resources.files("ood.procmon.guard")
+    source = resources.files("ood.procmon.preload")
     files = {
         file.name: file.read_bytes() for file in source.iterdir() if file.name.endswith(".cjs")
     }

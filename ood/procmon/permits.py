@@ -6,7 +6,7 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Protocol
 
-from ood.common.rights import ClusterLock
+from ood.common.locks import ClusterLock
 
 
 class StartPermits(Protocol):

@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IDelayedCall
 from ood.errors import OodError
 from ood.model.document import App
 from ood.procmon.baseapp import BaseApp
-from ood.procmon.core.watching import IN_A_ROW_MAX, IgnoredPaths, RestartDebouncer
+from ood.procmon.core.watch_policy import IN_A_ROW_MAX, IgnoredPaths, RestartDebouncer
 from ood.procmon.crashes.record import describe_seconds
 from ood.procmon.watchedtree import WatchedTree
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from twisted.internet.interfaces import IDelayedCall, IReactorFDSet, IReactorTime
 
 from ood.common.userfiles import UserIdentity, acting_as, user_of
-from ood.procmon.core.watching import IgnoredPaths
+from ood.procmon.core.watch_policy import IgnoredPaths
 from ood.system import inotify
 from ood.system.inotify import Inotify, InotifyEvent
 

@@ -17,9 +17,9 @@ from ood.model.document import Document
 from ood.proxy import limits
 from ood.proxy.assetindex import AssetIndex
 from ood.proxy.bufferbudget import BufferBudget
+from ood.proxy.cache.apps import CachedApps
 from ood.proxy.cache.compressed import CompressedBodies
 from ood.proxy.cache.repeated import RepeatedResponses
-from ood.proxy.cache.sites import CachedApps
 from ood.proxy.cache.store import CacheStore
 from ood.proxy.connections import ConnectionRegistry, NestedPoller
 from ood.proxy.core import localreply
@@ -35,7 +35,7 @@ from ood.proxy.reporting.counters import ProxyCounters, TlsCounters
 from ood.proxy.reporting.error_log import AppLog, ErrorLog
 from ood.proxy.reporting.redirect_loops import RedirectLoopDetector
 from ood.proxy.rules.engine import RuleEngine
-from ood.proxy.static.answers import StaticSite, frontend_sites, static_sites
+from ood.proxy.static.responses import StaticSite, frontend_sites, static_sites
 from ood.proxy.upstream.pool import UpstreamPool
 from ood.proxy.upstream.sticky import SessionAffinity
 from ood.traffic.traffic import Traffic

@@ -6,10 +6,10 @@ from functools import partial
 
 import msgspec
 
-from ood.health import is_monitoring_request
+from ood.net.health_probes import is_monitoring_request
 from ood.proxy import limits
-from ood.proxy.assets.kept import other_release_handler
 from ood.proxy.assets.memory import DOT, serve_asset
+from ood.proxy.assets.other_releases import other_release_handler
 from ood.proxy.cache.lookup import serve_cached
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply

@@ -23,7 +23,7 @@ from ood.system.accounts import (
     find_account,
     retry_as,
 )
-from ood.system.confinement.policy import Sandbox
+from ood.system.sandbox.policy import Sandbox
 from ood.text.jsontext import parse_as_node
 
 NPM_BESIDE_NODE = "../lib/node_modules/npm/bin/npm-cli.js"

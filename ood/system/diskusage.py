@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from ood.common import userfiles
-from ood.system.program_protocol import HelperProgram
+from ood.system.programs.protocol import HelperProgram
 
 BLOCK_BYTES = 512
 """Unit of ``st_blocks``."""

@@ -25,9 +25,9 @@ from ood.errors import WorkerError
 from ood.system import processes
 from ood.system.accounts import SystemUser
 from ood.system.command import ResolvedCommand
-from ood.system.confinement import entering
 from ood.system.environment import IPC_FD
 from ood.system.processtree import KILLED_SECONDS, POLL_SECONDS
+from ood.system.sandbox import enforcement
 
 Output = Callable[[str, bytes], None]
 """``output(stream, data)`` with stream ``out`` or ``err``."""
@@ -189,7 +189,7 @@ class _RestrictedProcess(Process):
                 os.setuid(0)  # it has had the user's rights on files so far
                 os.setgid(0)
                 if command.sandbox is not None:
-                    entering.mount(command.sandbox, command.account)
+                    enforcement.mount(command.sandbox, command.account)
             if command.group is not None:
                 command.group.add_process(os.getpid())
             if gid is not None:
@@ -198,7 +198,7 @@ class _RestrictedProcess(Process):
                     os.setgroups(sorted(command.account.groups))
                     os.setuid(uid)
             if command.sandbox is not None:
-                entering.enter(command.sandbox, own_links=not command.account.other)
+                enforcement.enter(command.sandbox, own_links=not command.account.other)
             os.execve(executable, *rest)  # noqa: S606 - setsid, by its full path
         except OSError as error:
             os.write(2, f"ood can't start the program: {error}\n".encode())

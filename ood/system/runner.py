@@ -14,7 +14,7 @@ from ood.common.background import run_shielded
 from ood.common.clock import Condition
 from ood.common.descriptors import create_memfd
 from ood.common.lines import LineSplitter
-from ood.common.rights import check_locks_held, tie_to_locks
+from ood.common.locks import check_locks_held, tie_to_locks
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.errors import OodError
 from ood.system import accounts
@@ -23,8 +23,8 @@ from ood.system.command_result import CommandResult
 from ood.system.environment import INHERITED
 from ood.system.process import RootProcess, spawn
 from ood.system.processtree import ProcessTree
-from ood.system.program_protocol import HelperProgram, RequestT, ResultT
-from ood.system.subprograms import open_call
+from ood.system.programs.calling import open_call
+from ood.system.programs.protocol import HelperProgram, RequestT, ResultT
 
 LINES_KEPT = 20
 """Last lines to include in an error: enough for npm's explanation of a failure."""

@@ -23,7 +23,7 @@ from ood.common import userfiles
 from ood.model.data.persistent_files import FileVersion
 from ood.system import listing
 from ood.system.accounts import SystemUser
-from ood.system.cloning import have_same_content
+from ood.system.filecopy import have_same_content
 
 DIRECTORY_MODE = 0o750
 """Mode of new directories: only the app may read its data."""

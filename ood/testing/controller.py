@@ -16,7 +16,7 @@ from zope.interface import implementer
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IController, NotificationResult
 from ood.model.conflicts import check_conflicts
-from ood.model.copies import ReplacementResult, Snapshot, rollback_command
+from ood.model.data.snapshots import ReplacementResult, Snapshot, rollback_command
 from ood.model.death import DeathList
 from ood.model.deployment.pushes import PushHook
 from ood.model.deployment.release import DeployOrder, OnStep, Release, Step

@@ -14,8 +14,8 @@ from zope.interface import implementer
 from ood.common.background import InThread
 from ood.common.clock import wall_time
 from ood.interfaces import ILogs
-from ood.logfile import TAIL_LINES_MAX, Follower, LogFile, add_follower, compress
 from ood.model.status import ACCESS_STREAM, LogLine
+from ood.store.log_file import TAIL_LINES_MAX, Follower, LogFile, add_follower, compress
 from ood.traffic import records
 from ood.traffic.records import RequestRecord
 

@@ -16,9 +16,8 @@ from twisted.internet.defer import Deferred, execute
 from twisted.internet.task import Clock
 from twisted.web.static import Data
 
-from ood.actionlog import ITSELF, ActionLog
 from ood.api.access.tokens import TokenStore
-from ood.api.guard import Mount
+from ood.api.authentication import Mount
 from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
 from ood.api.operation import Role, Scope
 from ood.api.operations import OPERATIONS
@@ -26,14 +25,15 @@ from ood.api.site import Api, WebInterfaceFiles
 from ood.api.uploads import UPLOADS_MAX
 from ood.common.clock import wall_time
 from ood.errors import ConflictError
-from ood.events import EventBus
+from ood.events.action_log import ITSELF, ActionLog
+from ood.events.bus import EventBus
 from ood.model.access.grants import with_grant_renamed
 from ood.model.document import App
 from ood.model.http.passwords import HASH
 from ood.model.monitoring.problems import Problem, ProblemList
 from ood.model.schema import APP_KEYS
 from ood.model.security.sandbox import PENDING, AppSandboxStatus, SandboxStatus
-from ood.store.file import FileStore
+from ood.store.config_file import FileStore
 from ood.testing.controller import MemoryController
 from tests.api.support import TOKEN, Answer
 from tests.api.test_sessions import BrowserCase

@@ -10,12 +10,12 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.actionlog import ActionLog
 from ood.api.actions import with_action_log
 from ood.api.operations import OPERATIONS
 from ood.errors import DataReplacedError, OodError
-from ood.model.copies import DataGap, ReplacementResult
+from ood.events.action_log import ActionLog
 from ood.model.data.backups import RestoreResult
+from ood.model.data.snapshots import DataGap, ReplacementResult
 from ood.model.monitoring.actions import API, Actor
 
 GAPS = (DataGap(app="shop", text="its uploads"),)

@@ -11,7 +11,7 @@ from twisted.internet.task import Clock
 
 from ood.api import downloads
 from ood.api.downloads import DOWNLOADS_MAX, LINK_SECONDS, ROOM_SECONDS, Downloads
-from ood.api.problems import TooManyRequestsError
+from ood.api.responses import TooManyRequestsError
 from ood.errors import ConflictError
 from ood.model.logins import DumpFile
 from tests.api.support import ApiCase

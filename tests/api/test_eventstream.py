@@ -12,11 +12,11 @@ from twisted.internet.testing import StringTransportWithDisconnection
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api import eventstream
-from ood.api.follow import BACKLOG_BYTES_MAX
 from ood.api.site import IDLE_SECONDS, Api, ApiSite
-from ood.api.snapshot import StatusTracker, change_for_app
+from ood.api.status_changes import StatusTracker, change_for_app
+from ood.api.streams import BACKLOG_BYTES_MAX
 from ood.common.background import ITEMS_PER_TURN
-from ood.events import EVENTS_KEPT, EventBus
+from ood.events.bus import EVENTS_KEPT, EventBus
 from ood.model.status import AppStatus, WorkerStatus
 from ood.testing.controller import MemoryController
 from tests.api.support import TOKEN

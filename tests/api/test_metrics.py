@@ -12,7 +12,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.test.requesthelper import DummyRequest
 
-from ood.api.guard import Mount, is_local
+from ood.api.authentication import Mount, is_local
 from ood.api.metrics import MetricsResource, metric_families, render_metrics
 from ood.api.site import Api
 from ood.control.metrics import app_metrics, proxy_metrics, traffic_metrics

@@ -8,7 +8,7 @@ from typing import Any
 
 from treq.testing import StubTreq
 
-from ood.api.guard import Mount
+from ood.api.authentication import Mount
 from ood.api.openapi import openapi_document
 from ood.api.openapi.balancer import ROUTES
 from ood.api.openapi.machines import FIELDS

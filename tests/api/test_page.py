@@ -12,7 +12,7 @@ from treq.testing import RequestTraversalAgent
 from twisted.web.http_headers import Headers
 
 from ood.api.adminpage import FILES, POLICY, TYPES, Assets
-from ood.events import KINDS
+from ood.events.bus import KINDS
 from tests.api.support import BASE, Answer, ApiCase
 
 SENT_BYTES_MAX = 125 * 1024

@@ -14,14 +14,14 @@ from twisted.internet.testing import StringTransport
 from twisted.web.http_headers import Headers
 from twisted.web.static import Data
 
-from ood.api.factors import WRONG_CODES_MAX
-from ood.api.guard import Mount
+from ood.api.authentication import Mount
 from ood.api.public.accounts import INVITATION_SECONDS, LOGINS_MAX
 from ood.api.publiclistener import ANONYMOUS_BYTES_MAX, HEARTBEAT_SECONDS, public_site
+from ood.api.second_factor import WRONG_CODES_MAX
 from ood.api.site import Api, WebInterfaceFiles
 from ood.api.users import WRONG_SECONDS
 from ood.model.http import passwords
-from ood.store.file import FileStore
+from ood.store.config_file import FileStore
 from tests.api.support import TOKEN, Answer, ApiCase
 from tests.support.authenticator import one_time_code
 

@@ -16,11 +16,11 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import TestCase
 
 from ood.api import service
-from ood.api.follow import BACKLOG_BYTES_MAX, ResponseStream
 from ood.api.operations import monitoring
 from ood.api.operations.monitoring import FOLLOWERS_MAX
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
+from ood.api.streams import BACKLOG_BYTES_MAX, ResponseStream
 from ood.testing.controller import MemoryController
 from tests.api.support import TOKEN
 

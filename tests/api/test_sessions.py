@@ -11,7 +11,7 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransportWithDisconnection
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.api.guard import Mount
+from ood.api.authentication import Mount
 from ood.api.sessions import (
     CODE_SECONDS,
     CODES_MAX,

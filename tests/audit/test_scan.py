@@ -16,7 +16,7 @@ from ood.audit import registries
 from ood.audit.core.npmrc import Registry as Address
 from ood.audit.core.npmrc import registry_of, settings_from_file
 from ood.audit.core.scan import ScanError, ScanRequest, ScanResult
-from ood.audit.installed import installed_packages
+from ood.audit.packages import installed_packages
 from ood.audit.program import scan
 from ood.model.document import App
 from tests.support.facts import facts_of

@@ -24,8 +24,6 @@ from ood.backups.repositories import Repositories
 from ood.backups.restic import is_installed
 from ood.backups.service import Backups
 from ood.common.clock import MonotonicClock
-from ood.data.contents import backingup, cloning
-from ood.data.contents.cloning import is_recent_timestamp
 from ood.errors import (
     ConflictError,
     DataLossRiskError,
@@ -35,18 +33,21 @@ from ood.errors import (
     OodError,
     PartlySavedError,
 )
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.interfaces.data import IAppArchives
 from ood.model.apps.former_names import Rename
-from ood.model.copies import DataGap, ReplacementResult, SnapshotOccasion, rollback_command
 from ood.model.data.backups import RestoreOrder
+from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion, rollback_command
 from ood.model.deployment.release import Step
 from ood.model.document import App
 from ood.model.schema import changed_settings
 from ood.model.status import AppStatus
-from ood.store.file import FileStore
+from ood.snapshots.service import backup_saver
+from ood.store.config_file import FileStore
+from ood.system import file_copier
+from ood.system.file_copier import is_recent_timestamp
 from tests.backups.quick import KEY, make_repository
-from tests.data.support import Machine as DataMachine
+from tests.snapshots.support import Machine as DataMachine
 
 NIGHT = datetime(2026, 3, 4, 0, 30, tzinfo=timezone.utc)
 
@@ -246,7 +247,7 @@ class AppBackupCase(BackupCase):
         self.top = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.addCleanup(shutil.rmtree, self.top)
         self.top.chmod(0o711)
-        self.patch(backingup, "COPIED_FILES_MAX", 0)
+        self.patch(backup_saver, "COPIED_FILES_MAX", 0)
         self.data = self.top / "home/apps/shop/data"
 
     def start(self, databases: Any = None, **settings: Any) -> None:
@@ -259,7 +260,7 @@ class AppBackupCase(BackupCase):
         """Give ood's home 40 MB, and keep the backups on another disk."""
         if os.geteuid() != 0:
             raise SkipTest("only root can mount a small disk")
-        self.patch(cloning, "SPACE_CHECK_BYTES", 0)
+        self.patch(file_copier, "SPACE_CHECK_BYTES", 0)
         (home := self.top / "home").mkdir()
         subprocess.run(
             ["mount", "-t", "tmpfs", "-o", "size=40m,mode=711", "tmpfs", home], check=True

@@ -29,14 +29,14 @@ from ood.backups.errors import (
 )
 from ood.backups.repositories import Repositories
 from ood.backups.restic import Restic
-from ood.common import activity
+from ood.common import stall_detector
 from ood.control.dependencies import with_app_values
-from ood.data.clients import DatabaseError
+from ood.databases.clients import DatabaseError
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.apps.former_names import Rename
-from ood.model.copies import DataGap
 from ood.model.data.backups import FAILED, GOOD
-from ood.problems import known
+from ood.model.data.snapshots import DataGap
+from ood.problems import state_sources
 from tests.backups.quick import KEY, make_repository
 from tests.backups.support import BackupCase
 from tests.support.sshd import SshServer, is_missing
@@ -209,7 +209,7 @@ class BackupTests(BackupCase):
                 "blog": (FAILED, "2026-03-04", "can't read notes.txt"),
             },
         )
-        (problem,) = known.backup_troubles(here.backups.status())
+        (problem,) = state_sources.backup_troubles(here.backups.status())
         self.assertIn("Last good backup of blog: 2026-03-04 00:30 UTC.", problem.cause)
 
     async def test_disk_error_is_recorded_as_a_failure(self) -> None:
@@ -488,7 +488,7 @@ class BackupTests(BackupCase):
     async def test_silent_place_times_out(self) -> None:
         """The server accepts connections, and never answers."""
         here = self.machine()
-        self.patch(activity, "STALLED_SECONDS", 1.0)
+        self.patch(stall_detector, "STALLED_SECONDS", 1.0)
         self.patch(process, "ACTIVITY_SECONDS", 0.2)
         server = socket.create_server(("127.0.0.1", 0))
         self.addCleanup(server.close)
@@ -507,14 +507,14 @@ class BackupTests(BackupCase):
                 await here.backups.use(place, KEY)
 
     async def test_hanging_mount_times_out_and_recovers(self) -> None:
-        self.patch(activity, "STALLED_SECONDS", 0.1)
+        self.patch(stall_detector, "STALLED_SECONDS", 0.1)
         mounts, answers = TimedDiskAccess(reactor, deferToThread), threading.Event()
         self.addCleanup(answers.set)
         for call in (answers.wait, self.fail):  # a second thread would hang as well
             with self.assertRaises(RepositoryTimeoutError):
                 await mounts.access(Path("/mnt/nas"), call)
         answers.set()
-        self.patch(activity, "STALLED_SECONDS", 60.0)
+        self.patch(stall_detector, "STALLED_SECONDS", 60.0)
         while True:
             with contextlib.suppress(RepositoryTimeoutError):
                 return await mounts.access(Path("/mnt/nas"), lambda: None)

@@ -12,14 +12,14 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from ood.backups.restic import Restic
-from ood.data.contents.saved import FORMAT, SavedAppDirectory
-from ood.data.databases import Databases
+from ood.databases.service import Databases
 from ood.errors import OodError
-from ood.model.copies import UPDATE
 from ood.model.data.backups import GOOD
+from ood.model.data.snapshots import UPDATE
+from ood.snapshots.saved_app import FORMAT, SavedAppDirectory
 from ood.system import nofollow
 from tests.backups.support import AppBackupCase, texts
-from tests.data.support import NEW, OLD
+from tests.snapshots.support import NEW, OLD
 from tests.support.databases import NO_POSTGRES, postgres, psql
 
 

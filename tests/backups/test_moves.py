@@ -25,8 +25,8 @@ from ood.model.data import moves
 from ood.model.data.moves import MoveOrder, MoveState, MoveStep
 from ood.model.http.rules import Route
 from tests.backups.support import Deployments
-from tests.data.support import NEW, OLD, Machine
-from tests.data.test_killed import all_moments, changes, done, some_moments
+from tests.snapshots.support import NEW, OLD, Machine
+from tests.snapshots.test_killed_restore import all_moments, changes, done, some_moments
 
 UPSTREAM = "http://192.0.2.1:80"
 STEPS, EXPECTED = 8, 6

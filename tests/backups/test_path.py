@@ -9,10 +9,10 @@ import unittest
 from contextlib import closing
 from pathlib import Path
 
-from ood.data.contents import backingup
 from ood.errors import OodError
+from ood.snapshots.service import backup_saver
 from tests.backups.support import AppBackupCase, texts
-from tests.data.support import OLD
+from tests.snapshots.support import OLD
 
 
 class PathTests(AppBackupCase):
@@ -56,7 +56,7 @@ class PathTests(AppBackupCase):
             await self.restore("{data}/up/thumbs/a")
 
     async def test_database_from_a_copied_backup_does_not_get_the_live_log(self) -> None:
-        self.patch(backingup, "COPIED_FILES_MAX", 1000)
+        self.patch(backup_saver, "COPIED_FILES_MAX", 1000)
         self.start()
         await self.back_up()
         shutil.copy(self.data / "notes.db", self.top)

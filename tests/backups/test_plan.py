@@ -11,13 +11,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.backups.core.keys import parse_recovery_key
 from ood.backups.core.periods import parse_period
-from ood.backups.core.selection import select_snapshots
-from ood.backups.core.snapshots import (
+from ood.backups.core.restic_snapshots import (
     BackupOrigin,
     ResticSnapshot,
     expired_backups,
     group_into_backups,
 )
+from ood.backups.core.selection import select_snapshots
 from ood.backups.restic import ResticLock, is_stale_lock
 from ood.errors import InvalidError, NotFoundError, QuestionError
 from ood.model.data.backups import RestoreOrder

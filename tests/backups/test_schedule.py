@@ -13,7 +13,7 @@ from ood.backups.errors import IncompleteBackupError
 from ood.backups.schedule import BackupSchedule
 from ood.common.recordfile import RecordFile
 from ood.errors import OodError
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.model.data.backups import FAILED, GOOD, LATE, NONE, WAITING
 
 BEGIN = datetime(2026, 3, 4, 12, tzinfo=timezone.utc)

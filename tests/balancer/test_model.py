@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
 from ood.model.schema.services import read_server, read_service, read_services
-from ood.model.services import HealthCheck, Server, Service, host_id, host_of_id, is_service_id
+from ood.model.services import Check, Server, Service, host_id, host_of_id, is_service_id
 
 SEED_SERVICE = {
     "host": "127.0.0.1",
@@ -72,7 +72,7 @@ class ReadingTests(SynchronousTestCase):
         )
         read = read_service(full)
         self.assertEqual(read_service(read.document()), read)
-        self.assertEqual(read.check, HealthCheck(type="http", path="/up", on_failure="quiesce"))
+        self.assertEqual(read.check, Check(type="http", path="/up", on_failure="quiesce"))
 
     def test_extras_are_not_shown_unset(self):
         """Unset extension fields are omitted, so older clients see only fields they know."""

@@ -10,8 +10,8 @@ import msgspec
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.interfaces import IReactorTime
 
-from ood.certs.part import CertificateService
-from ood.certs.sharing.manager import ORDERING, PREFIX, ClusterDependencies, IssuingServer
+from ood.certs.replication.manager import ORDERING, PREFIX, ClusterDependencies, IssuingServer
+from ood.certs.service import CertificateService
 from ood.errors import UnavailableError
 from ood.model.status import CertificateStatus
 from tests.support.cluster import Members, SharedValues

@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.certs.errors import CertificateError
 from ood.certs.fromfiles import CertificatePaths, FileCertificates, require_absolute_paths
 from ood.certs.pem import load_signer
-from ood.certs.sharing.files import ReplicatedCertificates, import_peer_certificates
+from ood.certs.replication.files import ReplicatedCertificates, import_peer_certificates
 from ood.common import userfiles
 from ood.common.clock import wall_time
 from ood.common.signing import certificate_builder, key_pem

@@ -13,8 +13,8 @@ from zope.interface.verify import verifyObject
 
 from ood.certs.local import LEAF_DAYS
 from ood.certs.manager import FILE_CHECK_SECONDS
-from ood.certs.part import CertificateService
 from ood.certs.report import rfc3339
+from ood.certs.service import CertificateService
 from ood.certs.store import DirectoryStore
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces import Certificate, ICertificateAdmin, ICertificateExports, ICertificates

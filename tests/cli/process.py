@@ -21,7 +21,7 @@ from twisted.trial.unittest import TestCase
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
 from ood.composition.foundation import load_or_create_token
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.testing.controller import MemoryController
 from tests.support import forks
 

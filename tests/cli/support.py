@@ -22,7 +22,7 @@ from ood.cli.connection.client import ApiClient
 from ood.cli.console.output import Output
 from ood.cli.main import run
 from ood.cli.session import BoundCommand, CommandContext, Invocation
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.testing.certificate_admin import MemoryCertificateAdmin
 from ood.testing.cluster import MemoryCluster
 from ood.testing.controller import MemoryController

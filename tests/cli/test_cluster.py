@@ -10,7 +10,7 @@ from unittest import mock
 
 from twisted.internet.defer import succeed
 
-from ood.cli.cluster import forming
+from ood.cli.cluster import membership
 from ood.cli.console import prompts
 from ood.errors import Choice, OodError, QuestionError
 from ood.model.cluster.members import NO_ETCD
@@ -133,11 +133,13 @@ class FormingTests(CliCase):
     def test_leave_asks_before_it_takes_the_database_of_a_site_that_stays(self) -> None:
         self.cluster.machines = (HERE, OTHER)
         questions = []
-        self.patch(forming, "is_interactive", lambda _: True)
+        self.patch(membership, "is_interactive", lambda _: True)
         self.patch(prompts, "is_interactive", lambda _: True)
         self.patch(prompts, "confirm", questions.append)
-        self.patch(forming, "database_machines", lambda _: succeed([("pinned", ""), ("shop", "")]))
-        self.patch(forming, "_apps_elsewhere", lambda *_, **__: succeed({"shop", "wiki"}))
+        self.patch(
+            membership, "database_machines", lambda _: succeed([("pinned", ""), ("shop", "")])
+        )
+        self.patch(membership, "_apps_elsewhere", lambda *_, **__: succeed({"shop", "wiki"}))
         self.assertNotEqual(self.ood("cluster", "leave").status, 0)
         self.assertRegex(questions[0], "^shop would keep running")
         self.assertEqual(self.cluster.machines, (HERE, OTHER))
@@ -146,7 +148,7 @@ class FormingTests(CliCase):
         self.cluster.machines = (HERE, OTHER)
         self.ood("start", "shop.example")
         elsewhere = {"shop.example": "server2", "wiki": "server2"}
-        self.patch(forming, "database_machines", lambda _: succeed([*elsewhere.items()]))
+        self.patch(membership, "database_machines", lambda _: succeed([*elsewhere.items()]))
         told = self.ood("cluster", "leave", "--force").out
         self.assertIn("shop.example runs without its database, which is on server2", told)
         self.assertNotIn("wiki", told)

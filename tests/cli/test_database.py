@@ -16,7 +16,7 @@ from ood.api.site import Api
 from ood.common import userfiles
 from ood.errors import DataLossRiskError, MissingPackagesError, OodError
 from ood.interfaces.data import IDatabaseAdmin
-from ood.model.copies import ReplacementResult
+from ood.model.data.snapshots import ReplacementResult
 from ood.model.logins import ClientProgram, Database, DumpFile
 from ood.testing.cluster import HERE, OTHER
 from tests.cli.support import TOKEN, PackageCase, piped

@@ -10,7 +10,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, fail
 
 from ood.errors import MissingProgramError, ReleaseError, Remedy
-from ood.model.copies import Snapshot
+from ood.model.data.snapshots import Snapshot
 from ood.model.deployment.release import MIGRATING, DeployOrder, Step
 from ood.model.status import AppStatus
 from tests.cli.support import CliCase, PackageCase, WaitingCase

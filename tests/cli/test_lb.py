@@ -9,11 +9,11 @@ from pathlib import Path
 from treq.testing import StubTreq
 from twisted.internet.defer import Deferred, succeed
 
-from ood.api.guard import Mount
+from ood.api.authentication import Mount
 from ood.api.site import Api
 from ood.balancer.report import DrainingServer
 from ood.balancer.routes import Layer4Routes
-from ood.model.services import HealthCheck
+from ood.model.services import Check
 from tests.balancer.test_routes import Memory
 from tests.cli.support import TOKEN, CliCase
 
@@ -129,7 +129,7 @@ class VerbTests(LbCase):
     def checked(self):
         """Return the health check's non-default fields."""
         check = json.loads(json.dumps(self.kept()[0]["check"]))
-        return {key: value for key, value in check.items() if value != getattr(HealthCheck(), key)}
+        return {key: value for key, value in check.items() if value != getattr(Check(), key)}
 
     def test_removed_server_is_draining_while_it_has_connections(self) -> None:
         self.lb("add-service", *WHERE)

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from rich.console import Console
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.api.snapshot import StatusTracker
+from ood.api.status_changes import StatusTracker
 from ood.api.types import LOG_STREAMS
 from ood.cli.console.output import Output
 from ood.cli.status.command import show_app_details

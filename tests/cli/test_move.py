@@ -14,8 +14,13 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from ood.cli.move import transfer
 from ood.cli.move.command import parse_destination
-from ood.cli.move.moving import PASSTHROUGH, UnreachableError, check_reachable, forwarding_upstream
-from ood.common import activity
+from ood.cli.move.coordinator import (
+    PASSTHROUGH,
+    UnreachableError,
+    check_reachable,
+    forwarding_upstream,
+)
+from ood.common import stall_detector
 from ood.testing.certificates import make_certificate
 from tests.support.ports import free_ports
 
@@ -81,7 +86,7 @@ class StalledTunnel:
 
 class TransferTests(TestCase):
     async def test_stalled_transfer_fails(self) -> None:
-        self.patch(activity, "STALLED_SECONDS", 0.5)
+        self.patch(stall_detector, "STALLED_SECONDS", 0.5)
         directory = Path(self.mktemp())
         directory.mkdir()
         (directory / "video").write_bytes(os.urandom(1 << 20))

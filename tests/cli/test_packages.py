@@ -20,14 +20,14 @@ from tests.support.ood import PATIENCE_SECONDS, wait_until
 INSTALL = """
 import sys
 from ood.cli.console.output import Output
-from ood.cli.packages import Package, install
+from ood.cli.packages import DebianPackage, install_package
 from ood.cli.session import run_coroutine
 from ood.errors import OodError
 
 output = Output(sys.stdout, sys.stderr)
-run_coroutine(lambda: install(output, Package("ood-slow"), OodError("not here")))
+run_coroutine(lambda: install_package(output, DebianPackage("ood-slow"), OodError("not here")))
 """
-CONTROL = """Package: ood-slow
+CONTROL = """DebianPackage: ood-slow
 Version: 1
 Architecture: all
 Maintainer: Test <test@example.com>

@@ -34,7 +34,7 @@ class ProcessTests(ProcessCase):
         return err.decode()
 
     async def test_credentials_in_a_url_are_hidden_from_the_process_list(self) -> None:
-        code = "from ood.cli.main import hide_logins; hide_logins(); "
+        code = "from ood.cli.main import hide_credentials; hide_credentials(); "
         code += "print(open('/proc/self/cmdline').read())"
         words = ("-c", code, "https://t0ken@git.example/shop")
         out, err, _ = await getProcessOutputAndValue(sys.executable, words, os.environ)

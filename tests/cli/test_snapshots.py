@@ -14,8 +14,8 @@ from ood.cli.status.storage import storage_details
 from ood.common.background import deferred
 from ood.common.progress import track_progress
 from ood.errors import ConflictError
-from ood.model.copies import MANUAL, REPLACED, DataGap, Snapshot
 from ood.model.data.backups import AppBackup
+from ood.model.data.snapshots import MANUAL, REPLACED, DataGap, Snapshot
 from ood.model.data.storage import AppStorage, SpaceUse
 from tests.cli.support import TOKEN, CliCase
 

@@ -281,7 +281,7 @@ def ip(*words):
 def created(address):
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) as netlink:
         own = check.local_addresses(netlink)
-    return next(at for (*_, one), at in own.items() if one == check.packed(address))
+    return next(at for (*_, one), at in own.items() if one == check.packed_address(address))
 
 def is_past(address):
     # the kernel counts hundredths of a second
@@ -290,7 +290,7 @@ def is_past(address):
     ip("address", "del", "198.51.100.1/32", "dev", "lo")
     return newer
 
-change = check.change
+change = check.change_address
 
 def removed(netlink, kind, own):
     if sys.argv[2] == "removed" and kind == check.RTM_NEWADDR:
@@ -301,7 +301,7 @@ ip("link", "add", "wan", "up", "type", "bridge")
 ip("address", "add", sys.argv[1], "dev", "wan", *["nodad"] * (":" in sys.argv[1]))
 while not is_past(sys.argv[1]):
     pass
-check.change = removed
+check.change_address = removed
 check.main([f"{sys.argv[1]}@wan", "198.51.100.9/32@wan"])
 print(ip("-oneline", "address", "show", "dev", "wan", "scope", "global"))
 """

@@ -13,15 +13,15 @@ from twisted.internet.defer import CancelledError, Deferred, DeferredList, gathe
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SkipTest
 
-from ood.api.follow import ResponseStream
-from ood.api.guard import Mount
-from ood.api.problems import WebRequest, json_response
+from ood.api.authentication import Mount
 from ood.api.requests import json_body
+from ood.api.responses import WebRequest, json_response
 from ood.api.router import Route, Router
-from ood.cluster.membership import invitations, joining
+from ood.api.streams import ResponseStream
+from ood.cluster.membership import invitations, join
 from ood.cluster.membership.identity import new_key, public_key_pin
 from ood.cluster.membership.invitations import JoinToken
-from ood.cluster.membership.joining import JoinRequest, JoinResponse, request_admission
+from ood.cluster.membership.join import JoinRequest, JoinResponse, request_admission
 from ood.common.clock import wall_time
 from ood.errors import (
     ConflictError,
@@ -382,9 +382,9 @@ class JoinTests(ChannelCase):
             ({"address": ADDRESS}, "missing required field `name`"),
         ):
             order = {"machine": machine, "pin": "0"}
-            self.patch(joining, "JoinRequest", lambda _machine, _pin, order=order: order)
+            self.patch(join, "JoinRequest", lambda _machine, _pin, order=order: order)
             await self.refused(text, one, token)
-        self.patch(joining, "JoinRequest", JoinRequest)
+        self.patch(join, "JoinRequest", JoinRequest)
         await self.join(one, token)
 
     async def test_duplicate_name_is_rejected_and_the_token_stays_valid(self) -> None:
@@ -414,9 +414,9 @@ class JoinTests(ChannelCase):
     async def test_token_grants_access_to_the_join_route_only(self) -> None:
         (one,) = await self.start("one")
         token = await one.invite()
-        self.patch(joining, "JOIN_PATH", "/api/v1/apps")
+        self.patch(join, "JOIN_PATH", "/api/v1/apps")
         await self.refused("there is no /api/v1/apps", one, token)
-        self.patch(joining, "JOIN_PATH", "/cluster/x")
+        self.patch(join, "JOIN_PATH", "/cluster/x")
         await self.refused("there is no /cluster/x", one, token)
 
     async def test_one_at_a_time(self) -> None:

@@ -30,7 +30,7 @@ from ood.cluster.etcd.gateway import (
     endpoint_url,
 )
 from ood.cluster.etcd.space import NO_SPACE, SpaceWatcher
-from ood.cluster.features.lifecycle.joinfaults import etcd_failure
+from ood.cluster.features.lifecycle.join_errors import etcd_failure
 from ood.cluster.membership.identity import MemberIdentity
 from ood.errors import StoreError, UnavailableError
 from tests.support.etcd import ADDRESS, MISSING, Etcd, Etcds, clock, patiently, run, until

@@ -11,9 +11,9 @@ from twisted.internet.task import Clock
 from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.api.follow import ResponseStream
-from ood.api.problems import WebRequest
+from ood.api.responses import WebRequest
 from ood.api.router import Route, Router
+from ood.api.streams import ResponseStream
 from ood.cluster.membership.identity import MemberIdentity, new_authority
 from ood.cluster.membership.members import RENEWAL_SECONDS, Members
 from ood.cluster.membership.roster import Roster

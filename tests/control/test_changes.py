@@ -6,7 +6,7 @@ import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.records.changes import ConfigChangePublisher
-from ood.events import Event, EventBus
+from ood.events.bus import Event, EventBus
 from ood.model.document import App, Document, Settings
 
 

@@ -20,7 +20,7 @@ from ood.errors import (
     StoreError,
     WorkerError,
 )
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.interfaces import IApps, IController, IReleases
 from ood.model.deployment.release import DeployOrder, release_directory
 from ood.model.document import Settings
@@ -29,7 +29,7 @@ from ood.model.status import AppCertificate
 from ood.model.values.node_versions import NodeChoice
 from ood.net import interfaces
 from ood.procmon.logs import Logs
-from ood.store.file import FileStore
+from ood.store.config_file import FileStore
 from ood.testing.appdata import OLD_USER, MemoryAppData
 from ood.testing.monitor import MemoryMonitor
 from ood.testing.nodes import MemoryNodeVersions

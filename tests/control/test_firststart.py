@@ -17,12 +17,12 @@ from ood.control.verification.page_files import find_page_assets
 from ood.detect.building.facts import BuildFacts
 from ood.detect.facts import Facts
 from ood.errors import WorkerError
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.model.death import DeathList, DeathReport
 from ood.model.document import App
 from ood.model.status import LogLine
 from ood.procmon.verification.home_page import READY_SECONDS, RETRY_SECONDS
-from ood.procmon.verification.visiting import PageResponse, PageVisit
+from ood.procmon.verification.visitor import PageResponse, PageVisit
 from tests.support.visitors import visitors
 
 NAME = "shop.example"

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.records.interruptions import InterruptedDeployments
 from ood.errors import OodError, ReleaseError
-from ood.model.copies import FAILED, UPDATE, Snapshot
+from ood.model.data.snapshots import FAILED, UPDATE, Snapshot
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Document
 

@@ -5,7 +5,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.deploying.progress import DeploymentProgress, PlanReporter
-from ood.deploy.planning.recorded import recorded_plan
+from ood.deploy.planning.recorded_plan import recorded_plan
 from ood.errors import InvalidError
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.plan import (

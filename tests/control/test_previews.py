@@ -22,7 +22,7 @@ from ood.model.deployment.renames import with_app_renamed
 from ood.model.document import App, Document
 from ood.model.values.names import parse_app_name
 from ood.net.httpsclient import escape_url
-from ood.store.file import FileStore
+from ood.store.config_file import FileStore
 
 SHOP = App(port=3001, source="git@github.com:Ann/shop.git", preview_branches=("*",))
 PREVIEW = App(port=3002, source=SHOP.source, preview_of="shop", preview_branch="cart")

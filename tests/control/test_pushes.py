@@ -15,13 +15,13 @@ from twisted.internet.defer import Deferred, fail, maybeDeferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.actionlog import ActionLog
 from ood.control.pushes import BUSY_SECONDS, PushHooks
 from ood.errors import ConflictError, ReleaseError
+from ood.events.action_log import ActionLog
 from ood.model.deployment.pushes import derive_push_secret
 from ood.model.deployment.release import DeployOrder, PushOrder, Step
 from ood.model.document import App
-from ood.store.file import FileStore
+from ood.store.config_file import FileStore
 from ood.testing.controller import MemoryController
 
 NAME = "shop.example"

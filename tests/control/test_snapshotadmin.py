@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred, fail
 
 from ood.errors import ConflictError, NotFoundError, OodError
 from tests.control.test_controller import ControllerCase
-from tests.data.support import Machine
+from tests.snapshots.support import Machine
 
 
 class ManualSnapshotTests(ControllerCase):

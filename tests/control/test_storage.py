@@ -18,7 +18,7 @@ from ood.control.housekeeping.storage import FRESH_SECONDS, WAIT_SECONDS, Storag
 from ood.model.data.backups import BackupStatus
 from ood.model.data.storage import AppStorage
 from ood.system.runner import Runner
-from tests.data.support import OLD, Machine
+from tests.snapshots.support import OLD, Machine
 from tests.support.control import make_dependencies
 
 MB = 1 << 20

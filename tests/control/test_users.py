@@ -5,7 +5,7 @@ import os
 from ood.common.userfiles import directory_owner
 from ood.control.startup import start_with_document
 from ood.errors import InvalidError
-from ood.store.file import LastGoodDocument
+from ood.store.config_file import LastGoodDocument
 from tests.control.test_controller import ControllerCase
 
 

@@ -20,7 +20,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from unittest import TestCase, mock, skipUnless
 
-from ood.deploy.archives import tree
+from ood.deploy.archives import extractor
 from ood.deploy.archives.entry import ArchiveError, NoArchiveError
 from ood.deploy.archives.program import unpack
 from ood.errors import ReleaseError
@@ -270,7 +270,7 @@ class TreeTests(ArchiveCase):
             ("BYTES_MAX", 9, "larger than"),
             ("FREE_BYTES_MIN", 1 << 62, "there is not enough disk space"),
         ):
-            with mock.patch.object(tree, name, most):
+            with mock.patch.object(extractor, name, most):
                 self.refused(data, words)
 
 

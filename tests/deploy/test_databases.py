@@ -9,12 +9,12 @@ from msgspec import structs
 from twisted.internet import reactor
 
 from ood.common.clock import MonotonicClock
-from ood.data.appdata.store import rescue_written_files
-from ood.data.clients import DatabaseError
+from ood.databases.clients import DatabaseError
 from ood.deploy.store import ReleaseStore
 from ood.errors import ReleaseError
 from ood.model.deployment.release import Release
 from ood.model.logins import Login
+from ood.persistent_files.service import rescue_written_files
 from tests.deploy.test_releases import ReleasesCase, run
 from tests.support.sources import write_sources
 

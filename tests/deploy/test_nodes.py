@@ -24,8 +24,8 @@ from ood.detect.facts import Facts
 from ood.errors import InvalidError, UnavailableError
 from ood.model.document import App, Document
 from ood.model.values.node_versions import NodeChoice, supported_lts
-from ood.procmon.crashes import site as crash_site
-from ood.procmon.crashes.site import collect_app_facts
+from ood.procmon.crashes import app_facts as crash_site
+from ood.procmon.crashes.app_facts import collect_app_facts
 from ood.system.command import NodeRuntime
 from tests.integration.processes.workers import run
 from tests.procmon.support import until

@@ -27,7 +27,6 @@ from twisted.trial.unittest import SkipTest, TestCase
 from zope.interface.verify import verifyObject
 
 from ood.common.clock import MonotonicClock
-from ood.data.appdata.store import rescue_written_files
 from ood.deploy.releases import failed_build_cache, steps
 from ood.deploy.store import ReleaseStore
 from ood.errors import InvalidError, OodError, ReleaseError, UnavailableError
@@ -35,6 +34,7 @@ from ood.interfaces import IReleases
 from ood.model.data.persistent_files import DOWNLOADS
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Settings
+from ood.persistent_files.service import rescue_written_files
 from ood.system.accounts import find_account
 from ood.system.command import NodeRuntime, ResolvedCommand
 from ood.system.runner import Runner

@@ -10,8 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.project import Project
 from ood.detect.orms.migrationfiles import count_migrations
+from ood.detect.schema.dev_dependencies import needs_dev_dependencies
 from ood.detect.schema.facts import ADAPTS, SETS_UP, SchemaStep
-from ood.detect.schema.tooling import needs_dev_dependencies
 from ood.model.data.tables import has_own_tables
 from tests.detect.schemas import schema_of
 from tests.detect.support import Tree, package

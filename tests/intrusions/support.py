@@ -14,10 +14,10 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.composition.intrusions import describe_watched_app
-from ood.data.appdata.release import AppFiles
-from ood.events import Event, EventBus
+from ood.events.bus import Event, EventBus
 from ood.intrusions.service import LOOK_SECONDS, IntrusionMonitor
 from ood.model.document import App, Document
+from ood.persistent_files.release_tree import AppFiles
 from ood.system.accounts import find_account
 from tests.support.ood import wait_until
 

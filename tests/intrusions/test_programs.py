@@ -11,15 +11,15 @@ from pathlib import Path
 
 import msgspec
 
-import ood.procmon.guard
-from ood.intrusions.busy import BUSY_SECONDS, BusyProcesses, ProcessClassifier
+import ood.procmon.preload
+from ood.intrusions.processes import BUSY_SECONDS, BusyProcesses, ProcessClassifier
 from ood.model.apps.types import JOB
 from ood.system import processes
 from ood.system.command import NodeRuntime
 from tests.intrusions.support import SCRIPT, SiteCase, write
 from tests.support.ood import wait_until
 
-PRELOAD = Path(ood.procmon.guard.__file__).with_name("blocked.cjs")
+PRELOAD = Path(ood.procmon.preload.__file__).with_name("blocked.cjs")
 WAITS = "console.log(); setInterval(() => {}, 1000)"
 WORKER = """
 const [program, ...rest] = JSON.parse(process.env.CHILD)

@@ -18,7 +18,7 @@ from ood.model.document import App, Document, to_plain
 from ood.model.http.passwords import make_hash
 from ood.model.schema import changed_app
 from ood.proxy.core.rules.networks import AddressRules
-from tests.control.test_origins import NAME, release
+from tests.control.test_provenance import NAME, release
 
 HASH = make_hash(b"secret", b"0123456789abcdef")
 NETWORKS = ("0.0.0.0/0", "10.0.0.0/8", "10.1.0.0/16", "10.1.1.0/24", "192.0.2.0/24", "fd00::/8")

@@ -8,7 +8,7 @@ from ood.errors import InvalidError
 from ood.model.conflicts import check_change
 from ood.model.document import Document
 from ood.model.schema import changed_app, check_document
-from ood.problems.known import time_zone_troubles
+from ood.problems.state_sources import time_zone_troubles
 
 GONE = "Atlantic/Atlantis"
 JOB = {"schedule": "0 4 * * *", "command": "report --key secret", "timezone": GONE}

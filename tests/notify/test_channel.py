@@ -13,7 +13,7 @@ from twisted.logger import formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.background import Background
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.model.document import Document, Settings
 from ood.model.monitoring.notify import NotifyTarget
 from ood.notify.channel import KEPT_FOR, LOG_AGAIN_SECONDS, QUEUE_MAX, RETRY_SECONDS, ChannelQueue

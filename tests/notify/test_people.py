@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.clock import wall_time
 from ood.errors import InvalidError
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.model.document import Document, Settings
 from ood.model.monitoring.notify import NotifyTarget, mask_targets
 from ood.model.monitoring.problems import Problem
@@ -25,7 +25,7 @@ from ood.notify.core.selection import HOLD_SECONDS
 from ood.notify.outages import TOLD_PER_HOUR_MAX, OutageDetector
 from ood.notify.senders import NotificationSender
 from ood.notify.service import BEAT_SECONDS, Notifier, NotifierDependencies
-from ood.text.cutting import truncate
+from ood.text.truncation import truncate
 
 PERSON = NotifyTarget(webhook="http://person/", events=("attention",))
 RELEASED = NotifyTarget(webhook="http://released/")

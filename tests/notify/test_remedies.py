@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import OodError, Remedy
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.notify.core.coalesce import Notification
 from ood.notify.core.message import AppDiagnostics, with_diagnostics
 

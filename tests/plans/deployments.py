@@ -12,12 +12,12 @@ from typing import Any, TypeVar
 import msgspec
 from twisted.internet.task import Clock
 
-from ood.analyzer.service import Analyzer
 from ood.control.deploying.pipeline import dry_run
-from ood.data.clients import DatabaseError
-from ood.data.databases import Databases
+from ood.databases.clients import DatabaseError
+from ood.databases.service import Databases
 from ood.deploy.store import ReleaseStore
 from ood.detect.analysis import analyse_project
+from ood.detect.analyzer.service import Analyzer
 from ood.detect.core.project import BrokenPackageError
 from ood.detect.directory import DiskFiles
 from ood.detect.facts import Facts

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.facts import Facts
 from ood.model.document import FOUND, App, Document
-from ood.problems.sources.examplevalues import UnsafeVariableSource
+from ood.problems.sources.example_values import UnsafeVariableSource
 from tests.detect.test_variables import analysed
 
 

@@ -13,10 +13,10 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import NotFoundError
-from ood.events import Event, EventBus
+from ood.events.bus import Event, EventBus
 from ood.model.data.backups import BackupStatus
 from ood.model.monitoring.problems import Trouble, TroubleRelation
-from ood.problems import known
+from ood.problems import state_sources
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import LOOK_SECONDS, ProblemService
 
@@ -212,7 +212,9 @@ class FoldingTests(ListCase):
     def test_database_stands_for_a_backup_that_fails_only_for_its_sites(self) -> None:
         def backup(error: str) -> Trouble:
             status = BackupStatus(state="failed", place="/b", wanted=True, error=error)
-            return next(known.backup_troubles(status, lambda name: name in ("shop", "wiki")))
+            return next(
+                state_sources.backup_troubles(status, lambda name: name in ("shop", "wiki"))
+            )
 
         self.have(HOUR, DATABASE, backup("shop: can't connect: refused; 2 others are saved"))
         self.assertEqual(self.told(), ["database began"])

@@ -9,12 +9,12 @@ from pathlib import Path
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.problems.service import ProblemService
 from ood.problems.sources import machine as sources
 from ood.problems.sources.machine import CpuProbe, MemoryProbe
 from ood.system import machine
-from ood.system.memoryguard import OomKiller
+from ood.system.oomkiller import OomKiller
 from ood.system.resources import ResourceUsage
 
 GB = 1 << 30

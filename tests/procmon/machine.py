@@ -25,10 +25,10 @@ from ood.procmon.app import NodeApp
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.system.command import NodeRuntime
 from ood.system.machine import FreeResources as Room
-from ood.system.memoryguard import OomKiller
+from ood.system.oomkiller import OomKiller
 from tests.support.descriptors import all_closed
 from tests.support.monitor import make_context
-from tests.support.pooledge import ProxyPool
+from tests.support.proxy_pool import ProxyPool
 from tests.support.readable import readable
 
 FIRST_PID = 1 << 23

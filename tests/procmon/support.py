@@ -29,8 +29,8 @@ from ood.system.command import NodeRuntime
 from ood.system.machine import KernelOomCounter
 from tests.support.apps import every_node
 from tests.support.monitor import make_context, make_monitor
-from tests.support.pooledge import ProxyPool
 from tests.support.ports import free_port
+from tests.support.proxy_pool import ProxyPool
 
 CLIENT_SECONDS = 60.0
 """Client timeout, so that a lost connection fails the test instead of hanging it."""

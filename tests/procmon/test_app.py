@@ -11,8 +11,8 @@ from twisted.python.failure import Failure
 from ood.common.waiting import AVAILABLE_SECONDS
 from ood.errors import UnavailableError, WorkerError
 from ood.procmon.core.restart import DELAY_MAX_SECONDS
+from ood.procmon.workers.shutdown import OUTPUT_FLUSH_SECONDS
 from ood.procmon.workers.slot import DEPENDENCIES_SECONDS, DEPENDENCY_POLL_SECONDS, FAILED_STARTS
-from ood.procmon.workers.stopping import OUTPUT_FLUSH_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
 
 

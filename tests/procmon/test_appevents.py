@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from ood.errors import WorkerError
-from ood.events import Event
+from ood.events.bus import Event
 from tests.procmon.test_rolling import RollTestCase
 
 

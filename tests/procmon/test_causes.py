@@ -30,8 +30,8 @@ from ood.procmon.core.crashreport import (
 )
 from ood.procmon.core.ending import Ending
 from ood.procmon.core.nodeerrors import ERRORS, STATUSES
+from ood.procmon.crashes.app_facts import collect_app_facts
 from ood.procmon.crashes.evidence import MemoryGrowth
-from ood.procmon.crashes.site import collect_app_facts
 from tests.support.facts import facts_of
 from tests.support.sources import write_sources
 

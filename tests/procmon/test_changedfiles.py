@@ -8,7 +8,7 @@ from pathlib import Path
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.procmon.rolling.trust import changed_since
+from ood.procmon.rolling.proven_settings import changed_since
 
 
 class ChangedFilesTests(SynchronousTestCase):

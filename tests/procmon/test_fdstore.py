@@ -16,8 +16,6 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edgesupervisor import helper
-from ood.edgesupervisor.helper import start_helper
 from ood.errors import StartupError
 from ood.model.document import App
 from ood.procmon.core.join import ProcessStats
@@ -25,6 +23,8 @@ from ood.procmon.fdstore import process
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.upgrade import UNKNOWN, SavedEndpoint, SavedWorker
 from ood.proxy.ipc.messages import Begin
+from ood.proxysupervisor import helper
+from ood.proxysupervisor.helper import start_helper
 from ood.system import processes
 from tests.support.ood import PATIENCE_SECONDS
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.data.appdata.records import WrittenPathsFile
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ReleaseError
 from ood.model.deployment.release import Release
+from ood.persistent_files.records import WrittenPathsFile
 
 
 @contextmanager

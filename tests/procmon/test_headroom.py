@@ -18,7 +18,7 @@ from ood.system.machine import (
     free_bytes,
     headroom,
 )
-from tests.procmon.test_parts import TemporaryTestCase
+from tests.procmon.test_endpoints import TemporaryTestCase
 
 MIB = 1 << 20
 

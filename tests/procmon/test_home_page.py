@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.document import App
 from ood.procmon.verification.home_page import check_home_page, log_with_response, warm_up_seconds
-from ood.procmon.verification.visiting import PageResponse, PageVisit, parse_response
+from ood.procmon.verification.visitor import PageResponse, PageVisit, parse_response
 from tests.support.visitors import visitors
 
 

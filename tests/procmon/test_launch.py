@@ -19,7 +19,7 @@ from ood.common.cgroups import WorkerCgroup
 from ood.errors import WorkerError
 from ood.model.document import App
 from ood.net.connect import is_listening
-from ood.procmon.endpoints.extras import ExtraPorts
+from ood.procmon.endpoints.extra_ports import ExtraPorts
 from ood.procmon.endpoints.port import free_port
 from ood.procmon.workers import launcher
 from ood.procmon.workers.launcher import connection_mode
@@ -27,7 +27,7 @@ from ood.system import accounts, command, processes
 from ood.system.command import NodeRuntime
 from ood.system.environment import QUIET_INSPECTOR
 from tests.procmon.machine import ContainerTestCase, Machine
-from tests.procmon.test_parts import TemporaryTestCase
+from tests.procmon.test_endpoints import TemporaryTestCase
 
 
 class ModeTests(SynchronousTestCase):

@@ -18,11 +18,11 @@ from twisted.internet.defer import Deferred, execute
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood import logfile
-from ood.logfile import decode, encode
 from ood.model.status import LogLine
 from ood.procmon.logs import Logs
 from ood.procmon.workers.output import BURST_BYTES_MAX, LINE_BYTES_MAX, QUIET_SECONDS, WorkerOutput
+from ood.store import log_file
+from ood.store.log_file import decode, encode
 
 
 class LogsTestCase(SynchronousTestCase):
@@ -89,7 +89,7 @@ class WritingTests(LogsTestCase):
         rmtree(self.directory / "app", ignore_errors=True)
         for stream, text in lines:
             self.logs.lines("app", 0, stream, [text])
-        self.patch(logfile, "STEP_BYTES", 64)
+        self.patch(log_file, "STEP_BYTES", 64)
         for stream in ("out", "err"):
             expected = [text for one, text in lines if one == stream]
             self.assertEqual(self.texts(stream=stream), expected)
@@ -138,10 +138,10 @@ class WritingTests(LogsTestCase):
             self.clock.advance(1)
         self.logs.lines("app", 0, "out", ["last"])
         names = sorted(path.name for path in (self.directory / "app").iterdir())
-        self.assertEqual(len(names), logfile.KEPT_FILES + 1)
+        self.assertEqual(len(names), log_file.KEPT_FILES + 1)
         self.assertEqual(names[-1], "current.log")
         self.assertTrue(all(name.endswith(".log.gz") for name in names[:-1]))
-        self.assertLess(self.current.stat().st_size, logfile.ROTATE_BYTES)
+        self.assertLess(self.current.stat().st_size, log_file.ROTATE_BYTES)
         with gzip.open(self.directory / "app" / names[0]) as file:
             self.assertTrue(file.read().endswith(b"x\n"))
         self.assertEqual(self.texts(400)[-1], "last")
@@ -149,14 +149,14 @@ class WritingTests(LogsTestCase):
 
     def test_clock_set_back(self) -> None:
         """Pruning removes the oldest files even after the clock was set back."""
-        self.patch(logfile, "ROTATE_BYTES", 100)
-        for number in range(2 * logfile.KEPT_FILES):
-            if number == logfile.KEPT_FILES:
+        self.patch(log_file, "ROTATE_BYTES", 100)
+        for number in range(2 * log_file.KEPT_FILES):
+            if number == log_file.KEPT_FILES:
                 self.clock.rightNow -= 3600
             self.logs.lines("app", 0, "out", [f"{number}" + " " * 70])
             self.clock.advance(1)
         kept = [int(text) for text in self.texts()]
-        self.assertEqual(kept, list(range(2 * logfile.KEPT_FILES))[-logfile.KEPT_FILES - 1 :])
+        self.assertEqual(kept, list(range(2 * log_file.KEPT_FILES))[-log_file.KEPT_FILES - 1 :])
 
     def test_stopping_waits_for_compression_in_a_thread(self) -> None:
         """A rotated file is compressed in a thread, and stopService waits for it."""
@@ -170,7 +170,7 @@ class WritingTests(LogsTestCase):
         logs = Logs(self.directory, self.clock, in_thread, now=self.now)
         logs.startService()
         for _ in range(2):
-            logs.lines("app", 0, "out", ["x" * 100_000] * (logfile.ROTATE_BYTES // 100_000))
+            logs.lines("app", 0, "out", ["x" * 100_000] * (log_file.ROTATE_BYTES // 100_000))
         self.assertEqual([path.exists() for path in work], [True])
         stopped = logs.stopService()
         self.assertNoResult(stopped)

@@ -8,8 +8,8 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.errors import WorkerError
+from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS
 from ood.procmon.rolling.restart import DRAIN_RESERVE_SECONDS
-from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
 from ood.system.machine import WORKER_BYTES_MIN
 from ood.system.machine import FreeResources as Room
 from tests.procmon.machine import Node

@@ -9,8 +9,8 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.errors import WorkerError
-from ood.procmon.rolling import trust
-from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
+from ood.procmon.rolling import proven_settings
+from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
 
 
@@ -110,7 +110,7 @@ class RollTests(RollTestCase):
         self.start(2)
         self.clock.advance(FIRST_PROBATION_SECONDS)
         later = datetime.now(timezone.utc) + timedelta(hours=1)
-        self.patch(trust, "wall_time", lambda: later)
+        self.patch(proven_settings, "wall_time", lambda: later)
         self.node_app.rolling_restart()
         self.assertEqual(len(self.machine.nodes), 4)
         for node in self.machine.nodes[2:]:
@@ -126,7 +126,7 @@ class RollTests(RollTestCase):
         self.machine.nodes[1].listen()
         self.machine.pump()
         later = datetime.now(timezone.utc) + timedelta(hours=1)
-        self.patch(trust, "wall_time", lambda: later)
+        self.patch(proven_settings, "wall_time", lambda: later)
         self.node_app.rolling_restart()
         for node in self.machine.nodes[2:]:
             node.listen()

@@ -14,7 +14,7 @@ from ood.model.document import App, Document
 from ood.procmon.app import NodeApp
 from ood.procmon.core.join import ActivityReport
 from ood.procmon.endpoints.hosts import HostsByApp
-from ood.procmon.sleeper import CHECK_SECONDS, QUIET_SECONDS, IdleScaler
+from ood.procmon.idle_scaler import CHECK_SECONDS, QUIET_SECONDS, IdleScaler
 from ood.system.machine import FreeResources
 from tests.procmon.machine import ContainerTestCase, Node
 from tests.procmon.support import MonitorTestCase, get, in_thread, until

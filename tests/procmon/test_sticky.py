@@ -13,7 +13,7 @@ from ood.common.clock import Condition
 from ood.interfaces import Backend
 from ood.model.document import App
 from ood.procmon.endpoints.pool import EndpointPool
-from ood.procmon.workers.stopping import VISIT_SECONDS, serve_sticky_clients
+from ood.procmon.workers.shutdown import VISIT_SECONDS, serve_sticky_clients
 
 
 @dataclass

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from ood.errors import WorkerError
-from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
+from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS
 from tests.procmon.machine import Node
 from tests.procmon.test_rolling import RollTestCase
 

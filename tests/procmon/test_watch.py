@@ -6,8 +6,8 @@ from shutil import copytree, rmtree
 
 from msgspec.structs import replace
 
-from ood.procmon.core.watching import QUIET_SECONDS
-from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
+from ood.procmon.core.watch_policy import QUIET_SECONDS
+from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
 
 

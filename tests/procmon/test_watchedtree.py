@@ -14,7 +14,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.procmon import watchedtree
-from ood.procmon.core.watching import IgnoredPaths
+from ood.procmon.core.watch_policy import IgnoredPaths
 from ood.procmon.watchedtree import WatchedTree
 from tests.support.readable import readable
 

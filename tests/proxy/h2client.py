@@ -20,7 +20,7 @@ from h2.events import (
 
 from ood.proxy.core.h2 import Field
 from ood.proxy.http2.connection import Http2Connection
-from ood.proxy.http2.fast import ServerSession
+from ood.proxy.http2.nghttp2 import ServerSession
 from ood.proxy.http2.session import Http2Session
 from ood.proxy.listener import EntryPoint, UnreadConnection
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Wire

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.core.minrate import DIGESTING_SECONDS_MAX, WINDOW_SECONDS, ReadDeadline
 from ood.proxy.http2.connection import Http2Connection
-from ood.proxy.http2.fast import ServerSession
+from ood.proxy.http2.nghttp2 import ServerSession
 from ood.proxy.http2.session import Http2Session
 from ood.proxy.listener import EntryPoint, UnreadConnection
 from tests.proxy.h2client import GET

@@ -22,7 +22,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.core.h2 import Field
 from ood.proxy.http2 import session as limits
-from ood.proxy.http2.fast import ServerSession
+from ood.proxy.http2.nghttp2 import ServerSession
 from ood.proxy.http2.session import (
     ConnectionEnded,
     HeadReceived,

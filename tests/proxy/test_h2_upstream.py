@@ -11,7 +11,7 @@ from twisted.internet.defer import ensureDeferred
 from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
 
 from ood.proxy.core.h2 import Field
-from ood.proxy.http2.fast import ServerSession
+from ood.proxy.http2.nghttp2 import ServerSession
 from ood.proxy.http2.session import DataReceived, HeadReceived, StreamClosed, TrailersReceived
 from tests.proxy.external import RemoteTestCase
 from tests.proxy.h2client import GET, POST, Client, Http2TestCase

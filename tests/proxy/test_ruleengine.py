@@ -18,8 +18,6 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.background import Background
-from ood.edgesupervisor import sitefiles
-from ood.edgesupervisor.sitefiles import RuleFilesWatch, read_error_pages
 from ood.model.document import App, Document, Settings
 from ood.model.http import passwords
 from ood.model.http.passwords import make_hash
@@ -29,6 +27,8 @@ from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import parse_request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.rules.engine import RuleEngine
+from ood.proxysupervisor import rulefiles
+from ood.proxysupervisor.rulefiles import RuleFilesWatch, read_error_pages
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Wire
 from tests.proxy.test_fastpath import Lines
 from tests.support.ports import free_port
@@ -422,12 +422,12 @@ class RedirectsFileTests(SitesTestCase):
         self.assertIn(b"\r\nLocation: /new?a=b\r\n", answer)
         self.assertEqual((), self.proxy.trouble("site"))
         file.write_text("/old /newer 302\n/odd ftp://x\n")
-        self.advance(sitefiles.POLL_SECONDS)
+        self.advance(rulefiles.POLL_SECONDS)
         client.send(GET.replace(b"/ H", b"/old H"))
         self.assertIn(b"\r\nLocation: /newer\r\n", await client.response())
         self.assertIn("moved.csv: line 2: ftp://x is neither", self.proxy.trouble("site")[0])
         file.unlink()
-        self.advance(sitefiles.POLL_SECONDS)
+        self.advance(rulefiles.POLL_SECONDS)
         self.assertIn("is not used: No such file", self.proxy.trouble("site")[0])
         await self.answered(client, GET.replace(b"/ H", b"/old H"))
 
@@ -462,7 +462,7 @@ class ErrorPageTests(SynchronousTestCase):
 
     def test_unusable_page_is_reported_and_the_others_are_used(self) -> None:
         """Each unusable page is reported with its reason, and the others are still used."""
-        self.patch(sitefiles, "ERROR_PAGE_BYTES_MAX", 1024)
+        self.patch(rulefiles, "ERROR_PAGE_BYTES_MAX", 1024)
         self.write("a.html")
         self.write("private.html", mode=0o600)
         self.write("long.html", "x" * 1025)

@@ -23,7 +23,7 @@ class Group(NamedTuple):
 
 GROUPS = {
     "long": Group(
-        """raft.*.Long* proxy.attacks.*.Long* data.*.Long* integration.*.Long*
+        """raft.*.Long* proxy.attacks.*.Long* persistent_files.*.Long* integration.*.Long*
         integration.*.Heavy* integration.*.KilledTests
         *.EveryKillPointTests integration.databases.test_killed_loads
         integration.backups.test_backups.*.test_many_kills*""",
@@ -48,10 +48,11 @@ GROUPS = {
         "integration.databases.test_tables.*OrmTests integration.databases.test_prisma", jobs=3
     ),
     "databases": Group(
-        """data.test_postgres data.test_postgres_dumps data.test_postgres_sites
-        data.test_postgres_staging data.test_mariadb data.test_mariadb_dumps.LoadTests
-        data.test_mongodb.ServerTests integration.databases data.test_dumping.*ServerTests
-        data.test_instances"""
+        """databases.test_postgres databases.test_postgres_dumps snapshots.test_postgres_apps
+        databases.test_postgres_staged_load databases.test_mariadb
+        databases.test_mariadb_dumps.LoadTests databases.test_mongodb.ServerTests
+        integration.databases databases.test_dump_output.*ServerTests
+        databases.test_clone_servers"""
     ),
     "deployments": Group("integration.clones integration.deployments"),
     "backups": Group(
@@ -92,8 +93,8 @@ QUICK = "quick"
 NOT_QUICK = """
     backups.test_inplace backups.test_path
     backups.test_backups backups.test_restore cli.test_remote cluster.features.test_apps
-    cluster.features.test_placement cluster.test_etcd cluster.test_process cluster.test_shared
-    store.test_cluster data.test_databases data.test_redis confinement deploy.test_mirrors
+    cluster.features.test_placement cluster.test_etcd cluster.test_process cluster.test_replicated
+    store.test_cluster databases.test_service databases.test_redis sandbox deploy.test_mirrors
     deploy.test_nodes deploy.test_releases deploy.test_reuse
     """
 """Left out of "unit" at the quick level: these run servers or builds, and take half of its time."""
@@ -103,7 +104,7 @@ ALLOWED_SKIPS = {
     "net.test_listen": "root may",
     "proxy.tls.test_kernel": "the kernel can't do TLS",  # the group "kernel" brings one that can
     "integration.balancer.test_through_service": "this kernel has IPVS",
-    "data.test_mongodb": "MongoDB and its tools",  # Debian has no package
+    "databases.test_mongodb": "MongoDB and its tools",  # Debian has no package
 }
 """What ``--ci`` may skip, and how the reason begins."""
 

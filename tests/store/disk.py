@@ -14,7 +14,7 @@ class PowerCut(BaseException):
 
 
 class Disk:
-    """An in-memory stand-in for :class:`ood.store.file.FileOperations`."""
+    """An in-memory stand-in for :class:`ood.store.config_file.FileOperations`."""
 
     def __init__(self, names=None):
         self.names_now = dict(names or {})  # path -> [bytes], shared between hard links

@@ -15,7 +15,7 @@ from ood.cluster.store.document import DOCUMENT, ClusterStore
 from ood.errors import StoreError, UnavailableError
 from ood.model.document import App, Document
 from ood.model.schema.checks import read_document
-from ood.store.file import FileOperations, FileStore, encode
+from ood.store.config_file import FileOperations, FileStore, encode
 from tests.store.conformance import StoreTests, refuse, unchanged, with_email, with_settings
 from tests.support.etcd import ADDRESS, MISSING, Etcds, clock, run, until
 from tests.support.gate import Gate

@@ -17,17 +17,16 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from zope.interface import implementer
 
-from ood.analyzer.service import Analyzer
 from ood.cluster.features.apps import connect
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.control.apps.registry import AppRegistry
 from ood.control.controller import Controller
-from ood.data.appdata.store import rescue_written_files
-from ood.data.databases import Databases
+from ood.databases.service import Databases
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.store import ReleaseStore
+from ood.detect.analyzer.service import Analyzer
 from ood.errors import WorkerError
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.interfaces import IApp
 from ood.model.apps.types import PROGRAMS, PROXY
 from ood.model.death import DeathList
@@ -35,8 +34,9 @@ from ood.model.deployment.release import DeployOrder
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
 from ood.model.status import AppStatus
+from ood.persistent_files.service import rescue_written_files
 from ood.procmon.logs import Logs
-from ood.store.file import FileStore
+from ood.store.config_file import FileStore
 from ood.system.runner import Runner
 from ood.testing.appdata import MemoryAppData
 from ood.testing.nodes import MemoryNodeVersions

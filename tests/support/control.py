@@ -16,16 +16,16 @@ from ood.control.records.builds import BuildRecorder
 from ood.control.records.interruptions import InterruptedDeployments
 from ood.control.verification.first_start import FirstStartCheck
 from ood.control.verification.history import HomePageHistory
-from ood.data.contents.guard.watch import LossWatch
-from ood.data.databases import Databases
+from ood.databases.service import Databases
 from ood.detect.facts import Facts
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.interfaces import IApp, IStore
 from ood.model.deployment.pushes import derive_push_secret
 from ood.model.document import App
 from ood.model.security.sandbox import SandboxStatus
 from ood.procmon.logs import Logs
-from ood.procmon.verification.visiting import PageResponse, PageVisit, PageVisitor
+from ood.procmon.verification.visitor import PageResponse, PageVisit, PageVisitor
+from ood.snapshots.loss_detection.detector import LossWatch
 from ood.testing.appdata import MemoryAppData
 from ood.testing.monitor import MemoryMonitor
 from ood.testing.nodes import MemoryNodeVersions

@@ -18,13 +18,13 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
 from ood.common.clock import MonotonicClock
-from ood.data.clients import ClientRunner, unprivileged_user
-from ood.data.engines import redis as redis_module
-from ood.data.engines.mariadb_server import ManagedMariadb
-from ood.data.engines.postgres import PROGRAMS, ManagedPostgres, PostgresEngine, SystemPostgres
-from ood.data.engines.redis import RedisEngine
-from ood.data.engines.shared import ManagedServer
-from ood.data.serverprocess import create_server_directory
+from ood.databases.clients import ClientRunner, unprivileged_user
+from ood.databases.mariadb.server import ManagedMariadb
+from ood.databases.postgres.engine import PROGRAMS, ManagedPostgres, PostgresEngine, SystemPostgres
+from ood.databases.redis import engine as redis_module
+from ood.databases.redis.engine import RedisEngine
+from ood.databases.server_process import create_server_directory
+from ood.databases.shared_server import ManagedServer
 from ood.model.logins import Login
 from tests.support.ports import free_port
 

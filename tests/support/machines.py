@@ -33,7 +33,7 @@ from typing import Any
 
 import psutil
 
-from ood.problems.sources.looking import SHARED_MACHINE
+from ood.problems.sources.checks import SHARED_MACHINE
 from tests.support import forks
 from tests.support.disks import Disk
 from tests.support.formed import copy_formed

@@ -18,11 +18,11 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from ood.data.clients import ClientRunner, DatabaseError
-from ood.data.engines.mariadb import MariadbEngine
-from ood.data.engines.mariadb_dumps import MariadbSession
-from ood.data.engines.mariadb_server import AdminSession, SystemMariadb
-from ood.data.serverprocess import create_server_directory
+from ood.databases.clients import ClientRunner, DatabaseError
+from ood.databases.mariadb.dumps import MariadbSession
+from ood.databases.mariadb.engine import MariadbEngine
+from ood.databases.mariadb.server import AdminSession, SystemMariadb
+from ood.databases.server_process import create_server_directory
 from ood.errors import OodError
 from ood.model.logins import Login
 from tests.support.databases import (

@@ -15,7 +15,13 @@ from ood.errors import (
 )
 from ood.interfaces import IStore
 from ood.interfaces.data import IAppSnapshots
-from ood.model.copies import REPLACED, DataGap, ReplacementResult, Snapshot, SnapshotOccasion
+from ood.model.data.snapshots import (
+    REPLACED,
+    DataGap,
+    ReplacementResult,
+    Snapshot,
+    SnapshotOccasion,
+)
 from ood.model.document import App
 
 

@@ -11,15 +11,15 @@ from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 
 from ood.detect.facts import Facts
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.model.document import App
 from ood.procmon.context import MonitorContext
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.upgrade import InheritedWorkers
 from ood.system.command import NodeRuntime
-from ood.system.confinement.confiner import Sandboxer
-from ood.system.memoryguard import OomKiller
+from ood.system.oomkiller import OomKiller
+from ood.system.sandbox.sandboxer import Sandboxer
 from ood.traffic.traffic import Traffic
 
 

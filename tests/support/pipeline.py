@@ -7,9 +7,9 @@ from twisted.internet.task import Clock
 
 from ood.control.deploying.pipeline import Pipeline
 from ood.control.deploying.progress import DeploymentProgress
-from ood.data.contents.guard.watch import LossWatch
 from ood.model.deployment.release import NothingNewError
 from ood.model.deployment.verification import Verification
+from ood.snapshots.loss_detection.detector import LossWatch
 
 
 class Target:

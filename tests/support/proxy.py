@@ -10,12 +10,12 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from ood.common.background import Background
-from ood.edgesupervisor.ports import AppPorts
-from ood.edgesupervisor.sitefiles import RuleFilesWatch
 from ood.interfaces import ICertificates
 from ood.model.document import Document
 from ood.proxy.context import ProxyContext
 from ood.proxy.reverseproxy import ReverseProxy
+from ood.proxysupervisor.ports import AppPorts
+from ood.proxysupervisor.rulefiles import RuleFilesWatch
 from ood.testing.certificates import FakeCertificates
 from ood.traffic.traffic import Traffic
 

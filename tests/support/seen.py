@@ -17,17 +17,17 @@ from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.resource import Resource
 from zope.interface import implementer
 
-from ood.actionlog import ActionLog
-from ood.api.guard import Mount
+from ood.api.authentication import Mount
 from ood.api.members import MemberRoutes
 from ood.api.metrics import MetricsResource
 from ood.api.site import Api
 from ood.cli.connection.access import ApiError
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.view.api import connect
-from ood.cluster.features.view.machines import RECONNECT_SECONDS
+from ood.cluster.features.view.fanout import RECONNECT_SECONDS
 from ood.errors import UnavailableError
-from ood.events import EventBus
+from ood.events.action_log import ActionLog
+from ood.events.bus import EventBus
 from ood.interfaces import IMembers, IStatsHistory, Metric
 from ood.model.monitoring.problems import Trouble
 from ood.model.monitoring.traffic import AppTraffic, RequestTotals

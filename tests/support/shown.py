@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import datetime
 
-from ood.certs.part import CertificateService
+from ood.certs.service import CertificateService
 from ood.common.clock import wall_time
-from ood.edgesupervisor.edges import certificate_sections
 from ood.interfaces import Certificate
 from ood.proxy.ipc import messages as m
 from ood.proxy.ipc.certificates import ProxyCertificates
 from ood.proxy.ipc.state import ProxyState
+from ood.proxysupervisor.supervisor import certificate_sections
 
 
 def told(part: CertificateService, now: Callable[[], datetime] = wall_time) -> ProxyCertificates:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.internet.defer import maybeDeferred
 
-from ood.procmon.verification.visiting import PageVisitor
+from ood.procmon.verification.visitor import PageVisitor
 
 
 def visitors(clock, answer):

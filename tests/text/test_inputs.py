@@ -23,8 +23,8 @@ from ood.cli.pm2 import files as pm2file
 from ood.deploy.nodes.requirements import read_requirements
 from ood.detect.directory import DiskFiles
 from ood.model.document import Settings
+from ood.model.project_config import read_project_config
 from ood.model.schema.checks import read_document
-from ood.model.sitefile import read_project_config
 from ood.system.command import read_manifest
 
 ENCODINGS = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "windows-1252")

@@ -12,9 +12,9 @@ from shlex import quote
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.follow import abort_response
-from ood.api.problems import WebRequest
+from ood.api.responses import WebRequest
 from ood.api.sessions import SECRET_BYTES, LimitedCaller, digest_of
+from ood.api.streams import abort_response
 from ood.common.atomic import replace_file
 from ood.common.clock import wall_time
 from ood.errors import ConflictError, NotFoundError, StartupError

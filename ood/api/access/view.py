@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 
 from ood.api.operation import Operation, Scope
-from ood.api.problems import WebRequest
-from ood.api.snapshot import Plain
+from ood.api.responses import WebRequest
+from ood.api.status_changes import Plain
 from ood.errors import mask_credentials
 from ood.interfaces import IStore
 from ood.model.schema import APP_KEYS

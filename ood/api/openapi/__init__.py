@@ -10,11 +10,11 @@ from typing import Any
 
 import ood
 from ood.api.jsonschema import Schema, reference
-from ood.api.openapi.answers import response_schemas
 from ood.api.openapi.balancer import layer4_paths, layer4_schemas, layer4_security
 from ood.api.openapi.configuration import settings_schemas
 from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
 from ood.api.openapi.machines import with_cluster_schemas
+from ood.api.openapi.responses import response_schemas
 from ood.api.openapi.values import struct_schemas
 from ood.api.operation import STEPS, Operation, Role
 from ood.api.operations import OPERATIONS

@@ -10,7 +10,7 @@ from ood.api.jsonschema import Schema, reference
 from ood.api.openapi.schema_names import with_released_names
 from ood.api.operations.tokens import Token
 from ood.api.sessions import Caller
-from ood.events import KINDS, Event
+from ood.events.bus import KINDS, Event
 from ood.model.cluster.addresses import AddressStatus
 from ood.model.cluster.members import (
     ClusterBackup,
@@ -20,7 +20,6 @@ from ood.model.cluster.members import (
     NewCluster,
     NewMember,
 )
-from ood.model.copies import DataGap, ReplacementResult, Snapshot
 from ood.model.data.backups import (
     BACKUP_STATES,
     BackupRepository,
@@ -31,6 +30,7 @@ from ood.model.data.backups import (
     RestoreResult,
 )
 from ood.model.data.moves import MoveOrder, MoveState, MoveStep
+from ood.model.data.snapshots import DataGap, ReplacementResult, Snapshot
 from ood.model.data.storage import AppStorage
 from ood.model.death import DeathList
 from ood.model.deployment.clones import CloneOrder, CloneResult, RehearsalResult

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from ood.api.operations.apps import AppHandlers
 from ood.api.operations.backups import BackupHandlers, MoveHandlers
-from ood.api.operations.breakins import IncidentHandlers
 from ood.api.operations.certificates import CertificateHandlers
 from ood.api.operations.clones import CloneHandlers
 from ood.api.operations.cluster import ClusterHandlers, FloatingIpHandlers
 from ood.api.operations.databases import DatabaseHandlers
+from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.monitoring import MonitoringHandlers
-from ood.api.operations.page import WebInterfaceHandlers
 from ood.api.operations.plans import PlanHandlers
 from ood.api.operations.problems import ProblemHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
@@ -18,6 +17,7 @@ from ood.api.operations.renames import RenameHandlers
 from ood.api.operations.service import ServiceHandlers
 from ood.api.operations.snapshots import SnapshotHandlers
 from ood.api.operations.tokens import TokenHandlers
+from ood.api.operations.web_interface import WebInterfaceHandlers
 
 GROUPS = (
     MonitoringHandlers,

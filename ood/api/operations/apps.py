@@ -13,8 +13,8 @@ from twisted.internet.defer import Deferred
 from ood.api import outcomes
 from ood.api.jsonschema import TEXT, schema_of, string_schema
 from ood.api.operation import ActionTemplate, OperationGroup, Role, RunsOn, Scope, operation
-from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, QueryParameter, RequestBody, json_body, json_type, read_query
+from ood.api.responses import WebRequest
 from ood.api.types import PREFIX
 from ood.errors import Fault, InvalidError, NotFoundError
 from ood.interfaces import IController

@@ -10,7 +10,6 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
 from ood.api import outcomes
-from ood.api.follow import ProgressStream
 from ood.api.operation import (
     ActionTemplate,
     OperationGroup,
@@ -20,8 +19,9 @@ from ood.api.operation import (
     require_subsystem,
     stopping_error,
 )
-from ood.api.problems import WebRequest
 from ood.api.requests import json_body, parse_struct
+from ood.api.responses import WebRequest
+from ood.api.streams import ProgressStream
 from ood.errors import Fault, InvalidError
 from ood.interfaces.backups import IBackups, IMoves
 from ood.model.data.backups import REPOSITORY, BackupRepository, RestoreOrder

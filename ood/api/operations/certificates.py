@@ -15,8 +15,8 @@ from ood.api.operation import (
     operation,
     require_subsystem,
 )
-from ood.api.problems import WebRequest
 from ood.api.requests import RequestBody
+from ood.api.responses import WebRequest
 from ood.api.types import PREFIX
 from ood.api.uploads import Uploads
 from ood.errors import OodError

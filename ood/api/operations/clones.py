@@ -6,11 +6,11 @@ from functools import partial
 
 import msgspec
 
-from ood.api.follow import ProgressStream
 from ood.api.operation import ActionTemplate, OperationGroup, RunsOn, operation, require_subsystem
 from ood.api.operations.releases import DETACHED_QUERY
-from ood.api.problems import WebRequest
 from ood.api.requests import RequestBody, json_body, json_type, read_query
+from ood.api.responses import WebRequest
+from ood.api.streams import ProgressStream
 from ood.errors import Fault
 from ood.interfaces import IController
 from ood.interfaces.clones import IClones

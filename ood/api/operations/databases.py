@@ -20,8 +20,8 @@ from ood.api.operation import (
     operation,
     require_subsystem,
 )
-from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, QueryParameter, RequestBody, json_type, read_query
+from ood.api.responses import WebRequest
 from ood.interfaces import IController
 from ood.interfaces.data import IDatabaseAdmin
 

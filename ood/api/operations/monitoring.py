@@ -11,14 +11,13 @@ from typing import Any
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.actionlog import ActionLog
 from ood.api.access.view import view_of
 from ood.api.eventstream import EventFilter, EventStreams
-from ood.api.follow import ResponseStream
 from ood.api.jsonschema import TEXT
 from ood.api.operation import OperationGroup, Role, RunsOn, Scope, operation, require_subsystem
-from ood.api.problems import WebRequest
 from ood.api.requests import ANY_TEXT, FLAG, WRONG, QueryParameter, one_of, read_query, whole_number
+from ood.api.responses import WebRequest
+from ood.api.streams import ResponseStream
 from ood.api.types import (
     EVENT_STREAM_TYPE,
     EVENTS_LAST_MAX,
@@ -33,7 +32,8 @@ from ood.api.types import (
 from ood.common.background import collect_in_slices
 from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import UnavailableError
-from ood.events import KINDS
+from ood.events.action_log import ActionLog
+from ood.events.bus import KINDS
 from ood.interfaces import IController, IStatsHistory
 from ood.model.monitoring.actions import FAILED, Action
 from ood.model.monitoring.traffic import AppTraffic

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from ood.api.follow import ProgressStream
 from ood.api.operation import Role, RunsOn, Scope, operation, stopping_error
 from ood.api.operations.apps import AppChangeHandlers
 from ood.api.operations.releases import DETACHED_QUERY, parse_init_order, parse_order_with_config
-from ood.api.problems import WebRequest
 from ood.api.requests import json_body, read_query
+from ood.api.responses import WebRequest
+from ood.api.streams import ProgressStream
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError
 from ood.model.deployment.plan_masking import mask_plan
 from ood.model.deployment.release import DeployOrder

@@ -16,8 +16,8 @@ from ood.api.operation import (
     operation,
     require_subsystem,
 )
-from ood.api.problems import WebRequest
 from ood.api.requests import RequestBody, json_type
+from ood.api.responses import WebRequest
 from ood.interfaces.problems import IProblems
 from ood.model.monitoring.problems import SILENCE_SECONDS_MAX, ProblemList
 from ood.model.monitoring.resources import MachineUsage

@@ -11,7 +11,6 @@ from twisted.internet.defer import Deferred
 
 from ood.api import outcomes
 from ood.api.browser import caller_of
-from ood.api.follow import ProgressStream, ResponseStream
 from ood.api.jsonschema import TEXT, nullable
 from ood.api.operation import (
     ActionTemplate,
@@ -24,7 +23,6 @@ from ood.api.operation import (
     stopping_error,
 )
 from ood.api.operations.apps import AppChangeHandlers
-from ood.api.problems import WebRequest, encode_json_line, error_body
 from ood.api.requests import (
     FLAG,
     WRONG,
@@ -34,7 +32,9 @@ from ood.api.requests import (
     json_type,
     read_query,
 )
-from ood.api.snapshot import Plain
+from ood.api.responses import WebRequest, encode_json_line, error_body
+from ood.api.status_changes import Plain
+from ood.api.streams import ProgressStream, ResponseStream
 from ood.errors import Fault, InvalidError, OodError, UnavailableError, mask_credentials
 from ood.interfaces import IBuilds, IController
 from ood.model.deployment.release import SNAPSHOT_CHOICES, DeployOrder, OnStep, Step

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from ood.api.operation import ActionTemplate, OperationGroup, RunsOn, operation, require_subsystem
-from ood.api.problems import WebRequest
 from ood.api.requests import RequestBody, json_type
+from ood.api.responses import WebRequest
 from ood.interfaces import IController
 from ood.interfaces.renames import IRenames
 from ood.model.values.names import APP

@@ -12,8 +12,8 @@ import ood
 from ood.api import outcomes
 from ood.api.jsonschema import Schema, nullable, string_schema
 from ood.api.operation import ActionTemplate, OperationGroup, Role, RunsOn, Scope, operation
-from ood.api.problems import WebRequest
 from ood.api.requests import RequestBody, json_body, json_type
+from ood.api.responses import WebRequest
 from ood.errors import UnavailableError
 from ood.interfaces import IController
 

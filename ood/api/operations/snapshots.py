@@ -9,7 +9,6 @@ from typing import Any
 from twisted.internet.interfaces import IReactorTime
 
 from ood.api import outcomes
-from ood.api.follow import ProgressStream
 from ood.api.jsonschema import nullable, string_schema
 from ood.api.operation import (
     STEPS,
@@ -21,13 +20,14 @@ from ood.api.operation import (
     require_subsystem,
 )
 from ood.api.operations.apps import AppChangeHandlers
-from ood.api.problems import WebRequest
 from ood.api.requests import RequestBody, json_body, json_type, read_query
+from ood.api.responses import WebRequest
+from ood.api.streams import ProgressStream
 from ood.common.background import deferred
 from ood.errors import Fault, OodError
+from ood.events.progress import reporting_tasks
 from ood.interfaces import IController
 from ood.interfaces.storage import ISnapshotCommands, IStorageReports
-from ood.metering import reporting_tasks
 from ood.model.deployment.release import OnStep
 
 _RELEASE = string_schema(

@@ -8,8 +8,8 @@ from ood.api.access.grants import AppGrants
 from ood.api.access.tokens import NAME, TokenStore
 from ood.api.jsonschema import schema_of, string_schema
 from ood.api.operation import ActionTemplate, OperationGroup, RunsOn, operation
-from ood.api.problems import WebRequest
 from ood.api.requests import RequestBody, json_type
+from ood.api.responses import WebRequest
 from ood.api.types import TOKEN_SECONDS_MAX
 from ood.common.clock import to_rfc3339
 from ood.errors import Fault, InvalidError

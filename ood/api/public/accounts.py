@@ -9,8 +9,8 @@ from datetime import datetime
 from msgspec.structs import replace
 from twisted.logger import Logger
 
-from ood.api.factors import UserInvitation, new_factor
-from ood.api.problems import TooManyRequestsError, UnauthorizedError
+from ood.api.responses import TooManyRequestsError, UnauthorizedError
+from ood.api.second_factor import UserInvitation, new_factor
 from ood.api.sessions import SECRET_BYTES, Caller, digest_of
 from ood.api.users import UserStore, check_user
 from ood.common.clock import wall_time

@@ -9,16 +9,16 @@ from twisted.logger import Logger
 
 from ood.api.adminpage import AdminPage, Asset, form_fields, make_asset
 from ood.api.browser import set_cookie
-from ood.api.factors import new_totp_key, parse_totp_key
-from ood.api.problems import (
+from ood.api.public.accounts import PublicAccounts
+from ood.api.responses import (
     BadRequestError,
     MethodNotAllowedError,
     NoRouteError,
     WebRequest,
     json_response,
 )
-from ood.api.public.accounts import PublicAccounts
 from ood.api.router import respond
+from ood.api.second_factor import new_totp_key, parse_totp_key
 from ood.api.sessions import Caller, Sessions
 from ood.api.types import UI_PATH
 from ood.api.users import UserStore

@@ -8,8 +8,8 @@ from datetime import datetime, timedelta
 import msgspec
 
 from ood.model.apps.former_names import Rename
-from ood.model.copies import DataGap
 from ood.model.data.backups import FAILED, GOOD, LATE, NONE, OFF, WAITING
+from ood.model.data.snapshots import DataGap
 
 FIRST_HOUR, HOURS = 1, 4
 """Hours of the night in which backups start, at a minute that depends on the machine."""

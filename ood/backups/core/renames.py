@@ -9,7 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from functools import reduce
 
-from ood.backups.core.snapshots import BackupOrigin, BackupPiece, RepositoryContents, ResticSnapshot
+from ood.backups.core.restic_snapshots import (
+    BackupOrigin,
+    BackupPiece,
+    RepositoryContents,
+    ResticSnapshot,
+)
 from ood.model.apps.former_names import Rename
 
 

@@ -8,7 +8,7 @@ from datetime import datetime
 from shlex import quote
 
 from ood.backups.core.periods import BackupPeriod, backup_name, parse_period
-from ood.backups.core.snapshots import (
+from ood.backups.core.restic_snapshots import (
     BackupOrigin,
     MachineBackups,
     ResticSnapshot,

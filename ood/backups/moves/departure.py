@@ -15,8 +15,8 @@ from ood.backups.moves.side import MoveSide
 from ood.common.reporting import log_on_error
 from ood.errors import ConflictError, NotFoundError
 from ood.model.apps.types import PROXY
-from ood.model.copies import DataGap, Snapshot, SnapshotOccasion, rollback_command
 from ood.model.data.moves import COPY, HOLD, LEAVE, MoveState, MoveStep
+from ood.model.data.snapshots import DataGap, Snapshot, SnapshotOccasion, rollback_command
 from ood.model.document import App, Document
 from ood.model.http.rules import PathRule
 from ood.model.http.upstreams import UPSTREAMS

@@ -144,7 +144,7 @@ def add_command(
     chosen = (certificate, key or certificate, chain, password_file)
     paths = [str(Path(path).absolute()) if path else "" for path in chosen]
     if invocation.host is None and password_file is None:
-        from ood.cli.certs.unlock import decrypt_if_needed
+        from ood.cli.certs.decryption import decrypt_if_needed
 
         paths[0], paths[1], copies = decrypt_if_needed(paths[0], paths[1])
         for path in copies:

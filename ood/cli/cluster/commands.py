@@ -164,7 +164,7 @@ def create(invocation: Invocation, etcd: tuple[str, ...], **options: str | None)
     Its apps keep running without interruption.
     """
 
-    from ood.cli.cluster.forming import create_cluster
+    from ood.cli.cluster.membership import create_cluster
 
     names = {"etcdCa": "etcd_ca", "etcdCert": "etcd_cert", "etcdLogin": "etcd_login"}
     files = {name: options.pop(option) for name, option in names.items()}
@@ -198,7 +198,7 @@ def create(invocation: Invocation, etcd: tuple[str, ...], **options: str | None)
 def join_command(invocation: Invocation, host: str, token: str, **options: Any) -> None:
     """Add this server to the cluster that HOST is in."""
 
-    from ood.cli.cluster.forming import join_cluster
+    from ood.cli.cluster.membership import join_cluster
 
     token = read_line(STDIN) if token == STDIN else token
     body = {"host": host, "token": token, **_given(options)}
@@ -212,7 +212,7 @@ def _given(options: dict[str, Any]) -> dict[str, Any]:
 @subcommand("invite", "ood cluster invite")
 async def invite_command(session: CommandContext) -> None:
     """Show the command that adds another server."""
-    from ood.cli.cluster.forming import show_invitation
+    from ood.cli.cluster.membership import show_invitation
 
     await show_invitation(session)
 
@@ -228,7 +228,7 @@ async def leave_command(session: CommandContext, force: bool) -> None:
 
     Apps keep running, both here and on the other servers.
     """
-    from ood.cli.cluster.forming import leave_cluster
+    from ood.cli.cluster.membership import leave_cluster
 
     await leave_cluster(session, force=force)
 
@@ -237,7 +237,7 @@ async def leave_command(session: CommandContext, force: bool) -> None:
 @click.argument("machine", metavar="SERVER")
 async def remove(session: CommandContext, machine: str) -> None:
     """Remove a server that is gone for good."""
-    from ood.cli.cluster.forming import database_machines
+    from ood.cli.cluster.membership import database_machines
 
     with session.waiting(f"removing {machine}"):
         apps = (await session.client.ask(routes.list_apps()))["apps"]
@@ -376,7 +376,7 @@ async def backup(session: CommandContext, file: str) -> None:
 def restore(invocation: Invocation, file: str, **options: str | None) -> None:
     """Create a new cluster on this server from a backup."""
 
-    from ood.cli.cluster.forming import create_cluster
+    from ood.cli.cluster.membership import create_cluster
 
     body = {**_given(options), "backup": read_backup(file)}
     invocation.run(lambda session: create_cluster(session, routes.restore_cluster(), body))

@@ -13,7 +13,6 @@ from typing import Any
 
 import click
 
-from ood.analyzer.blocking import analyse_blocking
 from ood.cli.apps.relay import READ_BYTES
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
@@ -31,6 +30,7 @@ from ood.cli.session import CommandContext, Invocation
 from ood.cli.settings.config import degrade_if_unready
 from ood.cli.status.problems import ask_problems
 from ood.common.atomic import unreserved_bytes
+from ood.detect.analyzer.blocking import analyse_blocking
 from ood.detect.databases.advice import (
     as_note,
     database_question,

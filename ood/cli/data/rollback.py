@@ -22,8 +22,8 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext
 from ood.common.clock import wall_time
 from ood.errors import DataLossRiskError, NotFoundError
-from ood.model.copies import FAILED, MANUAL, REPLACED, UNSTARTED, UPDATE
-from ood.model.copies import rollback_command as command_for
+from ood.model.data.snapshots import FAILED, MANUAL, REPLACED, UNSTARTED, UPDATE
+from ood.model.data.snapshots import rollback_command as command_for
 from ood.model.deployment.release import OWN_DIRECTORY
 
 T = TypeVar("T")

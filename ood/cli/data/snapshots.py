@@ -17,7 +17,7 @@ from ood.cli.omissions import report_gaps
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext
 from ood.errors import NotFoundError
-from ood.model.copies import MANUAL, REPLACED, rollback_command
+from ood.model.data.snapshots import MANUAL, REPLACED, rollback_command
 
 snapshots = group(
     "snapshots",

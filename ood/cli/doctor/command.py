@@ -12,7 +12,7 @@ from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output, adapt_sudo
 from ood.cli.console.text import pluralize
-from ood.cli.doctor import apps, cluster, confinement, exposure, firewall, machine, service
+from ood.cli.doctor import apps, cluster, exposure, firewall, machine, sandbox, service
 from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts, ServiceAnswers
 from ood.cli.doctor.gather import gather_facts
 from ood.cli.root import command
@@ -41,7 +41,7 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[CheckResult]], ...] = (
     service.check_backups,
     service.check_database_connections,
     exposure.check_exposure,
-    confinement.check_sandbox,
+    sandbox.check_sandbox,
     apps.check_stickiness,
     apps.check_upstreams,
     apps.check_dns,

@@ -215,9 +215,9 @@ def import_(invocation: Invocation, file: str, *, dry_run: bool) -> None:
 
     Anything that can't be imported is reported with its line number.
     """
-    from ood.cli.lb.importing import import_services
     from ood.cli.lb.ipvsadm import is_ipvsadm, read_ipvsadm
     from ood.cli.lb.keepalived import read_keepalived
+    from ood.cli.lb.service_import import import_services
 
     text = read_text(file)
     imported = read_ipvsadm(text) if is_ipvsadm(text) else read_keepalived(text)

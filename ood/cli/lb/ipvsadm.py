@@ -7,7 +7,7 @@ import shlex
 import socket
 from collections.abc import Iterator
 
-from ood.cli.lb.importing import Fields, ImportedServices
+from ood.cli.lb.service_import import Fields, ImportedServices
 
 _LONG = {
     "--add-service": "-A",

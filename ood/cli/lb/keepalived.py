@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from ood.cli.lb.importing import Fields, ImportedServices
+from ood.cli.lb.service_import import Fields, ImportedServices
 
 _TOKEN = re.compile(r'"([^"]*)"|([{}])|([^\s{}"#!]+)|([#!].*)')
 _DEFINITION = re.compile(r"\s*\$(\w+)=(.*)")

@@ -38,7 +38,7 @@ def move(invocation: Invocation, app: str, server: str, address: str | None) -> 
     forwards them until you change the DNS records. USER is the user that ood runs as on SERVER.
     """
     from ood.cli.connection.ssh import UnreadableTokenError, open_tunnel
-    from ood.cli.move.moving import MoveDestination, move_app
+    from ood.cli.move.coordinator import MoveDestination, move_app
 
     invocation.require_local("move")
     host, remote_home = parse_destination(server)

@@ -13,7 +13,7 @@ from twisted.internet.threads import deferToThread
 
 from ood.cli.connection import responses
 from ood.cli.connection.ssh import SshTunnel
-from ood.common import activity
+from ood.common import stall_detector
 from ood.errors import OodError
 from ood.model.data.moves import CHANGED, UNCHANGED
 
@@ -70,12 +70,12 @@ def _wait_for_progress(source: subprocess.Popen[bytes], target: subprocess.Popen
 
     :raises TransferError: the transfer has stalled.
     """
-    sending = activity.StallDetector(source.pid, time.monotonic())
+    sending = stall_detector.StallDetector(source.pid, time.monotonic())
     while not sending.has_stalled(time.monotonic()):
         with suppress(subprocess.TimeoutExpired):
             target.wait(ACTIVITY_SECONDS)
             return
-    minutes = activity.STALLED_SECONDS / 60
+    minutes = stall_detector.STALLED_SECONDS / 60
     raise TransferError(
         f"the destination server has accepted no files for {minutes:g} minutes",
         "check its disk and the network",

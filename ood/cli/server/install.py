@@ -30,7 +30,7 @@ from ood.cli.doctor.gather import (
     try_read_document,
 )
 from ood.cli.doctor.service import SYSTEMD_PID
-from ood.cli.nginx.arrangements import port_conflict_advice
+from ood.cli.nginx.setup_advice import port_conflict_advice
 from ood.cli.root import command
 from ood.cli.server import polkit
 from ood.cli.server.switchover import REFUSALS, bring_up
@@ -130,7 +130,7 @@ class Machine:
     bring_up: Callable[[Invocation, Callable[[], None], bool], list[str]] = bring_up
     modules: Path = MODULES_FILE
     package: Path = PACKAGE
-    listeners: Callable[[], Mapping[int, ListeningPort]] = listeners
+    listeners: Callable[[], Mapping[int, ListeningPort]] = listening_ports
     packaged_units: Path = Path("/usr/lib/systemd/system")
     policies: Path = polkit.DIRECTORY
     unit_state: Callable[[], UnitState | None] = service_unit

@@ -457,7 +457,7 @@ def show_app_trouble(session: CommandContext, status: responses.AppStatus) -> No
 
 async def export_config(session: CommandContext, app: str, file: str) -> None:
     """Write an app's settings to ``file``, omitting secrets and machine-specific keys."""
-    from ood.model.sitefile import export_project_config
+    from ood.model.project_config import export_project_config
 
     configuration = await session.client.ask(routes.get_app_config(app))
     defaults = _defaults(app=True)

@@ -18,7 +18,7 @@ from ood.model.conflicts import check_change
 from ood.model.document import Document
 from ood.model.schema import changed_settings, check_settable
 from ood.model.schema.settings import effective_settings
-from ood.store.file import FileStore
+from ood.store.config_file import FileStore
 
 LOCK_TRIES = 40
 LOCK_PAUSE_SECONDS = 0.1

@@ -22,8 +22,8 @@ from ood.cli.connection import responses
 from ood.common.clock import wall_time
 from ood.common.paths import LOGS_DIRECTORY
 from ood.errors import OodError
-from ood.logfile import LINE_READ_MAX, LogFile, decode, lines_backwards
 from ood.model.status import ACCESS_STREAM, LogLine
+from ood.store.log_file import LINE_READ_MAX, LogFile, decode, lines_backwards
 from ood.traffic import access
 
 

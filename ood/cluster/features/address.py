@@ -11,10 +11,10 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from zope.interface import implementer
 
-from ood.api.problems import WebRequest, json_response
+from ood.api.responses import WebRequest, json_response
 from ood.api.router import Route, Router
 from ood.cluster.address.floating import FloatingAddresses, MachineAddresses
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.membership.memberfile import read_membership
 from ood.cluster.membership.standing import MemberState
 from ood.common.background import deferred

@@ -19,26 +19,32 @@ from twisted.internet.defer import Deferred, DeferredList, TimeoutError, gatherR
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
-from ood.api.problems import WebRequest, json_response
 from ood.api.requests import json_body
+from ood.api.responses import WebRequest, json_response
 from ood.api.router import Route, Router
 from ood.api.types import PREFIX
+from ood.cluster.features.command_queue import (
+    CLEAR_CACHE,
+    PURGE,
+    RESTART,
+    CommandQueue,
+    QueuedCommand,
+)
 from ood.cluster.features.deleted import DeletedApps
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.dispatcher import ClusterDispatcher
-from ood.cluster.features.local import LocalApps
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.local_apps import LocalApps
 from ood.cluster.features.permits import make_lock_manager
 from ood.cluster.features.placement import CommandPlacement
-from ood.cluster.features.postponed import CLEAR_CACHE, PURGE, RESTART, CommandQueue, QueuedCommand
 from ood.cluster.features.relocation import RelocationChecker
+from ood.cluster.locks.leased import LOCK_LEASE_SECONDS
 from ood.cluster.membership.client import WORK_SECONDS_MAX
 from ood.cluster.membership.members import cancel_if_gone, wait_until_gone
 from ood.cluster.membership.standing import MemberState
-from ood.cluster.rights.leased import LOCK_LEASE_SECONDS
 from ood.cluster.versions import machines_on_0_1
 from ood.common.background import BackgroundService
 from ood.common.clock import to_rfc3339, wall_time
-from ood.common.rights import ClusterLock
+from ood.common.locks import ClusterLock
 from ood.control.cluster import RemoteRequest
 from ood.errors import ConflictError, InvalidError, OodError, ReleaseError, UnavailableError
 from ood.model.cluster.members import runs_on
@@ -55,7 +61,7 @@ these names; ``notify`` sends a signal.
 """
 EXTEND_SECONDS = 3.0
 """Interval between trial extensions; several fit into
-:data:`ood.cluster.features.local.TRIAL_SECONDS`.
+:data:`ood.cluster.features.local_apps.TRIAL_SECONDS`.
 """
 NEW_APP_AGE = timedelta(minutes=10)
 """Time after its first release during which an app counts as new."""

@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred
 
 from ood.api.operations.cluster import FloatingIpHandlers
 from ood.api.types import PREFIX
-from ood.certs.sharing.manager import ClusterDependencies
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.certs.replication.manager import ClusterDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.membership.memberfile import read_membership
 from ood.common.paths import CLUSTER_CERTIFICATES_FILE
 from ood.interfaces import IMembers

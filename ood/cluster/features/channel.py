@@ -13,14 +13,14 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.web.resource import IResource
 
 from ood.api.members import MemberRoutes, MembersRoot
-from ood.api.problems import WebRequest, json_response
 from ood.api.requests import json_body
+from ood.api.responses import WebRequest, json_response
 from ood.api.router import Route, Router
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
 from ood.cluster.membership.identity import MemberIdentity
 from ood.cluster.membership.invitations import Invitations
-from ood.cluster.membership.joining import (
+from ood.cluster.membership.join import (
     JOIN_PATH,
     JoinHandler,
     JoinRequest,

@@ -25,21 +25,21 @@ from twisted.internet.protocol import Factory
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.api.problems import WebRequest, json_response
+from ood.api.responses import WebRequest, json_response
 from ood.api.router import Route, Router
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.membership.client import accept_upgrade
 from ood.cluster.membership.standing import MemberState
 from ood.common.atomic import replace_file
 from ood.common.background import Background, BackgroundService
 from ood.common.paths import CLUSTER_DIRECTORY
-from ood.data.databases import RemoteDatabase
+from ood.databases.service import RemoteDatabase
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
 from ood.model.cluster.members import runs_on
 from ood.model.logins import Login
 from ood.net.connect import LOOPBACK
 from ood.net.listen import port_is_free
-from ood.net.passing import PausedRelayEnd, RelayEnd
+from ood.net.relay import PausedRelayEnd, RelayEnd
 from ood.net.socketowners import connected_user
 from ood.system.accounts import find_account
 
@@ -174,7 +174,7 @@ class DatabaseTunnelPort(Factory):
 
 
 class SharedDatabases(BackgroundService):
-    """See :class:`~ood.data.databases.RemoteDatabases`."""
+    """See :class:`~ood.databases.service.RemoteDatabases`."""
 
     name = "shared databases"
     log = Logger()

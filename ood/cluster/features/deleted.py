@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from ood.cluster.features.parts import ClusterContext
+from ood.cluster.features.dependencies import ClusterContext
 from ood.common.background import BackgroundService
 
 KEYS = "deleted/"

@@ -14,18 +14,18 @@ import msgspec
 from twisted.internet.defer import CancelledError
 
 from ood.api.browser import actor_of, caller_of
-from ood.api.follow import CancelledDeploymentError, ResponseStream
 from ood.api.operation import Operation, RunsOn, stopping_error
-from ood.api.problems import WebRequest, error_body
 from ood.api.requests import json_body, peek_body, read_query
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.api.responses import WebRequest, error_body
+from ood.api.streams import CancelledDeploymentError, ResponseStream
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.file_transfer import FileTransfer
 from ood.cluster.features.placement import CommandPlacement
-from ood.cluster.features.shipping import FileTransfer
 from ood.cluster.membership.client import WORK_SECONDS_MAX, ConnectionBrokenError, UnreachableError
 from ood.cluster.membership.members import cancel_if_gone
 from ood.common.background import TaskService
 from ood.errors import InvalidError, OodError, QuestionError
-from ood.model.copies import Snapshot
+from ood.model.data.snapshots import Snapshot
 from ood.model.deployment.release import Step
 from ood.model.schema import APP_KEYS, parse_value
 

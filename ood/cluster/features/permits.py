@@ -13,14 +13,14 @@ from datetime import datetime, timedelta
 
 from twisted.internet.task import deferLater
 
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
-from ood.cluster.membership.joining import CLOCK_SECONDS_MAX
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.locks.leased import LockManager
+from ood.cluster.membership.join import CLOCK_SECONDS_MAX
 from ood.cluster.membership.standing import MemberState
-from ood.cluster.rights.leased import LockManager
 from ood.common.background import BackgroundService
 from ood.common.clock import wall_time
+from ood.common.locks import ClusterLock, check_locks_held
 from ood.common.paths import CLUSTER_DIRECTORY
-from ood.common.rights import ClusterLock, check_locks_held
 from ood.errors import OodError
 from ood.interfaces import IStore
 from ood.model.apps.types import JOB

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from shlex import quote
 
 from ood.cluster.features.deleted import DeletedApps
-from ood.cluster.features.local import LocalApps
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.local_apps import LocalApps
 from ood.errors import ConflictError, OodError, Remedy, UnavailableError
 from ood.model.apps.types import PROXY
 from ood.model.cluster.members import runs_on

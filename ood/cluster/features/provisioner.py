@@ -6,15 +6,15 @@ from contextlib import suppress
 
 from msgspec import structs
 
-from ood.cluster.features.parts import FeatureDependencies
+from ood.cluster.features.dependencies import FeatureDependencies
 from ood.cluster.features.releases import SharedReleases
-from ood.data.appdata.users import home_of
-from ood.data.core.usernames import PREFIX as OWN_USERS
 from ood.errors import OodError
 from ood.model.data.persistent_files import WrittenPaths
 from ood.model.document import App
 from ood.model.values.node_versions import SYSTEM
 from ood.system.accounts import find_account
+from ood.system.users.app_users import home_of
+from ood.system.users.usernames import PREFIX as OWN_USERS
 
 
 class AppProvisioner:

@@ -14,10 +14,10 @@ from contextlib import suppress
 import msgspec
 from twisted.logger import Logger
 
-from ood.api.problems import WebRequest
 from ood.api.requests import json_body
+from ood.api.responses import WebRequest
 from ood.api.router import Route, Router
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.common.background import BackgroundService
 from ood.common.clock import wall_time
 from ood.errors import OodError, UnavailableError

@@ -20,27 +20,27 @@ from twisted.internet.defer import CancelledError, Deferred, DeferredLock, First
 from twisted.internet.threads import deferToThread
 from twisted.protocols.basic import FileSender
 
-from ood.api.problems import WebRequest
 from ood.api.requests import json_body
+from ood.api.responses import WebRequest
 from ood.api.router import Handler, Route, Router
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.membership.client import WORK_SECONDS_MAX
 from ood.cluster.membership.members import cancel_if_gone
 from ood.common.atomic import unreserved_bytes
 from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall
-from ood.data.appdata.records import persistent_paths_in_release
-from ood.data.appdata.store import rescue_written_files
 from ood.deploy.core.releases import newest_first, releases_to_prune
-from ood.deploy.releases.archive import ArchiveInfo, platform, sha256_of
-from ood.deploy.releases.copies import ReleaseArchives
+from ood.deploy.releases.archives import ReleaseArchives
 from ood.deploy.releases.files import PARTIAL
 from ood.deploy.releases.steps import Progress
+from ood.deploy.releases.tarball import ArchiveInfo, platform, sha256_of
 from ood.errors import NotFoundError, OodError, ReleaseError, UnavailableError
 from ood.model.cluster.members import Machine, runs_on
 from ood.model.deployment.release import Release
 from ood.model.document import App
 from ood.model.values.node_versions import SYSTEM, NodeChoice
+from ood.persistent_files.records import persistent_paths_in_release
+from ood.persistent_files.service import rescue_written_files
 
 KEYS = "releases/"
 TOPIC = "releases"

@@ -17,21 +17,21 @@ import msgspec
 from msgspec import structs
 from twisted.internet.threads import deferToThread
 
-from ood.api.problems import WebRequest
 from ood.api.requests import json_body
+from ood.api.responses import WebRequest
 from ood.api.router import Handler, Route, Router
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.membership.members import cancel_if_gone
 from ood.common import userfiles
 from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall
-from ood.data.appdata.records import persistent_paths_in_release
-from ood.data.inventory import outside_data_paths
 from ood.errors import DataLossRiskError, Fault, InvalidError, OodError
 from ood.model.apps.types import LONG_RUNNING, PROXY
 from ood.model.cluster.members import runs_on
 from ood.model.deployment.release import data_directory
 from ood.model.document import App
+from ood.persistent_files.records import persistent_paths_in_release
+from ood.snapshots.inventory import outside_data_paths
 
 TOPIC = "written"
 REPORT_SECONDS = 60.0

@@ -39,7 +39,7 @@ from ood.errors import (
 )
 from ood.net.connect import enable_tcp_keepalive
 from ood.net.httpsclient import SILENT_SECONDS, HttpsConnections, tls_problem
-from ood.net.passing import RelayEnd
+from ood.net.relay import RelayEnd
 from ood.net.responses import ChunkCallback, TooLongError, read_whole_body, receive_body
 
 REQUESTS_AT_ONCE = 32

@@ -29,7 +29,7 @@ from ood.common.clock import PeriodicCall
 from ood.errors import NotFoundError, UnavailableError
 from ood.interfaces import IMembers, IReplicatedStore
 from ood.model.cluster.members import Machine
-from ood.net.passing import RelayEnd
+from ood.net.relay import RelayEnd
 from ood.net.responses import ChunkCallback
 
 ALIVE = "alive/"

@@ -18,14 +18,14 @@ from ood.cluster.store.codec import ALL_READ, DocumentCodec, UnreadableSettings
 from ood.cluster.store.values import EncryptedValues, VersionedValue
 from ood.common.atomic import replace_file
 from ood.common.background import BackgroundService, InThread, PendingWork
-from ood.common.rights import check_locks_held
+from ood.common.locks import check_locks_held
 from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
 from ood.interfaces import IStore
 from ood.model.cluster.merge import merge_documents, with_machine_settings, without_machine_settings
 from ood.model.conflicts import check_conflicts
 from ood.model.document import Document, Settings
 from ood.model.schema import parse_document
-from ood.store.file import FileStore
+from ood.store.config_file import FileStore
 
 DOCUMENT = "document"
 """The document's name among the cluster's values."""
@@ -62,7 +62,7 @@ class ClusterStore(BackgroundService):
 
     :param file: the store of this machine, for exclusive use.
     :param directory: the cluster's files, ``$OOD_HOME/cluster``.
-    :param in_thread: see :class:`~ood.store.file.FileStore`.
+    :param in_thread: see :class:`~ood.store.config_file.FileStore`.
     :ivar check: called with the shared document before and after a change; may refuse it.
     :ivar fault: why this machine can't follow the document at all; normally empty.
     """

@@ -23,7 +23,7 @@ from ood.control.settings.checks import check_same_settings, check_user, normali
 from ood.control.settings.generated_secrets import with_rotated_secrets
 from ood.control.settings.provenance import complete_order
 from ood.control.settings.users import NEW
-from ood.deploy.planning.ownapi import ApiAddress
+from ood.deploy.planning.frontend_api import ApiAddress
 from ood.detect.building.facts import API, DIRECTORY
 from ood.errors import ConflictError, Fault, FrontendWithApi, InvalidError, QuestionError
 from ood.model.access.weak_rules import check_new_access_rules

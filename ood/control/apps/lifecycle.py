@@ -10,7 +10,7 @@ from ood.common.background import deferred
 from ood.control.apps.statuses import AppStatuses
 from ood.control.cluster import RemoteRequest
 from ood.control.databases.checks import missing_databases
-from ood.control.databases.health import ReadinessChecker
+from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.nodejs_versions import NodejsCommands

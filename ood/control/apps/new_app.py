@@ -25,16 +25,16 @@ from ood.control.settings.provenance import (
     with_persistent_paths,
 )
 from ood.control.verification.start_failures import start_command_hint
-from ood.data.contents.guard.watch import LossWatch
-from ood.data.core.losses import ANY_ROW
-from ood.data.core.snapshot_retention import snapshot_before_failures
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.model.apps.types import STATIC
-from ood.model.copies import FAILED, UPDATE, SnapshotOccasion, rollback_command
+from ood.model.data.snapshots import FAILED, UPDATE, SnapshotOccasion, rollback_command
 from ood.model.deployment.release import NO_SNAPSHOT_WANTED, DeployOrder, Release
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
 from ood.model.settings.snapshots import NEVER
+from ood.snapshots.core.losses import ANY_ROW
+from ood.snapshots.core.retention import snapshot_before_failures
+from ood.snapshots.loss_detection.detector import LossWatch
 
 
 class NewAppTarget:

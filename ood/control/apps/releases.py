@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred
 from ood.common.background import deferred
 from ood.control.apps.creation import AppCreator
 from ood.control.apps.statuses import AppStatuses
-from ood.control.databases.health import ReadinessChecker
+from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.overlap import with_overlap_entry
@@ -22,9 +22,9 @@ from ood.control.housekeeping.security_updates import SecurityUpdates
 from ood.control.machines import Machines
 from ood.control.outcome import SwitchMode
 from ood.control.pushes import webhook_config
-from ood.deploy.planning.recorded import recorded_plan
-from ood.metering import reporting_tasks
-from ood.model.copies import ReplacementResult
+from ood.deploy.planning.recorded_plan import recorded_plan
+from ood.events.progress import reporting_tasks
+from ood.model.data.snapshots import ReplacementResult
 from ood.model.deployment.pushes import PushHook
 from ood.model.deployment.release import DeployOrder, OnStep
 from ood.model.plan import Plan

@@ -11,7 +11,7 @@ import msgspec
 
 from ood.common.background import deferred
 from ood.common.clock import to_rfc3339
-from ood.control.databases.health import ReadinessChecker
+from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
 from ood.model.death import DeathList

@@ -7,13 +7,13 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from ood.data.appdata import offloading
-from ood.data.appdata.release import AppFiles
-from ood.data.contents.excluded import TreeLayout
-from ood.data.contents.saved import SavedAppDirectory
-from ood.data.inventory import DATA, RELEASE
 from ood.model.data.persistent_files import UNWATCHED
 from ood.model.document import App
+from ood.persistent_files import offloading
+from ood.persistent_files.release_tree import AppFiles
+from ood.snapshots.inventory import DATA, RELEASE
+from ood.snapshots.restoring.excluded_files import TreeLayout
+from ood.snapshots.saved_app import SavedAppDirectory
 from ood.system.accounts import find_account
 from ood.system.redaction import TEXT_BYTES_MAX, is_env_file, source_paths
 from ood.text.dotenv import parse_dotenv

@@ -12,9 +12,9 @@ from twisted.logger import Logger
 
 from ood.common.background import RetryService, run_shielded
 from ood.control.apps.deletion import AppDeleter
-from ood.control.clones.copying import Cloner
-from ood.control.clones.evidence import add_connection_advice
-from ood.control.clones.relocation import DatabaseMover
+from ood.control.clones.cloner import Cloner
+from ood.control.clones.database_mover import DatabaseMover
+from ood.control.clones.rehearsal_coverage import add_connection_advice
 from ood.control.clones.settings import CloneBlueprint, source_digest
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.deploying.progress import DeploymentProgress

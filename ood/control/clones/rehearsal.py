@@ -8,11 +8,14 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from ood.control.clones.copying import Cloner
-from ood.control.clones.evidence import database_activity, unstarted_tasks, unused_databases
+from ood.control.clones.cloner import Cloner
 from ood.control.clones.lifecycle import CloneLifecycle
+from ood.control.clones.rehearsal_coverage import (
+    database_activity,
+    unstarted_tasks,
+    unused_databases,
+)
 from ood.control.deploying.progress import DeploymentProgress
-from ood.data.core.losses import ANY_ROW
 from ood.errors import ConflictError, OodError, Remedy, WorkerError
 from ood.interfaces import IController
 from ood.model.apps.types import NODE
@@ -20,7 +23,8 @@ from ood.model.deployment.clones import CloneOrder, RehearsalError, RehearsalRes
 from ood.model.deployment.release import DeployOrder, OnStep, Step
 from ood.model.settings.snapshots import NEVER
 from ood.procmon.verification.home_page import visit_home_page
-from ood.procmon.verification.visiting import UNAVAILABLE, NewVisitor, PageVisitor
+from ood.procmon.verification.visitor import UNAVAILABLE, NewVisitor, PageVisitor
+from ood.snapshots.core.losses import ANY_ROW
 
 WARNING = "warning: "
 NO_DATABASE = "the data, because the clone has no database that ood can compare"

@@ -12,14 +12,14 @@ from zope.interface import implementer
 
 from ood.common.atomic import write_error_remedy
 from ood.common.background import TaskService
-from ood.control.clones.copying import Cloner
+from ood.control.clones.cloner import Cloner
 from ood.control.clones.lifecycle import USER, CloneLifecycle
 from ood.control.clones.rehearsal import RehearsalRunner
 from ood.control.deploying.progress import DeploymentProgress
 from ood.errors import ConflictError, Remedy, UnavailableError, WorkerError
+from ood.events.progress import reporting_tasks
 from ood.interfaces import IController
 from ood.interfaces.clones import IClones
-from ood.metering import reporting_tasks
 from ood.model.deployment.clones import (
     CloneOrder,
     CloneResult,
@@ -30,7 +30,7 @@ from ood.model.deployment.clones import (
 from ood.model.deployment.release import DeployOrder, OnStep
 from ood.model.schema import check_settable
 from ood.model.settings.snapshots import UNISOLATED
-from ood.procmon.verification.visiting import NewVisitor
+from ood.procmon.verification.visitor import NewVisitor
 
 T = TypeVar("T")
 

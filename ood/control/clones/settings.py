@@ -19,7 +19,7 @@ from ood.control.clones.rewriting import (
 )
 from ood.control.settings.generated_secrets import generated_variables, new_secret_value
 from ood.control.settings.provenance import without_release
-from ood.deploy.planning.ownapi import ApiAddress
+from ood.deploy.planning.frontend_api import ApiAddress
 from ood.detect.building.facts import API
 from ood.model.access.grants import NO_GRANT
 from ood.model.apps.types import BUILT, NODE

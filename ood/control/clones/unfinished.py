@@ -15,7 +15,7 @@ from threading import Event
 
 from ood.common.atomic import replace_file, sync_directory
 from ood.common.background import InThread, wait_shielded
-from ood.data.contents import treejobs
+from ood.snapshots.copying import tree_jobs
 
 DIRECTORY = "clones"
 
@@ -57,4 +57,4 @@ class UnfinishedClones:
 
     async def remove_saved_data(self, name: str) -> None:
         with suppress(FileNotFoundError):
-            await wait_shielded(self._in_thread(treejobs.remove, self._saved / name, Event()))
+            await wait_shielded(self._in_thread(tree_jobs.remove, self._saved / name, Event()))

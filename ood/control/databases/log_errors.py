@@ -15,7 +15,7 @@ from ood.model.data.tables import has_own_tables
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.procmon.core.causes import CrashCause, explain_error_page, last_error
-from ood.procmon.core.missing import schema_still_lacks
+from ood.procmon.core.missing_schema import schema_still_lacks
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_SQLITE, NO_TABLE
 
 LOGGED = "it is running, but its log shows that"

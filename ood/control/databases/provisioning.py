@@ -15,13 +15,12 @@ from zope.interface import implementer
 
 from ood.common.clock import wall_time
 from ood.control.machines import Machines
-from ood.data.appdata.users import home_of
-from ood.data.clients import ClientRunner, IDumpCommandEngine, client_user, unprivileged_user
-from ood.data.core.tallies import describe_count_changes
-from ood.data.databases import Databases, RemoteDatabase
-from ood.data.engines.alterations import dump_until_schema_stable
-from ood.data.logins import parse_url
-from ood.data.unpacking import DumpUnpacker
+from ood.databases.clients import ClientRunner, IDumpCommandEngine, client_user, unprivileged_user
+from ood.databases.core.row_counts import describe_count_changes
+from ood.databases.dumps.retry import dump_until_schema_stable
+from ood.databases.dumps.unpacker import DumpUnpacker
+from ood.databases.logins import parse_url
+from ood.databases.service import Databases, RemoteDatabase
 from ood.deploy.planning.databases import is_skipped
 from ood.detect.databases.advice import (
     as_note,
@@ -44,11 +43,12 @@ from ood.interfaces import IStore
 from ood.interfaces.data import IAppSnapshots, IDatabaseAdmin, ILimitingEngine, IMeasuringEngine
 from ood.model.apps.tasks import component_to_task_command
 from ood.model.apps.types import PROXY
-from ood.model.copies import ReplacementResult, split_remarks
 from ood.model.data.engines import MONGODB, SQL
+from ood.model.data.snapshots import ReplacementResult, split_remarks
 from ood.model.document import FOUND, App, to_plain
 from ood.model.logins import ClientProgram, ConnectionUsage, Database, DumpFile, Login
 from ood.model.values.placeholders import DATABASE
+from ood.system.users.app_users import home_of
 
 DELETED = "No snapshot was taken, because the app is deleted."
 

@@ -26,13 +26,10 @@ from ood.control.deploying.rollback_target import (
     matching_component_release,
     release_hint,
 )
-from ood.control.deploying.snapshots import (
-    apps_in_snapshot,
-    list_snapshots,
-)
-from ood.control.deploying.startup_guard import StartupSnapshotPolicy
+from ood.control.deploying.snapshot_groups import apps_in_snapshot, list_snapshots
+from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switching import ReleaseSwitcher
-from ood.control.deploying.update_guard import Rehearse, UpdateSnapshotPolicy
+from ood.control.deploying.update_policy import Rehearse, UpdateSnapshotPolicy
 from ood.control.machines import Machines
 from ood.control.records.interruptions import RecordProgress
 from ood.control.settings.checks import check_has_files
@@ -47,7 +44,7 @@ from ood.errors import (
 )
 from ood.model.access.changes import opened_access_warnings
 from ood.model.conflicts import former_name_fault
-from ood.model.copies import DataGap, ReplacementResult
+from ood.model.data.snapshots import DataGap, ReplacementResult
 from ood.model.deployment.release import (
     OWN_DIRECTORY,
     DeployOrder,

@@ -16,19 +16,17 @@ from ood.common.reporting import warn_on_error
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.deploying.risks import MIGRATION, START, DataRisk
-from ood.control.deploying.startup_guard import StartupSnapshotPolicy
+from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switching import ReleaseSwitcher
-from ood.control.deploying.update_guard import UpdateSnapshotPolicy
+from ood.control.deploying.update_policy import UpdateSnapshotPolicy
 from ood.control.machines import Machines
 from ood.control.outcome import home_page_fails, required_verification
 from ood.control.settings.provenance import configure_for_release, describe_release_settings
 from ood.control.verification.start_failures import start_command_hint, suggest_databases
-from ood.data.contents.guard.watch import LossWatch
-from ood.data.core.losses import A_TENTH, ANY_ROW, HALF
 from ood.errors import (
     WorkerError,
 )
-from ood.events import Event
+from ood.events.bus import Event
 from ood.model.deployment.release import (
     REMOVING,
     REPLACING,
@@ -41,6 +39,8 @@ from ood.model.deployment.release import (
 )
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
+from ood.snapshots.core.losses import A_TENTH, ANY_ROW, HALF
+from ood.snapshots.loss_detection.detector import LossWatch
 
 
 @dataclass(kw_only=True)

@@ -14,12 +14,12 @@ from typing import Protocol
 from ood.common.background import run_shielded
 from ood.control.deploying.progress import DeploymentProgress, PlanReporter
 from ood.control.deploying.risks import BUILD, MIGRATION, DataRisk
-from ood.data.contents.guard.watch import LossWatch
 from ood.interfaces import IReleaseDraft, IReleases
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.model.plan import Plan
+from ood.snapshots.loss_detection.detector import LossWatch
 
 
 class DeploymentTarget(Protocol):

@@ -21,8 +21,8 @@ from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.deploy.releases import failed_build_cache, reuse
 from ood.deploy.releases.files import remove_tree
-from ood.logfile import rotated_files
 from ood.model.deployment.release import Release
+from ood.store.log_file import rotated_files
 from ood.system.runner import Runner
 from ood.traffic import access
 

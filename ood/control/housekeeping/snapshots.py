@@ -13,15 +13,12 @@ from ood.common.background import deferred
 from ood.common.reporting import append_error_to
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
-from ood.control.deploying.snapshots import (
-    apps_in_snapshot,
-    list_snapshots,
-)
+from ood.control.deploying.snapshot_groups import apps_in_snapshot, list_snapshots
 from ood.control.machines import Machines
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces.storage import ISnapshotCommands
 from ood.model.apps.types import PROXY
-from ood.model.copies import MANUAL, DataGap, Snapshot, SnapshotOccasion
+from ood.model.data.snapshots import MANUAL, DataGap, Snapshot, SnapshotOccasion
 
 REASON = "the changes since this manual snapshot"
 """Follows "before" in older clients; a snapshot without a reason counts as a very old one."""

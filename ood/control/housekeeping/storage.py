@@ -17,8 +17,6 @@ from ood.common.clock import Condition, to_rfc3339, wall_time
 from ood.common.home import StateDirectory
 from ood.common.paths import BUILDS_DIRECTORY, SNAPSHOTS_DIRECTORY
 from ood.control.dependencies import Dependencies
-from ood.data.appdata.records import persistent_paths_in_release
-from ood.data.inventory import CWD, DATA, RELEASE, app_trees
 from ood.deploy.releases import reuse
 from ood.errors import OodError, UnavailableError
 from ood.interfaces.data import IMeasuringEngine
@@ -26,9 +24,11 @@ from ood.interfaces.storage import IStorageReports
 from ood.model.data.backups import BackupStatus
 from ood.model.data.storage import AppStorage, SpaceUse
 from ood.model.logins import Login
+from ood.persistent_files.records import persistent_paths_in_release
+from ood.snapshots.inventory import CWD, DATA, RELEASE, app_trees
 from ood.system import accounts
 from ood.system.diskusage import NOTABLE_BYTES, PROGRAM
-from ood.system.program_protocol import HelperProgramError
+from ood.system.programs.protocol import HelperProgramError
 from ood.system.runner import Runner
 
 KINDS = ("data", "directory", "databases", "releases", "snapshots", "caches", "logs")

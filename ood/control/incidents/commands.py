@@ -11,7 +11,7 @@ from ood.common.background import deferred
 from ood.control.cluster import RemoteRequest
 from ood.control.incidents.secret_rotation import SecretRotation
 from ood.control.machines import Machines
-from ood.interfaces.breakins import IIncidentCommands
+from ood.interfaces.incidents import IIncidentCommands
 from ood.intrusions.service import IntrusionMonitor
 from ood.model.security.incidents import DismissedAlerts, RotationResult
 

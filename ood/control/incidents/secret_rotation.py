@@ -16,9 +16,7 @@ import msgspec
 from ood.control.controller import Controller
 from ood.control.settings.generated_secrets import generated_variables, new_secret_value
 from ood.control.settings.provenance import with_user_changes
-from ood.data.databases import Databases
-from ood.data.inventory import has_login
-from ood.data.secrets import AppSecrets
+from ood.databases.service import Databases
 from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IStore
 from ood.model.deployment.build_variables import ACTIONS_KEY
@@ -26,6 +24,8 @@ from ood.model.document import Document
 from ood.model.logins import Login
 from ood.model.security.findings import INTRUSION, SecurityFinding
 from ood.model.security.incidents import RotationResult
+from ood.snapshots.app_secrets import AppSecrets
+from ood.snapshots.inventory import has_login
 
 
 def _with_variables(document: Document, name: str, values: Mapping[str, str]) -> Document:

@@ -12,16 +12,16 @@ from urllib.parse import parse_qsl
 import msgspec
 from twisted.internet.defer import DeferredSemaphore
 
-from ood.api.problems import WebRequest, json_response
+from ood.api.responses import WebRequest, json_response
 from ood.api.types import LOG_LINES_MAX, SEARCH_SECONDS_MAX
 from ood.common.clock import MonotonicClock, to_rfc3339
 from ood.control.logs.search_process import INVALID_PATTERN, PROGRAM, LogQuery, SearchRequest
 from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IController
 from ood.system import accounts
-from ood.system.program_protocol import HelperProgramError
+from ood.system.programs.calling import ProgramCrashError
+from ood.system.programs.protocol import HelperProgramError
 from ood.system.runner import Runner
-from ood.system.subprograms import ProgramCrashError
 
 START_SECONDS = 60
 """Time allowed for the process to start on a busy machine; it then enforces its own timeout."""

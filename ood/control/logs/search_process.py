@@ -10,6 +10,7 @@ import os
 import re
 import resource
 import signal
+from collections.abc import Mapping, Sequence
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -17,7 +18,7 @@ from typing import Any
 import msgspec
 
 from ood.api.types import LOG_LINES_DEFAULT, SEARCH_SECONDS_MAX
-from ood.system.program_protocol import HelperProgram, HelperProgramError
+from ood.system.programs.protocol import HelperProgram, HelperProgramError
 
 INVALID_PATTERN = 3
 """Error code if the pattern can't be compiled."""
@@ -67,7 +68,7 @@ PROGRAM = HelperProgram(
 )
 
 
-def main(request: SearchRequest) -> list[dict[str, Any]]:
+def main(request: SearchRequest) -> Sequence[Mapping[str, Any]]:
     """Return the matching lines in the API's format."""
     from ood.cli.status.log_filter import LogFilter, all_matching_lines, last_matching_lines  # noqa: PLC0415
 

@@ -10,8 +10,8 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from ood.actionlog import ActionLog, outcome_of
 from ood.errors import OodError, WorkerError
+from ood.events.action_log import ActionLog, outcome_of
 from ood.interfaces import IStore
 from ood.model.deployment.forges import status_body, status_url
 from ood.model.deployment.previews import BranchEvent

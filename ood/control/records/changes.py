@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import msgspec
 
-from ood.events import EventBus
+from ood.events.bus import EventBus
 from ood.model.document import App, Document
 from ood.model.settings.key import names_by_key
 

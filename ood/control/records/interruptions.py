@@ -13,16 +13,16 @@ from msgspec.structs import replace
 from twisted.application.service import Service
 
 from ood.common.clock import to_rfc3339, wall_time
+from ood.common.locks import LockLostError
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
-from ood.common.rights import LockLostError
-from ood.data.core.snapshot_retention import snapshot_before_failures
 from ood.errors import OodError, mask_credentials
 from ood.interfaces import IStore
-from ood.model.copies import FAILED, REPLACED, Snapshot, rollback_command
+from ood.model.data.snapshots import FAILED, REPLACED, Snapshot, rollback_command
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App
 from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.snapshots.core.retention import snapshot_before_failures
 
 BEFORE_START = "the start"
 """The reason of a snapshot from before a start, which replaces no data."""

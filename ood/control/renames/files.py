@@ -12,12 +12,12 @@ from twisted.logger import Logger
 from ood.common import paths
 from ood.common.atomic import sync_directory
 from ood.common.home import StateDirectory
-from ood.data.appdata.release import PASSAGE_MODE
-from ood.data.contents.operations import LOADED
-from ood.data.secrets import PUSH, ROTATED
 from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
 from ood.model.document import App, Document
+from ood.persistent_files.release_tree import PASSAGE_MODE
 from ood.procmon.jobs.tasks import state_files
+from ood.snapshots.app_secrets import PUSH, ROTATED
+from ood.snapshots.service.base import LOADED
 
 LINK_PREFIX = "././"
 """Tells ood's links from an administrator's, as to another disk."""

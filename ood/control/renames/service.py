@@ -19,7 +19,6 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.actionlog import ActionLog
 from ood.backups.service import Backups
 from ood.common.atomic import write_error_remedy
 from ood.common.background import RETRY_SECONDS, RetryService, TaskService, run_shielded
@@ -30,16 +29,17 @@ from ood.control.records.interruptions import InterruptedDeployments
 from ood.control.renames.files import FileRenamer
 from ood.control.renames.journal import RenameJournal, UnfinishedRename
 from ood.control.renames.notes import notes_after_rename
-from ood.data.appdata.store import AppData
-from ood.data.contents.app_snapshots import AppSnapshots
-from ood.data.databases import Databases
+from ood.databases.service import Databases
 from ood.errors import ConflictError, OodError, UnavailableError, WorkerError
+from ood.events.action_log import ActionLog
 from ood.interfaces import IApps, ILogs, IStore
 from ood.interfaces.renames import IRenames
 from ood.model.apps.former_names import Rename
 from ood.model.apps.types import PROXY
 from ood.model.deployment.renames import RenameResult, with_app_renamed
 from ood.model.document import App, Document, to_plain
+from ood.persistent_files.service import AppData
+from ood.snapshots.service.app_snapshots import AppSnapshots
 from ood.system.processtree import POLL_SECONDS
 from ood.traffic.access import AccessLogs
 from ood.traffic.history import TrafficHistory

@@ -11,7 +11,7 @@ from ood.common.speed import scaled_wait_seconds
 from ood.interfaces import IApp
 from ood.model.apps.types import WORKER
 from ood.model.status import TaskStatus
-from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
+from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS
 
 WATCHED_SECONDS_MAX = 15.0
 """Longest wait, because the user waits too. The previous process may be finishing a long job."""

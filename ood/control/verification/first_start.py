@@ -18,7 +18,7 @@ from ood.control.verification.history import HomePageHistory
 from ood.control.verification.page_files import find_page_assets
 from ood.detect.facts import Facts
 from ood.errors import Remedy, WorkerError
-from ood.events import Event, EventBus
+from ood.events.bus import Event, EventBus
 from ood.interfaces import IApp, ILogs
 from ood.model.deployment.verification import VerificationError
 from ood.model.document import App
@@ -26,14 +26,14 @@ from ood.model.remarks import HOME_PAGE_LOOPS
 from ood.model.status import Remark
 from ood.procmon.core.causes import CrashCause, explain_error_page
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_TABLE
-from ood.procmon.crashes.site import collect_app_facts
+from ood.procmon.crashes.app_facts import collect_app_facts
 from ood.procmon.verification.home_page import (
     PAGE_SECONDS,
     check_home_page,
     log_with_response,
     warm_up_seconds,
 )
-from ood.procmon.verification.visiting import (
+from ood.procmon.verification.visitor import (
     UNAVAILABLE,
     NewVisitor,
     PageResponse,

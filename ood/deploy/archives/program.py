@@ -8,9 +8,9 @@ from typing import IO
 
 from ood.deploy.archives.download import download
 from ood.deploy.archives.entry import NO_ARCHIVE, ArchiveError, NoArchiveError, UnpackRequest
+from ood.deploy.archives.extractor import Extractor
 from ood.deploy.archives.formats import is_archive, read_entries, translate_archive_errors
-from ood.deploy.archives.tree import Extractor
-from ood.system.program_protocol import FAILED, HelperProgramError
+from ood.system.programs.protocol import FAILED, HelperProgramError
 
 MEMORY_BYTES_MAX = 1 << 30
 """Memory limit: enough for any well-formed archive, and a bound on malicious ones."""

@@ -13,7 +13,7 @@ from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.archives.entry import NO_ARCHIVE, UnpackRequest
 from ood.errors import ReleaseError
 from ood.system.accounts import SystemUser
-from ood.system.program_protocol import HelperProgram, HelperProgramError
+from ood.system.programs.protocol import HelperProgram, HelperProgramError
 from ood.system.runner import Runner
 
 PROGRAM = HelperProgram("it", "ood.deploy.archives.program", UnpackRequest, type(None))

@@ -11,9 +11,9 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from ood.errors import Hint, ReleaseError, Remedy, mask_credentials
-from ood.text.cutting import truncate
 from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
+from ood.text.truncation import truncate
 
 LINES_KEPT = 20
 """Last lines to include in an error."""

@@ -13,7 +13,7 @@ from ood.deploy.nodes.remote_request import PROGRAM, NodeRequest
 from ood.errors import UnavailableError
 from ood.model.values.node_versions import Version
 from ood.system.accounts import temporary_user
-from ood.system.program_protocol import HelperProgramError
+from ood.system.programs.protocol import HelperProgramError
 from ood.system.runner import Runner
 
 NODEJS_ORG = "https://nodejs.org/dist"

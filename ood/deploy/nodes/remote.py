@@ -24,7 +24,7 @@ from ood.model.values.node_versions import (
     parse_range,
     parse_version,
 )
-from ood.system.program_protocol import HelperProgramError
+from ood.system.programs.protocol import HelperProgramError
 
 NPM = "lib/node_modules/npm"
 """Path of npm in a release of Node."""

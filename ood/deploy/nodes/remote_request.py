@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from ood.model.values.node_versions import Version
-from ood.system.program_protocol import HelperProgram
+from ood.system.programs.protocol import HelperProgram
 
 
 class NodeRequest(msgspec.Struct, frozen=True, kw_only=True):

@@ -43,7 +43,7 @@ from ood.model.plan import (
     PlanEntry,
     Suggestion,
 )
-from ood.model.sitefile import OWN_FILE
+from ood.model.project_config import OWN_FILE
 
 ENV_EDIT = "database-login"
 """The name of the edit that comments out a developer's login in ``.env``."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from ood.deploy.planning.recorded import EARLIER
+from ood.deploy.planning.recorded_plan import EARLIER
 from ood.deploy.planning.situation import Situation
 from ood.detect.building.facts import (
     CONVENTIONS,

@@ -12,8 +12,8 @@ from msgspec import structs
 
 from ood.deploy.planning.advice import how_to_set
 from ood.deploy.planning.build import config_command, edit_entry, question_error
-from ood.deploy.planning.ownapi import LOCALHOST, local_ports
-from ood.deploy.planning.recorded import EARLIER
+from ood.deploy.planning.frontend_api import LOCALHOST, local_ports
+from ood.deploy.planning.recorded_plan import EARLIER
 from ood.deploy.planning.request import (
     configured_start,
     declared_commands,

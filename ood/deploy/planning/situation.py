@@ -12,7 +12,7 @@ from ood.detect.facts import Facts
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import App, to_plain
 from ood.model.plan import COMMANDS, SKIP
-from ood.model.sitefile import ProjectConfig
+from ood.model.project_config import ProjectConfig
 
 
 class DeclaredSetting(NamedTuple):

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from itertools import dropwhile, islice
 from shlex import join, quote
 
-from ood.deploy.planning.recorded import recorded_plan
+from ood.deploy.planning.recorded_plan import recorded_plan
 from ood.deploy.planning.situation import Situation
 from ood.detect.core.project import string_entries
 from ood.detect.facts import Facts

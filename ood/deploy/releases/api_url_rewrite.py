@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ood.deploy.planning.ownapi import ApiAddress
+from ood.deploy.planning.frontend_api import ApiAddress
 from ood.deploy.releases.steps import StepRunner
 
 REWRITE_SECONDS_MAX = 300.0

@@ -23,8 +23,8 @@ from ood.deploy.releases import reuse
 from ood.deploy.releases.files import remove_tree
 from ood.errors import ReleaseError
 from ood.system.accounts import SystemUser
+from ood.system.readonly import STAGING_PREFIX
 from ood.system.runner import Runner
-from ood.system.sealing import STAGING_PREFIX
 from ood.system.usertree import change_owner
 
 DIRECTORY = ".unfinished"

@@ -124,7 +124,7 @@ class SourceFetcher:
     """Fetches the sources of one release into its directory.
 
     :param keep: a path that must exist in the sources; see
-        :meth:`~ood.deploy.archives.tree.Extractor.finish`.
+        :meth:`~ood.deploy.archives.extractor.Extractor.finish`.
     :param keys: directory of the keys for private repositories.
     """
 

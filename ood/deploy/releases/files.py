@@ -27,7 +27,7 @@ from ood.deploy.core.releases import newest_first
 from ood.errors import ConflictError, ReleaseError
 from ood.model.data.persistent_files import PACKAGES
 from ood.model.deployment.release import FACTS, Release, data_directory, release_directory
-from ood.system import sealing
+from ood.system import readonly
 from ood.system.accounts import SystemUser, blocking_path, describe_permissions, find_account
 from ood.system.command import ResolvedCommand
 from ood.system.mounts import mounts_below
@@ -169,10 +169,10 @@ class ReleaseFiles:
                 trees = [
                     stack.enter_context(UserTree(path, account)) for path in like if path.is_dir()
                 ]
-                sealing.make_read_only(
+                readonly.make_read_only(
                     tree, *layout_of(shipped, static=static), trees, is_new=is_new
                 )
-        except sealing.HeldOpenError as error:
+        except readonly.HeldOpenError as error:
             reason = (
                 f"can't make the code of {name} read-only: the app has {error.args[0]!r} open for "
                 "writing"

@@ -18,7 +18,7 @@ from ood.common import userfiles
 from ood.common.background import InThread
 from ood.deploy.core import pinning
 from ood.deploy.core.pinning import LockedVersions, ManifestChange, Pin
-from ood.deploy.releases.installing import install, use_node
+from ood.deploy.releases.installation import install, use_node
 from ood.deploy.releases.managers import installed_managers, manager_command
 from ood.deploy.releases.mirrors import RegistryMirrors
 from ood.deploy.releases.steps import StepRunner

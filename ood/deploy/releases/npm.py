@@ -8,7 +8,7 @@ from pathlib import Path
 from ood.common import userfiles
 from ood.deploy.archives.unpack import ArchiveLocation, unpack
 from ood.deploy.core.releases import NpmSource
-from ood.deploy.releases.installing import install
+from ood.deploy.releases.installation import install
 from ood.deploy.releases.managers import allow_all_sources
 from ood.deploy.releases.steps import StepRunner
 from ood.detect.building.managers import LOCK_FILES

@@ -23,7 +23,7 @@ from twisted.logger import Logger
 
 from ood.common.background import InThread, wait_shielded
 from ood.deploy.releases.buildcaches import BuildCaches
-from ood.deploy.releases.packages import PackageCache
+from ood.deploy.releases.package_cache import PackageCache
 from ood.system.accounts import SystemUser
 
 DIRECTORY = "reuse"

@@ -34,13 +34,13 @@ from ood.detect.directory import DiskFiles
 from ood.errors import MissingProgramError, ReleaseError, Remedy
 from ood.system.accounts import SystemUser
 from ood.system.command import ResolvedCommand
-from ood.system.confinement import messages, outgoing
-from ood.system.confinement.confiner import BuildSandboxes
-from ood.system.confinement.policy import Sandbox
 from ood.system.machine import KernelOomCounter
-from ood.system.memoryguard import ADD_MEMORY, MemoryConsumer, OomKiller
+from ood.system.oomkiller import ADD_MEMORY, MemoryConsumer, OomKiller
 from ood.system.processtree import ProcessTree
 from ood.system.runner import Runner
+from ood.system.sandbox import messages, outgoing
+from ood.system.sandbox.policy import Sandbox
+from ood.system.sandbox.sandboxer import BuildSandboxes
 from ood.system.usertree import UserTree
 
 CHILD_KILLED = 128 + signal.SIGKILL

@@ -19,7 +19,7 @@ from ood.deploy.planning.build import (
     sources_plan,
     unknown_manager_advice,
 )
-from ood.deploy.planning.ownapi import plan_api_connection
+from ood.deploy.planning.frontend_api import plan_api_connection
 from ood.deploy.planning.processes import suggest_unused_commands
 from ood.deploy.planning.request import analysis_request, is_set_up_in_place
 from ood.deploy.planning.serving import (
@@ -30,11 +30,11 @@ from ood.deploy.planning.serving import (
 )
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases import api_url_rewrite, pruning
-from ood.deploy.releases.installing import Installation
+from ood.deploy.releases.dependencies import BuildDependencies
+from ood.deploy.releases.installation import Installation
 from ood.deploy.releases.managers import installed_managers, npm_major
 from ood.deploy.releases.selfcontained import make_self_contained
 from ood.deploy.releases.steps import StepRunner
-from ood.deploy.releases.tools import BuildDependencies
 from ood.deploy.stages.migration import MigrationStage
 from ood.detect.building.facts import BUILD_COMMAND, BuildRecipe, ServingFacts
 from ood.detect.building.managers import LOCK_FILES

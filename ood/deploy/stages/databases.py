@@ -9,8 +9,8 @@ from msgspec import UNSET, structs
 
 from ood.deploy.planning.databases import DatabaseDecision, ObservedDatabases, ProvidedDatabases
 from ood.deploy.planning.situation import Situation
+from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.steps import StepRunner
-from ood.deploy.releases.tools import BuildDependencies
 from ood.detect.core.project import Project
 from ood.detect.databases.advice import database_question, env_file_wins, local_logins
 from ood.detect.directory import DiskFiles

@@ -11,11 +11,11 @@ from typing import Any
 
 from msgspec import structs
 
-from ood.common.rights import check_locks_held
+from ood.common.locks import check_locks_held
 from ood.deploy.core import drizzle
 from ood.deploy.core.commanderrors import ErrorLineFinder, FailureKind, failure_kind
 from ood.deploy.core.migrationcommands import CLIENTS, at_each_start, at_first_start
-from ood.deploy.planning import migrationplan, pending
+from ood.deploy.planning import migrationplan, pending_migrations
 from ood.deploy.planning.advice import explain_command_origin, how_to_set
 from ood.deploy.planning.databases import ProvidedDatabases
 from ood.deploy.planning.migration import (
@@ -24,12 +24,12 @@ from ood.deploy.planning.migration import (
     decide_migration,
     main_database,
 )
-from ood.deploy.planning.pending import MONGODB_JOURNAL, count_applied
+from ood.deploy.planning.pending_migrations import MONGODB_JOURNAL, count_applied
 from ood.deploy.planning.situation import Situation
+from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.inherited_state import build_settings_digest
 from ood.deploy.releases.rowcounts import count_app_rows
 from ood.deploy.releases.steps import StepRunner
-from ood.deploy.releases.tools import BuildDependencies
 from ood.detect.databases.diagnosis import diagnose_refused_login, need_advice
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import (
@@ -84,11 +84,13 @@ class MigrationStage:
 
     @property
     def is_pending(self) -> bool:
-        return pending.steps_will_migrate(self._comparable(), self._database, self._decision.steps)
+        return pending_migrations.steps_will_migrate(
+            self._comparable(), self._database, self._decision.steps
+        )
 
     @property
     def is_pending_in_build(self) -> bool:
-        return pending.build_will_migrate(self._comparable(), self._database)
+        return pending_migrations.build_will_migrate(self._comparable(), self._database)
 
     def _comparable(self) -> Situation:
         """Leave out a current release that ran other commands, which its facts may not show."""

@@ -7,9 +7,9 @@ from pathlib import Path
 from msgspec import structs
 
 from ood.common import userfiles
-from ood.deploy.planning.recorded import node_entry
+from ood.deploy.planning.recorded_plan import node_entry
+from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.steps import StepRunner
-from ood.deploy.releases.tools import BuildDependencies
 from ood.model.document import App
 from ood.model.plan import Plan
 from ood.model.values.node_versions import NodeChoice

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 
 from ood.deploy.planning.situation import Situation
 from ood.deploy.planning.variables import plan_variables
+from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.steps import StepRunner
-from ood.deploy.releases.tools import BuildDependencies
 from ood.model.apps.variables import SECRET_BYTES
 from ood.model.deployment.build_variables import ACTIONS_KEY
 from ood.model.values.placeholders import DATA

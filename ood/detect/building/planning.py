@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from ood.detect.building import frontends, managers, serving, workspaces
-from ood.detect.building.choosing import (
+from ood.detect.building.app_directory import (
     BUILDS,
     DOCUMENTATION,
     app_directory,

@@ -12,9 +12,9 @@ from ood.detect.core.scripts import expand_command, start_command
 from ood.detect.detection import detectors
 from ood.detect.request import AnalysisRequest, StartScript
 from ood.detect.runtime.aliases import alias_aware_script, alias_prefixes
+from ood.detect.runtime.background_work import find_background_work
 from ood.detect.runtime.facts import RuntimeFacts
-from ood.detect.runtime.listening import find_background_work
-from ood.detect.runtime.paths import sqlite_directories
+from ood.detect.runtime.sqlite_paths import sqlite_directories
 from ood.detect.source.imports import imported_packages
 from ood.detect.source.index import index_of
 

@@ -22,7 +22,7 @@ from ood.detect.orms.migrationfiles import count_migrations, migration_files
 from ood.detect.request import AnalysisRequest, StartScript
 from ood.detect.schema import server, sqlschema
 from ood.detect.schema.buildmigrations import migrating_builds, migrator_checksum
-from ood.detect.schema.erasing import erases_tables, find_erasures
+from ood.detect.schema.erasures import erases_tables, find_erasures
 from ood.detect.schema.facts import (
     APPLIED,
     MIGRATES,

@@ -13,7 +13,7 @@ from ood.detect.building.managers import LIFECYCLE
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
 from ood.detect.databases.drivers import DRIVERS
 from ood.detect.request import AnalysisRequest
-from ood.detect.schema.erasing import erases_tables
+from ood.detect.schema.erasures import erases_tables
 from ood.detect.schema.program import CommandSources, checksum
 from ood.model.plan import NONE
 

@@ -16,12 +16,12 @@ from ood.detect.orms.analysis import applies_migrations
 from ood.detect.orms.commands import command_line_for
 from ood.detect.orms.facts import Orm, OrmCommand
 from ood.detect.orms.migrationfiles import migration_files
-from ood.detect.schema.erasing import erases_tables
+from ood.detect.schema.dev_dependencies import needs_dev_dependencies
+from ood.detect.schema.erasures import erases_tables
 from ood.detect.schema.facts import ADAPTS, MIGRATES, SETS_UP, SchemaStep
 from ood.detect.schema.program import FILES_MAX, SQL_FILE, CommandSources, checksum
 from ood.detect.schema.server import is_server_code
 from ood.detect.schema.sqltext import CREATES_TABLE
-from ood.detect.schema.tooling import needs_dev_dependencies
 from ood.detect.source.file import SourceFile
 from ood.detect.source.index import index_of
 from ood.detect.source.roles import CODE

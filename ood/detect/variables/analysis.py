@@ -13,7 +13,7 @@ from ood.detect.databases.facts import DatabaseFacts
 from ood.detect.request import RUNNING, AnalysisRequest
 from ood.detect.source.environment import EnvRead
 from ood.detect.source.index import SourceIndex, index_of
-from ood.detect.variables.declared import (
+from ood.detect.variables.declarations import (
     VOLUME,
     command_variables,
     declared_variables,
@@ -29,7 +29,7 @@ from ood.detect.variables.examples import (
     reusable_value,
     value_for_server,
 )
-from ood.detect.variables.exposed import exposed_passwords, exposed_text, exposed_variables
+from ood.detect.variables.exposed_secrets import exposed_passwords, exposed_text, exposed_variables
 from ood.detect.variables.facts import ExposedSecret, Variable, VariableFacts
 from ood.detect.variables.needs import fails_without
 from ood.detect.variables.sessions import find_secure_cookie, find_signing

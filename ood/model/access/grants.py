@@ -13,7 +13,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from ood.model.document import App, Document
-from ood.model.sitefile import escapes_release
+from ood.model.project_config import escapes_release
 
 NO_GRANT = "/"
 """The ``accessId`` of a clone of such an app: it runs developers' code, but they have no access."""

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from ood.errors import UnavailableError, mask_credentials
-from ood.model.copies import DataGap, ReplacementResult
+from ood.model.data.snapshots import DataGap, ReplacementResult
 from ood.model.values.kinds import STRING, ValueType, as_text, show_value
 
 OFF = "off"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
-from ood.model.copies import DataGap
+from ood.model.data.snapshots import DataGap
 
 COPY, HOLD, LEAVE = "copy", "hold", "leave"
 """Steps of the old machine: copy the running site, stop it and copy the changes since then, and

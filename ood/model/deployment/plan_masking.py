@@ -9,7 +9,7 @@ from msgspec import structs
 
 from ood.errors import mask_credentials
 from ood.model.plan import Plan, PlanChanges, PlanEntry
-from ood.model.sitefile import SECRET_NAME
+from ood.model.project_config import SECRET_NAME
 
 P = TypeVar("P", bound=Plan)
 

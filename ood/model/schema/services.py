@@ -25,7 +25,7 @@ from ood.model.services import (
     FORWARDERS,
     SCHEDULERS,
     TYPES,
-    HealthCheck,
+    Check,
     Server,
     Service,
     parse_ip,
@@ -431,9 +431,9 @@ def _choose_forwarder(fields: _Fields, service: Service, leniency: ParseOptions)
         fields["forwarder"] = "r"
 
 
-def _check(raw: object, at: str, faults: list[Fault]) -> HealthCheck:
+def _check(raw: object, at: str, faults: list[Fault]) -> Check:
     fields = _Fields(CHECK_KEYS, raw, at, faults)
-    check = HealthCheck(**fields.of(HealthCheck))
+    check = Check(**fields.of(Check))
     if (check.type == "script") != bool(check.script):
         fields.wrong(
             "script",

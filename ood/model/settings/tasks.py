@@ -5,8 +5,8 @@ from typing import Annotated
 
 from ood.model.apps.tasks import BACKGROUND_WORKERS, CRON_JOBS, CronJob
 from ood.model.apps.types import LONG_RUNNING
+from ood.model.settings.http import HttpSettings
 from ood.model.settings.key import Group, Key, Needs
-from ood.model.settings.site import HttpSettings
 from ood.model.values import kinds
 
 

@@ -18,7 +18,7 @@ from ood.model.monitoring.problems import ENDED
 from ood.notify.core.coalesce import Notification
 from ood.notify.core.secrets import mask
 from ood.notify.core.selection import problem_of, shows_in_logs
-from ood.text.cutting import truncate
+from ood.text.truncation import truncate
 
 CHAT_CHARACTERS_MAX = 1900
 """Longest text; Discord refuses more than 2000 characters."""

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from urllib.parse import quote, quote_plus, unquote
 
 from ood.errors import mask_credentials
-from ood.text.cutting import TRUNCATION_MARK
+from ood.text.truncation import TRUNCATION_MARK
 
 HIDDEN = "***"
 SECRET_CHARACTERS_MIN = 4

@@ -16,9 +16,9 @@ from typing import Any
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import InThread
-from ood.data.core.external_data import LOCAL_HOSTS
-from ood.data.databases import Databases
-from ood.data.serverprocess import DATA, LOG
+from ood.databases.core.env_references import LOCAL_HOSTS
+from ood.databases.server_process import DATA, LOG
+from ood.databases.service import Databases
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.model.data.engines import PORTS
@@ -26,11 +26,11 @@ from ood.model.logins import Login
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
-from ood.problems.sources.core.greetings import HANDSHAKES, NeedsClientError
+from ood.problems.sources.checks import ConcurrentChecks
+from ood.problems.sources.core.handshakes import HANDSHAKES, NeedsClientError
 from ood.problems.sources.core.words import needed_by_clause
-from ood.problems.sources.dialing import SILENT, STOPPED, ping_database
-from ood.problems.sources.looking import ConcurrentChecks
-from ood.problems.sources.places import WriteLocation
+from ood.problems.sources.database_ping import SILENT, STOPPED, ping_database
+from ood.problems.sources.volumes import WriteLocation
 from ood.system import processes
 from ood.system.listeners import ListeningProcess, find_listener
 

@@ -23,15 +23,15 @@ from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.model.monitoring.resources import DiskUsage
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
-from ood.problems.sources.core.growth import GrowthForecast
-from ood.problems.sources.core.words import format_size, join_names, needed_by_clause
-from ood.problems.sources.looking import (
+from ood.problems.sources.checks import (
     SHARED_MACHINE,
     ConcurrentChecks,
     previous_troubles,
     shared_machine_paths,
 )
-from ood.problems.sources.places import (
+from ood.problems.sources.core.growth import GrowthForecast
+from ood.problems.sources.core.words import format_size, join_names, needed_by_clause
+from ood.problems.sources.volumes import (
     APPS,
     MOUNTS,
     OOD,

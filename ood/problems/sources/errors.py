@@ -18,7 +18,7 @@ from ood.model.monitoring.problems import HOME_PAGE_DOWN, Trouble, TroubleRelati
 from ood.problems.apps import DEATHS_MIN
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
-from ood.problems.sources.asking import AppRequester, effective_status
+from ood.problems.sources.checks import ConcurrentChecks, previous_troubles
 from ood.problems.sources.core.failures import (
     SERVED_MIN,
     SHARE_MIN,
@@ -27,10 +27,10 @@ from ood.problems.sources.core.failures import (
 )
 from ood.problems.sources.core.pages import FailingPages, RepeatedFailures
 from ood.problems.sources.core.words import join_names
-from ood.problems.sources.fatalities import FatalRequestCounter, FatalRequests
-from ood.problems.sources.looking import ConcurrentChecks, previous_troubles
+from ood.problems.sources.fatal_requests import FatalRequestCounter, FatalRequests
+from ood.problems.sources.requester import AppRequester, effective_status
 from ood.procmon.core.crashreport import mask_path
-from ood.procmon.verification.visiting import LIMITED
+from ood.procmon.verification.visitor import LIMITED
 from ood.traffic.failures import is_auto_requested, is_scanner_path
 from ood.traffic.traffic import CLIENT_LEFT, HANDOFF, PAGE, PIPE, TCP, AppRequestStats, Traffic
 

@@ -7,14 +7,14 @@ from shlex import quote
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.health import HEALTHY, describe_status, without_query
 from ood.interfaces import IStore
 from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.net.health_probes import HEALTHY, describe_status, without_query
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
-from ood.problems.sources.asking import AppRequester
-from ood.problems.sources.looking import ConcurrentChecks, previous_troubles
-from ood.procmon.verification.visiting import LIMITED
+from ood.problems.sources.checks import ConcurrentChecks, previous_troubles
+from ood.problems.sources.requester import AppRequester
+from ood.procmon.verification.visitor import LIMITED
 from ood.procmon.workers.worker import Worker
 
 KIND = "health"

@@ -14,12 +14,12 @@ from ood.model.death import OOM_KILL
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
-from ood.problems.sources import spinning
+from ood.problems.sources import stuck_workers
+from ood.problems.sources.checks import shared_machine_paths
 from ood.problems.sources.core.words import format_size
-from ood.problems.sources.looking import shared_machine_paths
 from ood.procmon.app import NodeApp
 from ood.system import machine
-from ood.system.memoryguard import OomKiller
+from ood.system.oomkiller import OomKiller
 from ood.system.resources import ResourceUsage
 
 MEMORY, OUT_OF_MEMORY, PROCESSOR = "memory", "out-of-memory", "processor"
@@ -131,10 +131,10 @@ class CpuProbe(PeriodicProbe):
         if share * (os.cpu_count() or 1) < least * cores:
             return []
         used = {name: usage.cpu_percent / 100 for name, usage in _usage(self._apps())}
-        if not lasts and _lasts(self._problems, spinning.KIND):
+        if not lasts and _lasts(self._problems, stuck_workers.KIND):
             return []  # it is the cause
         if sum(used.values()) >= least * cores and (
-            lasts or not spinning.stuck_worker_troubles(self._apps)
+            lasts or not stuck_workers.stuck_worker_troubles(self._apps)
         ):
             busiest = max(used, key=used.__getitem__)
             fraction = min(used[busiest] / cores, 1)

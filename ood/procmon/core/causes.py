@@ -26,9 +26,9 @@ from ood.procmon.core.advice import (
 from ood.procmon.core.crashreport import UncaughtException
 from ood.procmon.core.ending import Ending
 from ood.procmon.core.nodeerrors import ERRORS, NO_COLUMN, NO_SQLITE, NO_TABLE, STATUSES, KnownError
-from ood.text.cutting import truncate
 from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
+from ood.text.truncation import truncate
 
 HEAP = re.compile(r"JavaScript heap out of memory|Reached heap limit|Allocation failed - process")
 THROWN = re.compile(

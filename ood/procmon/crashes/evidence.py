@@ -22,8 +22,8 @@ from ood.procmon.core.crashreport import (
     parse_crash_report,
     requests_in_flight,
 )
+from ood.procmon.crashes.app_facts import collect_app_facts
 from ood.procmon.crashes.record import CrashFacts
-from ood.procmon.crashes.site import collect_app_facts
 from ood.procmon.crashes.stacks import StackInspector
 from ood.procmon.crashes.tail import OutputTail
 from ood.procmon.endpoints.joined import JoinedEndpoint

@@ -14,8 +14,8 @@ from ood.procmon.core.advice import REPEAT, RESTART
 from ood.procmon.core.causes import CrashCause, ExitFacts, explain_exit
 from ood.procmon.core.crashreport import describe_common_request
 from ood.procmon.crashes.record import WorkerDeath, signal_name
-from ood.system.confinement.messages import DENIAL_MARKERS
 from ood.system.process import NOT_STARTED
+from ood.system.sandbox.messages import DENIAL_MARKERS
 
 DEATHS_KEPT = 20
 """Deaths to keep for ``ood why``."""

@@ -12,9 +12,9 @@ from ood.common.recordfile import RecordList
 from ood.errors import OodError
 from ood.model.death import SandboxDenial
 from ood.model.document import App
-from ood.system.confinement import messages
-from ood.system.confinement.confiner import Sandboxer
-from ood.system.confinement.messages import FailedAttempt
+from ood.system.sandbox import messages
+from ood.system.sandbox.messages import FailedAttempt
+from ood.system.sandbox.sandboxer import Sandboxer
 
 REFUSALS_KEPT = 20
 """Refusals to keep for ``ood why``."""

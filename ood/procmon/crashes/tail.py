@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import deque
 
-from ood.text.cutting import truncate
+from ood.text.truncation import truncate
 
 TAIL_LINES = 20
 """Lines to keep of each worker."""

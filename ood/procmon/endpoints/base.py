@@ -12,7 +12,7 @@ from ood.common.clock import Throttle
 from ood.interfaces import Backend, BackendConnection
 from ood.model.document import App
 from ood.net.handoff import REST_SECONDS, HandoffTracker, PendingHandoff
-from ood.procmon.endpoints.servers import ListeningServers
+from ood.procmon.endpoints.listening_servers import ListeningServers
 
 LOG_INTERVAL_SECONDS = 60.0
 """Interval between messages about a lack of file descriptors in the app's log."""

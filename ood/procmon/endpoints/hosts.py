@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator
 
 import msgspec
 
-from ood.health import CHECKS
 from ood.interfaces import ReservedRequests
 from ood.model.document import Document
+from ood.net.health_probes import CHECKS
 from ood.procmon.core.join import RoutingConfig
 from ood.traffic.records import OFF
 from ood.traffic.traffic import access_format

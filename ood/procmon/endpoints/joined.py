@@ -16,8 +16,8 @@ from ood.net.handoffmessages import InvalidMessageError, check_protocol
 from ood.net.messagecost import MessageCost
 from ood.procmon.core import join
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
+from ood.procmon.endpoints.listening_servers import is_loopback_host
 from ood.procmon.endpoints.requeststats import ProcessRequestStats
-from ood.procmon.endpoints.servers import is_loopback_host
 from ood.procmon.upgrade import UNKNOWN, ListeningServer, SavedEndpoint
 from ood.traffic.traffic import AppRequestStats
 

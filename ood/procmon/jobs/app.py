@@ -12,8 +12,8 @@ from zope.interface import implementer
 
 from ood.common.background import deferred
 from ood.common.clock import to_rfc3339, wall_time
+from ood.common.locks import ClusterLock
 from ood.common.recordfile import RecordFile
-from ood.common.rights import ClusterLock
 from ood.common.waiting import UnavailableReason
 from ood.errors import OodError
 from ood.interfaces import IApp
@@ -28,7 +28,7 @@ from ood.procmon.core.join import RoutingConfig
 from ood.procmon.crashes.record import CrashFacts, WorkerDeath, describe_seconds
 from ood.procmon.jobs.timetable import JobRecord, Timetable
 from ood.procmon.permits import StartPermits
-from ood.procmon.report import basic_status, worker_status
+from ood.procmon.status import basic_status, worker_status
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.worker import Worker, WorkerOwner
 

@@ -22,8 +22,8 @@ from ood.model.document import App
 from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core.restart import LOOP_SECONDS
 from ood.procmon.rolling import overlap
+from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS, was_edited
 from ood.procmon.rolling.replacement import ReplacementWorker
-from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS, was_edited
 from ood.procmon.verification.candidates import WorkerVerifier
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot

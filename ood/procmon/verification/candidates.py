@@ -21,7 +21,7 @@ from ood.procmon.verification.home_page import (
     serves_home_page,
     warm_up_seconds,
 )
-from ood.procmon.verification.visiting import UNAVAILABLE, Connect, PageVisit, PageVisitor
+from ood.procmon.verification.visitor import UNAVAILABLE, Connect, PageVisit, PageVisitor
 from ood.procmon.workers.worker import Worker
 from ood.system.processes import connected_ports
 

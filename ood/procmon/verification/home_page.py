@@ -9,7 +9,7 @@ from twisted.internet.task import deferLater
 from ood.common.speed import scaled_wait_seconds
 from ood.model.apps.types import NODE
 from ood.model.document import App
-from ood.procmon.verification.visiting import LIMITED, UNAVAILABLE, PageVisit, PageVisitor
+from ood.procmon.verification.visitor import LIMITED, UNAVAILABLE, PageVisit, PageVisitor
 
 PAGE_SECONDS = 5.0
 """Timeout of the first request, which an app may never answer if it listens before it is ready."""

@@ -8,9 +8,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from ood.common.clock import Condition
-from ood.health import HEALTHY, ask_status, describe_status, without_query
 from ood.model.document import App
 from ood.net.connect import is_listening
+from ood.net.health_probes import HEALTHY, ask_status, describe_status, without_query
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.core.ending import Ending, WorkerFailure
 from ood.procmon.endpoints.port import PortEndpoint

@@ -36,9 +36,9 @@ from ood.procmon.endpoints.port import PortEndpoint
 from ood.procmon.upgrade import SavedEndpoint, SavedWorker
 from ood.procmon.workers.endpoints import WorkerEndpoints
 from ood.procmon.workers.output import WorkerOutput
+from ood.procmon.workers.shutdown import OUTPUT_FLUSH_SECONDS, drain_worker, terminate_worker
 from ood.procmon.workers.startup import ReadinessCheck
-from ood.procmon.workers.stopping import OUTPUT_FLUSH_SECONDS, drain_worker, terminate_worker
-from ood.system.memoryguard import MemoryConsumer
+from ood.system.oomkiller import MemoryConsumer
 from ood.system.process import RootProcess
 from ood.system.processtree import ProcessTree
 

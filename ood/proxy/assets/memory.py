@@ -15,7 +15,7 @@ import msgspec
 from twisted.internet.defer import Deferred, TimeoutError
 
 from ood.proxy import limits
-from ood.proxy.assets.asking import Subrequest
+from ood.proxy.assets.subrequest import Subrequest
 from ood.proxy.cache.compressed import BODY_BYTES_MAX
 from ood.proxy.cache.fetch import AppFieldsRecorder
 from ood.proxy.cache.lookup import READ_METHODS

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from ood.proxy import limits
+from ood.proxy.cache.null_downstream import NullDownstream
 from ood.proxy.cache.request import CacheableRequest
 from ood.proxy.cache.store import CacheEntry, InFlightFetch
-from ood.proxy.cache.unattended import NullDownstream
 from ood.proxy.core.caching import reuse
 from ood.proxy.core.caching.fields import fields_by_name
 from ood.proxy.core.caching.sharing import vary_names

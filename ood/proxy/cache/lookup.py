@@ -10,11 +10,11 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.proxy import limits
+from ood.proxy.cache.apps import has_unkeyed_fields
 from ood.proxy.cache.fetch import CacheFetch
+from ood.proxy.cache.null_downstream import NullDownstream
 from ood.proxy.cache.request import CacheableRequest, HandlerFactory
-from ood.proxy.cache.sites import has_unkeyed_fields
 from ood.proxy.cache.store import CacheEntry, InFlightFetch
-from ood.proxy.cache.unattended import NullDownstream
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.caching import reuse

@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from ood.proxy.cache.sites import OVERRIDE_FIELDS
+from ood.proxy.cache.apps import OVERRIDE_FIELDS
 from ood.proxy.cache.store import CacheEntry, CacheStore
 from ood.proxy.core.caching.sharing import is_anonymous
 from ood.proxy.core.caching.stored import IMPLIED

@@ -17,15 +17,15 @@ from twisted.internet.task import deferLater
 from ood.common.background import Background
 from ood.common.clock import Throttle
 from ood.common.handshake import Handshake
-from ood.health import HEALTHY, NoAnswerError, Probe, probe_status, without_query
 from ood.interfaces import Backend, BackendConnection
 from ood.model.document import App
 from ood.model.http import upstreams
 from ood.model.monitoring.health import HealthState
 from ood.model.status import UpstreamStatus
 from ood.net.connect import has_failed
+from ood.net.health_probes import HEALTHY, NoAnswerError, Probe, probe_status, without_query
 from ood.proxy.core.forward import loop_mark
-from ood.proxy.core.trust import explain_error
+from ood.proxy.core.tls_errors import explain_error
 from ood.proxy.external.resolver import (
     SocketAddress,
     literal_addresses,

@@ -13,11 +13,11 @@ from ood.proxy import limits
 from ood.proxy.connections import NEVER
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import forward, localreply
+from ood.proxy.core.envelope import BODY_WANTED, declined_reply, head_with_envelope, is_declined
 from ood.proxy.core.framing import CHUNKED, new_body
 from ood.proxy.core.grammar import MalformedError
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.passedon import BODY_WANTED, declined_reply, head_with_envelope, is_declined
 from ood.proxy.core.routed import NO_FILTERS, RoutedRequest, apply_changes
 from ood.proxy.core.rules.preflight import has_preflight_filter
 from ood.proxy.downstream import Downstream, Handler

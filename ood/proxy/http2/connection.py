@@ -19,7 +19,7 @@ from ood.proxy.core.h2frames import FrameReader
 from ood.proxy.core.heads import Request
 from ood.proxy.core.minrate import BODY_CREDIT, HEAD_CREDIT_BYTES, FrameFloodLimit, ReadDeadline
 from ood.proxy.handle import handle_request
-from ood.proxy.http2.fast import ServerSession
+from ood.proxy.http2.nghttp2 import ServerSession
 from ood.proxy.http2.session import (
     RESET_BURST,
     RESETS_PER_SECOND,

@@ -16,7 +16,7 @@ from ood.proxy.core.h2 import (
     trailers_to_http1,
 )
 from ood.proxy.core.heads import parse_request
-from ood.proxy.http2.fast import ClientSession
+from ood.proxy.http2.nghttp2 import ClientSession
 from ood.proxy.http2.session import (
     ConnectionEnded,
     DataReceived,

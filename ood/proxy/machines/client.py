@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ood.health import is_monitoring_request
+from ood.net.health_probes import is_monitoring_request
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
+from ood.proxy.core.envelope import BODY_WANTED_HEAD, declined_reply, read_envelope
 from ood.proxy.core.grammar import HEAD_BYTES_CEILING, HEAD_BYTES_MAX
 from ood.proxy.core.heads import Request
-from ood.proxy.core.passedon import BODY_WANTED_HEAD, declined_reply, read_envelope
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.handle import handler_of
 from ood.proxy.http1.client import ClientConnection

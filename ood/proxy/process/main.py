@@ -15,8 +15,8 @@ from zope.interface import provider
 from ood.common.clock import MonotonicClock
 from ood.proxy.ipc import messages as m
 from ood.proxy.ipc.opener import OpenerClient
-from ood.proxy.process.edge import ProxyRuntime
 from ood.proxy.process.privileges import drop_privileges, proxy_user
+from ood.proxy.process.runtime import ProxyRuntime
 
 
 def run_proxy_process(

@@ -21,8 +21,8 @@ from ood.proxy.core.static.paths import FileName, with_suffixless_names
 from ood.proxy.downstream import Downstream, Handler, epoch_seconds
 from ood.proxy.paused import PausedRequest
 from ood.proxy.rules.app_rules import MaintenanceHold, PendingLogin, Verdict
-from ood.proxy.static.answers import FilePolicy, FileResponse, StaticSite, find_response
 from ood.proxy.static.handler import StaticHandler
+from ood.proxy.static.responses import FilePolicy, FileResponse, StaticSite, find_response
 
 PAGE_BYTES_MAX = 4 << 20
 """Maximum size of a page held in memory while it is sent; most are a few kilobytes."""

@@ -9,8 +9,8 @@ from ood.proxy.context import ProxyContext
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import BodyFilter, RoutedRequest, apply_changes, apply_filters
 from ood.proxy.downstream import Downstream, Handler
-from ood.proxy.static.answers import FileResponse
 from ood.proxy.static.files import MemoryFile, StaticFile
+from ood.proxy.static.responses import FileResponse
 
 VIA = "static"
 """Value of ``via`` in logs."""

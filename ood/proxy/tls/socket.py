@@ -21,7 +21,7 @@ from zope.interface import classImplements
 from ood.common.handshake import WriteFirstError
 from ood.net.listen import RawSocket
 from ood.proxy import limits
-from ood.proxy.core.trust import OPENSSL
+from ood.proxy.core.tls_errors import OPENSSL
 
 if TYPE_CHECKING:
     from ood.proxy.context import ProxyContext

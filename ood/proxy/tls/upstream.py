@@ -24,7 +24,7 @@ from ood.certs.formats import read_certificates, read_key
 from ood.common.handshake import Steppable, WriteFirstError
 from ood.model.http.upstreams import UpstreamTlsOptions
 from ood.net.listen import RawSocket
-from ood.proxy.core import trust
+from ood.proxy.core import tls_errors
 from ood.proxy.ipc.opener import OpenerClient
 from ood.proxy.tls.contexts import CONTEXTS_MAX, HTTP1, HTTP2, common_context, use_certificate
 from ood.proxy.tls.handshake import HandshakeQueue
@@ -181,7 +181,7 @@ def _verify_error(found: x509.Certificate, number: int, depth: int, ca_file: str
     library: Any = SSL._lib  # type: ignore[attr-defined]
     words = SSL._ffi.string(library.X509_verify_cert_error_string(number))  # type: ignore[attr-defined]
     lifetime = found.not_valid_before_utc, found.not_valid_after_utc
-    return trust.explain_verify_error(
+    return tls_errors.explain_verify_error(
         number, words.decode("ascii", "replace"), depth, lifetime, ca_file
     )
 
@@ -194,7 +194,7 @@ def _name_mismatch(found: x509.Certificate, wanted: str) -> str:
         with suppress(VerificationError):
             verify_service_identity(extract_patterns(found), [identity], [])
             return ""
-    return trust.explain_name_mismatch(names, wanted)
+    return tls_errors.explain_name_mismatch(names, wanted)
 
 
 def _names(found: x509.Certificate) -> list[str]:
@@ -310,7 +310,7 @@ class ClientHandshake:
         verification = None if connection is None else connection.get_app_data()
         if verification is not None and verification.problem:
             return str(verification.problem)
-        return trust.explain_reason(openssl_reason(error))
+        return tls_errors.explain_reason(openssl_reason(error))
 
     def keep(self) -> None:
         """Store the session, whose ticket came with the first response."""

@@ -17,7 +17,7 @@ from ood.proxy.core import localreply
 from ood.proxy.core.forward import Peer, may_forward
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.trust import explain_error
+from ood.proxy.core.tls_errors import explain_error
 from ood.traffic.traffic import MACHINE, PIPE, TCP
 
 

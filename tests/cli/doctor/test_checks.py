@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.doctor import apps, cluster, confinement, exposure, firewall, machine, service
+from ood.cli.doctor import apps, cluster, exposure, firewall, machine, sandbox, service
 from ood.cli.doctor.command import CHECKS, run_checks
 from ood.cli.doctor.facts import (
     FAIL,
@@ -642,44 +642,44 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "api: the certificate of https://10.0.0.5:443 is not verified",
         "caFile=PATH",
     ),
-    (confinement.check_sandbox, confined(), OK, "shop is sandboxed", ""),
-    (confinement.check_sandbox, WITH_POSTFIX, WARN, ".forward", "forward_path="),
-    (confinement.check_sandbox, WITH_POSTFIX, OK, "shop is partly sandboxed", ""),
-    (confinement.check_sandbox, WITH_ONE_USER, WARN, "its user with blog", "user new"),
-    (confinement.check_sandbox, confined(), WARN, "arguments", "ProtectProc"),
-    (confinement.check_sandbox, confined(landlock=0), WARN, "no Landlock", "5.13"),
-    (confinement.check_sandbox, confined(landlock=0), OK, "shop is partly sandboxed", ""),
-    (confinement.check_sandbox, confined(landlock=1), OK, "moving a file copies it", ""),
+    (sandbox.check_sandbox, confined(), OK, "shop is sandboxed", ""),
+    (sandbox.check_sandbox, WITH_POSTFIX, WARN, ".forward", "forward_path="),
+    (sandbox.check_sandbox, WITH_POSTFIX, OK, "shop is partly sandboxed", ""),
+    (sandbox.check_sandbox, WITH_ONE_USER, WARN, "its user with blog", "user new"),
+    (sandbox.check_sandbox, confined(), WARN, "arguments", "ProtectProc"),
+    (sandbox.check_sandbox, confined(landlock=0), WARN, "no Landlock", "5.13"),
+    (sandbox.check_sandbox, confined(landlock=0), OK, "shop is partly sandboxed", ""),
+    (sandbox.check_sandbox, confined(landlock=1), OK, "moving a file copies it", ""),
     (
-        confinement.check_sandbox,
+        sandbox.check_sandbox,
         confined(fault="nftables"),
         WARN,
         "bypass other apps' access rules",
         "nf_tables",
     ),
     (
-        confinement.check_sandbox,
+        sandbox.check_sandbox,
         confined(state="off"),
         WARN,
         "not sandboxed",
         "-s confine true",
     ),
     (
-        confinement.check_sandbox,
+        sandbox.check_sandbox,
         confined(state="pending"),
         WARN,
         "still has workers",
         "ood restart shop",
     ),
     (
-        confinement.check_sandbox,
+        sandbox.check_sandbox,
         confined(sealed=False),
         WARN,
         "modify its own code",
         "ood deploy shop",
     ),
     (
-        confinement.check_sandbox,
+        sandbox.check_sandbox,
         confined(own_user=False),
         WARN,
         "shares its user",

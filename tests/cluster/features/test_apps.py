@@ -8,7 +8,7 @@ from typing import Any, cast
 from msgspec import structs
 from twisted.internet.defer import Deferred
 
-from ood.cluster.features.parts import FeatureDependencies
+from ood.cluster.features.dependencies import FeatureDependencies
 from ood.cluster.features.provisioner import AppProvisioner
 from ood.cluster.features.releases import SharedReleases
 from ood.deploy.core import releases as core

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from ood.cluster.features.view.checkup import MachineCheckup
-from ood.cluster.features.view.machines import FanoutClient
+from ood.cluster.features.view.fanout import FanoutClient
 from ood.cluster.membership.identity import MemberIdentity
 from ood.common.clock import to_rfc3339
 from ood.common.paths import CLUSTER_DIRECTORY

@@ -17,14 +17,14 @@ from twisted.trial.unittest import SkipTest
 
 from ood.cluster.features import databases as feature
 from ood.cluster.features.databases import connect
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.common.userfiles import NOBODY
-from ood.data.databases import Databases
+from ood.databases.service import Databases
 from ood.errors import ConflictError, WorkerError
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.net.connect import LOOPBACK
-from ood.store.file import FileStore
+from ood.store.config_file import FileStore
 from tests.cluster.support import ChannelCase, Member, until
 from tests.support.ports import free_ports
 

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.features.view.machines import RECONNECT_SECONDS, FanoutClient, StreamFollower
+from ood.cluster.features.view.fanout import RECONNECT_SECONDS, FanoutClient, StreamFollower
 from ood.common.background import Background
 
 

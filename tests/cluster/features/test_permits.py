@@ -13,8 +13,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.members import MemberRoutes
 from ood.cluster.features import permits
-from ood.cluster.features.parts import ClusterContext
-from ood.cluster.rights import leased
+from ood.cluster.features.dependencies import ClusterContext
+from ood.cluster.locks import leased
 from ood.model.document import App, Document
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.jobs.app import JobApp

@@ -5,7 +5,7 @@ from __future__ import annotations
 from getpass import getuser
 from typing import Any
 
-from ood.data.core import external_data
+from ood.databases.core import env_references
 from ood.errors import ConflictError, DataLossRiskError, InvalidError, UnavailableError
 from ood.model.data.persistent_files import WrittenPaths
 from ood.model.deployment.release import DeployOrder
@@ -82,7 +82,7 @@ class PlacementTests(AppsCase):
 
     async def test_files_outside_its_directories_are_left_only_on_request(self) -> None:
         one, _ = await self.pinned()
-        self.patch(external_data, "SYSTEM_DIRECTORIES", ())
+        self.patch(env_references, "SYSTEM_DIRECTORIES", ())
         uploads = self.site.with_name("uploads").resolve()
         uploads.mkdir()
         await one.controller.configure("shop", {"allowWrite": [str(uploads)]})

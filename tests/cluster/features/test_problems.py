@@ -7,7 +7,7 @@ from typing import cast
 
 from twisted.internet.defer import CancelledError, fail
 
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.view import problems
 from ood.model.cluster.members import ClusterStatus, MachineStatus
 from tests.support.seen import SeenCase

@@ -11,7 +11,7 @@ from typing import Any, cast
 from twisted.internet.defer import Deferred
 
 from ood.cluster.features import pushes
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.control.pushes import BUSY_SECONDS, PushHooks
 from ood.errors import UnavailableError
 from ood.model.deployment.pushes import derive_push_secret

@@ -16,7 +16,7 @@ from ood.cluster.features.view.logs import ClusterLogSearch
 from ood.common.paths import LOGS_DIRECTORY
 from ood.control.logs.search import LogSearch, SearchError, parse_search
 from ood.errors import InvalidError
-from ood.logfile import CURRENT, encode
+from ood.store.log_file import CURRENT, encode
 from ood.testing.controller import MemoryController
 
 OTHER = {"time": "2026-01-02T03:00:02.500Z", "instance": 0, "stream": "out", "text": "elsewhere"}

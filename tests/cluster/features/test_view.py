@@ -6,7 +6,7 @@ from typing import Any
 
 from treq.testing import StubTreq
 
-from ood.cluster.features.view.machines import BACKOFF_SECONDS, RECONNECT_SECONDS
+from ood.cluster.features.view.fanout import BACKOFF_SECONDS, RECONNECT_SECONDS
 from ood.model.death import DeathList, DeathReport
 from ood.model.monitoring.actions import COMMAND, Actor
 from ood.model.status import LogLine

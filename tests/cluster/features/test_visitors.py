@@ -12,7 +12,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.members import MemberRoutes
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.visitors import PAUSE_SECONDS, RETRY_SECONDS, VisitorForwarder
 from ood.model.document import App, Document
 from ood.proxy.ipc.state import ClusterState

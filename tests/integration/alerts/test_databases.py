@@ -9,7 +9,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
-from ood.data.engines.redis import program_path
+from ood.databases.redis.engine import program_path
 from ood.net.connect import is_listening
 from ood.plugins.ood_databases import SYSTEMD
 from ood.problems.sources.databases import PROGRAMS

@@ -1,6 +1,6 @@
 """Rollback of code and data under the real service, with clients connected.
 
-``tests.data.test_killed`` kills the service at each single file operation.
+``tests.snapshots.test_killed_restore`` kills the service at each single file operation.
 """
 
 from __future__ import annotations

@@ -14,7 +14,13 @@ from twisted.trial.unittest import TestCase
 
 from ood.common.clock import MonotonicClock
 from tests.certs.machines import ClusterMachines
-from tests.integration.certs.test_part import HTTP, PATIENCE_SECONDS, PAUSE_SECONDS, TLS, document
+from tests.integration.certs.test_service import (
+    HTTP,
+    PATIENCE_SECONDS,
+    PAUSE_SECONDS,
+    TLS,
+    document,
+)
 from tests.support.pebble import MISSING, Pebble, serve_http, serve_tls
 from tests.support.shown import shown, told
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ood.common.clock import wall_time
 from tests.certs.pki import write_pair
-from tests.integration.certs.test_edge import PATIENCE_SECONDS, SHOP, AcmeServiceCase
+from tests.integration.certs.test_end_to_end import PATIENCE_SECONDS, SHOP, AcmeServiceCase
 from tests.support.load import SERVER, Load
 from tests.support.ood import wait_until
 

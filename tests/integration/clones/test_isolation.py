@@ -12,8 +12,8 @@ from urllib.parse import quote
 
 from ood.common.paths import DATABASES_FILE
 from ood.model.logins import Login
-from tests.confinement.support import PrivateTmpTestCase, Site
 from tests.integration.promises.sites import PSQL
+from tests.sandbox.support import PrivateTmpTestCase, Site
 from tests.support.databases import NO_MARIADB, NO_MONGODB, NO_POSTGRES, NO_REDIS
 from tests.support.ood import wait_until
 from tests.support.ports import free_port

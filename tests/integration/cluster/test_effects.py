@@ -24,7 +24,7 @@ require('http').createServer((request, response) => {
 """
 KNOWN = """
 import json
-from ood.events import KINDS
+from ood.events.bus import KINDS
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS
 print(json.dumps([sorted(APP_KEYS), sorted(SETTINGS_KEYS), sorted(KINDS)]))
 """
@@ -32,12 +32,12 @@ NEWER_SETTING = """
 import json, sys, zlib
 from pathlib import Path
 from twisted.internet.task import react
-from ood.cluster.features.lifecycle.link import Link
+from ood.cluster.features.lifecycle.link import EtcdLink
 from ood.cluster.membership.memberfile import read_membership
 from types import SimpleNamespace
 
 async def main(reactor, home):
-    values = Link(reactor, reactor, SimpleNamespace(path=home), read_membership(home)).values
+    values = EtcdLink(reactor, reactor, SimpleNamespace(path=home), read_membership(home)).values
     stored = (await values.read("document", reactor.seconds() + 60))["document"]
     document = json.loads(zlib.decompress(stored.content))
     document["apps"]["shop"]["novelty"] = True

@@ -17,7 +17,7 @@ from twisted.trial.unittest import TestCase
 
 from ood.cluster.store.document import ClusterStore
 from ood.errors import UnavailableError
-from ood.store.file import FileStore
+from ood.store.config_file import FileStore
 from tests.store.conformance import unchanged, with_email
 from tests.support.etcd import MISSING, Etcds, clock, patiently, run, until
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ood.common.clock import wall_time
 from tests.integration.cluster.case import SITE, ClusterCase
-from tests.integration.cluster.test_rights import LocksCase
+from tests.integration.cluster.test_locks import LocksCase
 from tests.support.ood import wait_until
 
 INTERVAL_SECONDS = 3

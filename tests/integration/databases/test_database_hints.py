@@ -8,8 +8,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from ood.data.engines.postgres_server import program_path
-from ood.data.serverprocess import create_server_directory
+from ood.databases.postgres.server import program_path
+from ood.databases.server_process import create_server_directory
 from ood.plugins.ood_databases import SYSTEMD
 from tests.integration.commands.test_hints import SERVER, HintCase
 from tests.integration.databases.test_databases import THIS_MACHINES

@@ -19,7 +19,7 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from ood.data.logins import url_of
+from ood.databases.logins import url_of
 from tests import FOR_REGISTRY
 from tests.integration.databases.test_tables import BUILD_SECONDS, SiteCase
 from tests.support.apps import SOURCES, installed, require_registry

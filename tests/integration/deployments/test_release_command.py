@@ -10,7 +10,7 @@ import shutil
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.data.core.written import SIBLINGS_MAX
+from ood.persistent_files.core.file_changes import SIBLINGS_MAX
 from tests.support.apps import nodes
 from tests.support.http import get
 from tests.support.sharedservice import shared_service

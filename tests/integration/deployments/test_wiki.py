@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.data.test_handover import put
 from tests.integration.deployments.test_releases import HOST
+from tests.persistent_files.test_handover import put
 from tests.support.apps import nodes
 from tests.support.http import get
 from tests.support.sharedservice import shared_service

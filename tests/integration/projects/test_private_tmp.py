@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Mapping
 
 from tests import FOR_REGISTRY
-from tests.confinement.support import PrivateTmpTestCase
+from tests.sandbox.support import PrivateTmpTestCase
 from tests.support.apps import require_registry
 from tests.support.ood import RunningOod
 

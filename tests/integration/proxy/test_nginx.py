@@ -15,7 +15,7 @@ from unittest import SkipTest
 import psutil
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.nginx.arrangements import port_conflict_advice
+from ood.cli.nginx.setup_advice import port_conflict_advice
 from ood.cluster.address.check import responds
 from ood.common.system import SYSTEM_PATH
 from ood.model.document import Settings

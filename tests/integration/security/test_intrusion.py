@@ -11,7 +11,7 @@ from typing import Any
 
 import psutil
 
-from tests.confinement.support import ConfinedTestCase, Site
+from tests.sandbox.support import ConfinedTestCase, Site
 from tests.support.http import get
 from tests.support.ood import wait_until
 

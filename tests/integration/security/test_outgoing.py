@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 
-from tests.confinement.support import ConfinedTestCase
+from tests.sandbox.support import ConfinedTestCase
 from tests.support.ports import free_ports
 
 REFUSED = "ECONNREFUSED"

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.api.guard import BODY_BYTES_MAX
+from ood.api.authentication import BODY_BYTES_MAX
 from ood.common.clock import wall_time
 from ood.common.paths import PUBLIC_API_SOCKET
 from tests.support.apps import nodes

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edgesupervisor.assets.finding import find_program_assets, find_static_assets
 from ood.proxy.core.assets.names import is_hashed, select_hashed
 from ood.proxy.core.assets.releases import url_paths
+from ood.proxysupervisor.assets.hashed_files import find_program_assets, find_static_assets
 
 HASHED = (
     "_next/static/chunks/app/[slug]/page-1a2b3c4d5e6f7a8b.js",

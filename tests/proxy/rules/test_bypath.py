@@ -5,15 +5,15 @@ from __future__ import annotations
 import base64
 import math
 
-from ood.edgesupervisor.edges import DocumentRedactor
 from ood.model.document import Document
 from ood.model.http import passwords
 from ood.model.http.passwords import make_hash
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import parse_response
 from ood.proxy.rules.app_rules import AppRules
+from ood.proxysupervisor.supervisor import DocumentRedactor
 from tests.model.test_tightening import deployed
-from tests.proxy.rules.test_site import SiteTestCase
+from tests.proxy.rules.test_app_rules import SiteTestCase
 
 INSIDE = Peer("10.0.0.1", 1, b"http", 80)
 

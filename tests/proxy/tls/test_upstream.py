@@ -14,7 +14,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.http.upstreams import UpstreamTlsOptions
-from ood.proxy.core import trust
+from ood.proxy.core import tls_errors
 from ood.proxy.tls.upstream import SESSION_SECONDS, UpstreamTlsContexts
 from tests.certs.pki import Authority
 from tests.proxy.external import GET, POST
@@ -266,12 +266,14 @@ class SessionTests(SynchronousTestCase):
 
 class WordTests(SynchronousTestCase):
     def test_long_list_of_names_is_truncated(self) -> None:
-        text = trust.explain_name_mismatch([f"{number}.example" for number in range(9)], "b")
+        text = tls_errors.explain_name_mismatch([f"{number}.example" for number in range(9)], "b")
         self.assertIn("0.example, 1.example, 2.example, 3.example and 5 more, not for b", text)
 
     def test_known_openssl_errors_are_explained(self) -> None:
         """Known OpenSSL errors are explained, and unknown ones are passed through."""
-        text = f"{trust.OPENSSL}tlsv13 alert certificate required"
-        self.assertIn("certFile", trust.explain_error(text))
-        self.assertIn("odd thing", trust.explain_error(f"{trust.OPENSSL}odd thing"))
-        self.assertEqual("its certificate is odd", trust.explain_error("its certificate is odd"))
+        text = f"{tls_errors.OPENSSL}tlsv13 alert certificate required"
+        self.assertIn("certFile", tls_errors.explain_error(text))
+        self.assertIn("odd thing", tls_errors.explain_error(f"{tls_errors.OPENSSL}odd thing"))
+        self.assertEqual(
+            "its certificate is odd", tls_errors.explain_error("its certificate is odd")
+        )

@@ -3,7 +3,7 @@ from __future__ import annotations
 from typing import Any
 
 from ood.proxy import limits
-from ood.proxy.core import trust
+from ood.proxy.core import tls_errors
 from tests.proxy.external import GET, OK, POST
 from tests.proxy.support import Wire
 from tests.proxy.tls.upstream import GOOD, OutgoingTestCase, Settings, raw
@@ -39,7 +39,7 @@ class ConnectionTests(OutgoingTestCase):
         raw(wire).loseConnection()
         rest = await client.end()
         self.assertNotIn(b"0\r\n\r\n", rest)
-        self.assertEqual(trust.ENDED, self.reason())
+        self.assertEqual(tls_errors.ENDED, self.reason())
 
     async def test_a_kept_connection_that_ends(self) -> None:
         """No request is lost when an idle connection closes, with or without close_notify."""

@@ -14,9 +14,10 @@ from zope.interface import implementer
 
 import ood
 from ood.api.types import PREFIX
-from ood.certs.sharing.files import import_peer_certificates
+from ood.certs.replication.files import import_peer_certificates
 from ood.cluster.etcd.messages import prefix_end
 from ood.cluster.features.channel import MemberChannel
+from ood.cluster.features.command_queue import QUEUES
 from ood.cluster.features.lifecycle.admission import remove_etcd_member
 from ood.cluster.features.lifecycle.documents import (
     document_after_quorum_loss,
@@ -24,18 +25,17 @@ from ood.cluster.features.lifecycle.documents import (
     standalone_document,
     without_machine,
 )
-from ood.cluster.features.lifecycle.former import write_former_cluster
+from ood.cluster.features.lifecycle.former_cluster import write_former_cluster
 from ood.cluster.features.lifecycle.link import EtcdLink, change_document
 from ood.cluster.features.lifecycle.rollover import CURRENT_CA_KEY, CaRollover
 from ood.cluster.features.permits import JOBS
-from ood.cluster.features.postponed import QUEUES
 from ood.cluster.features.visitors import MACHINE_STATES
 from ood.cluster.membership.invitations import INVITATIONS
 from ood.cluster.membership.members import wait_until_gone
 from ood.cluster.membership.roster import MACHINES, REMOVED
 from ood.cluster.membership.standing import MemberStanding, MemberState
 from ood.cluster.store.document import ClusterStore
-from ood.cluster.store.shared import SHARED
+from ood.cluster.store.replicated import SHARED
 from ood.common.atomic import replace_file
 from ood.common.background import deferred
 from ood.common.clock import to_rfc3339, wall_time
@@ -53,7 +53,7 @@ from ood.model.cluster.members import (
 )
 from ood.model.cluster.merge import without_machine_settings
 from ood.model.document import Document, to_plain
-from ood.store.file import encode
+from ood.store.config_file import encode
 
 SEE = "see: ood cluster"
 ANSWER_SECONDS = 2.0

@@ -13,10 +13,10 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.certs.sharing.files import import_peer_certificates
+from ood.certs.replication.files import import_peer_certificates
+from ood.cluster.features.dependencies import FeatureDependencies
 from ood.cluster.features.lifecycle.admin import become_standalone
 from ood.cluster.features.lifecycle.documents import standalone_document
-from ood.cluster.features.parts import FeatureDependencies
 from ood.cluster.membership.identity import MACHINE_FILE, public_key_pin
 from ood.cluster.membership.memberfile import ETCD_DIRECTORY
 from ood.cluster.membership.roster import MACHINES_FILE, RosterEntry
@@ -63,7 +63,7 @@ class ReadOnlyStore:
 
 @implementer(IClusterAdmin)
 class DamagedCluster:
-    """Replaces :class:`~ood.cluster.features.clusterpart.ClusterSubsystem`.
+    """Replaces :class:`~ood.cluster.features.subsystem.ClusterSubsystem`.
 
     :param known: the document in ``config.json``.
     :param fault: what is wrong with the files.

@@ -7,7 +7,7 @@ from shlex import join
 
 import msgspec
 
-from ood.cluster.features.lifecycle.former import NO_FORMER, FormerCluster
+from ood.cluster.features.lifecycle.former_cluster import NO_FORMER, FormerCluster
 from ood.control.settings.checks import single_machine_reason
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import Choice, ConflictError, Fault, InvalidError, QuestionError

@@ -16,7 +16,7 @@ from ood.cluster.membership.identity import MemberIdentity
 from ood.cluster.membership.memberfile import ETCD_DIRECTORY, Membership
 from ood.cluster.store.codec import DocumentCodec, UnreadableSettings
 from ood.cluster.store.document import DOCUMENT
-from ood.cluster.store.shared import ReplicatedStore
+from ood.cluster.store.replicated import ReplicatedStore
 from ood.cluster.store.values import EncryptedValues, ValueCipher
 from ood.common.home import StateDirectory
 from ood.common.paths import CLUSTER_DIRECTORY

@@ -17,8 +17,8 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.api.members import MemberRoutes
-from ood.api.problems import WebRequest, json_response
 from ood.api.requests import json_body
+from ood.api.responses import WebRequest, json_response
 from ood.api.router import Route, Router
 from ood.cluster.etcd.client import EtcdClient
 from ood.cluster.etcd.process import EtcdProcess

@@ -11,21 +11,21 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.web.resource import IResource
 
 from ood.api.eventstream import EventStreams
-from ood.api.follow import ResponseStream
 from ood.api.metrics import MetricsResource
 from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
 from ood.api.operation import Operation
 from ood.api.operations import OPERATIONS
 from ood.api.operations.monitoring import MonitoringHandlers, requested_hours
-from ood.api.problems import WebRequest, json_response
+from ood.api.responses import WebRequest, json_response
 from ood.api.router import Handler, Route, Router
+from ood.api.streams import ResponseStream
 from ood.api.types import app_path
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.view.checkup import MachineCheckup
 from ood.cluster.features.view.events import ClusterEvents
+from ood.cluster.features.view.fanout import TOPIC, FanoutClient
 from ood.cluster.features.view.logs import ClusterLogs, ClusterLogSearch
-from ood.cluster.features.view.machines import TOPIC, FanoutClient
-from ood.cluster.features.view.merging import Plain, merge_app_statuses, merge_deaths, merge_history
+from ood.cluster.features.view.merge import Plain, merge_app_statuses, merge_deaths, merge_history
 from ood.cluster.features.view.problemlist import (
     ClusterProblems,
     find_stranded_apps,

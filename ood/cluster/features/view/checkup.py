@@ -12,9 +12,9 @@ from cryptography import x509
 from twisted.internet.defer import Deferred, gatherResults
 
 import ood
-from ood.api.problems import WebRequest, json_response
-from ood.cluster.features.view.machines import FanoutClient
-from ood.cluster.features.view.merging import Plain
+from ood.api.responses import WebRequest, json_response
+from ood.cluster.features.view.fanout import FanoutClient
+from ood.cluster.features.view.merge import Plain
 from ood.common.clock import to_rfc3339, wall_time
 from ood.model.cluster.members import ClusterStatus
 from ood.net.interfaces import machine_addresses

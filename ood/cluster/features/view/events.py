@@ -7,10 +7,10 @@ from functools import partial
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.cluster.features.view.machines import FanoutClient, StreamFollower
+from ood.cluster.features.view.fanout import FanoutClient, StreamFollower
 from ood.cluster.versions import EVENTS_0_1
 from ood.common.background import BackgroundService
-from ood.events import KINDS, Event, EventBus
+from ood.events.bus import KINDS, Event, EventBus
 
 LAST_EVENTS = 200
 """Past events to request whenever a machine's stream begins."""

@@ -12,10 +12,10 @@ import msgspec
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.problems import WebRequest, json_response
+from ood.api.responses import WebRequest, json_response
 from ood.api.types import LOG_LINES_MAX, SEARCH_SECONDS_MAX, app_path
-from ood.cluster.features.view.machines import FanoutClient, StreamFollower
-from ood.cluster.features.view.merging import Plain
+from ood.cluster.features.view.fanout import FanoutClient, StreamFollower
+from ood.cluster.features.view.merge import Plain
 from ood.common.background import Background
 from ood.common.clock import to_rfc3339, wall_time
 from ood.control.logs.search import LogSearch, parse_search

@@ -9,9 +9,9 @@ from typing import Any
 import msgspec
 
 from ood.api.operations.problems import SILENCE
-from ood.api.problems import WebRequest
-from ood.cluster.features.view.machines import FanoutClient
-from ood.cluster.features.view.merging import Plain
+from ood.api.responses import WebRequest
+from ood.cluster.features.view.fanout import FanoutClient
+from ood.cluster.features.view.merge import Plain
 from ood.cluster.versions import VERSION_0_1, choose_coordinator
 from ood.errors import NotFoundError
 from ood.interfaces import IMembers

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 import msgspec
 
-from ood.cluster.features.parts import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall
 from ood.model.monitoring.problems import Trouble, with_full_stop

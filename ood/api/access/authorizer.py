@@ -1,0 +1,109 @@
+"""Decides what a user or token that is limited to some apps may do.
+
+Every router sends their requests through here, on the machine that they ask, before any is passed
+on in a cluster. Whatever isn't declared open is refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from ood.api.access.grants import AppGrants
+from ood.api.access.view import RestrictedView
+from ood.api.operation import Operation, Role, Scope
+from ood.api.requests import peek_body, read_query
+from ood.api.responses import ForbiddenError, WebRequest
+from ood.api.sessions import LimitedCaller
+from ood.api.streams import abort_response
+from ood.api.uploads import Uploads
+from ood.errors import NotFoundError
+from ood.model.access.grants import covered_apps
+from ood.model.deployment.release import SNAPSHOT_REQUIRED
+from ood.model.document import Document
+from ood.model.schema import APP_KEYS
+from ood.model.schema.conditions import split_conditions
+
+ASK = "ask the server's administrator"
+
+
+def insufficient_role_error(who: LimitedCaller) -> ForbiddenError:
+    role = "viewer" if who.read_only else "developer"
+    return ForbiddenError(f"{who.name} has the role {role}, which doesn't allow this", ASK)
+
+
+class AppAuthorizer:
+    def __init__(self, grants: AppGrants, uploads: Uploads) -> None:
+        self._grants = grants
+        self._uploads = uploads
+
+    async def admit(
+        self, request: WebRequest, who: LimitedCaller, operation: object, app: str | None
+    ) -> None:
+        """Check a request, and attach the :class:`RestrictedView` that filters its response.
+
+        :param app: the one in the path.
+        :raises OodError: the caller may not do this.
+        """
+        if isinstance(operation, Operation) and operation.role is Role.ANYBODY:
+            return  # the public domain asks for a login even here
+        if not isinstance(operation, Operation) or operation.scope is Scope.SERVER:
+            raise insufficient_role_error(who)
+        if operation.scope is Scope.CALLER and operation.query:
+            app = app or read_query(request, operation.query).get("app") or None
+        own = self._own_apps(who, operation, app)
+        if refused := sorted(self._refused_keys(who, operation, peek_body(request))):
+            raise ForbiddenError(f"{who.name} may not choose {', '.join(refused)}", ASK)
+        self._end_with_access(request, who, operation, app)
+        if app is not None and operation.method != "GET":
+            affected = covered_apps(self._grants.store.document, [app])
+            await self._grants.check_sandboxes(affected, own)
+            await self._grants.ensure_grants(affected)  # parts may be newer than the grant
+            own = self._own_apps(who, operation, app)  # it may have been deleted meanwhile
+        request.view = RestrictedView(own, self._grants.store, operation)
+
+    def _own_apps(
+        self, who: LimitedCaller, operation: Operation, app: str | None
+    ) -> frozenset[str]:
+        """:raises NotFoundError: ``app`` isn't among them, whether or not it exists."""
+        own = self._grants.accessible_apps(who.grants)
+        if app not in own and (app is not None or operation.scope is Scope.APP):
+            hint = f"{who.name} has access to: {', '.join(sorted(own)) or 'no app'}"
+            raise NotFoundError(f"there is no app {app}", hint)
+        return own
+
+    def _refused_keys(
+        self, who: LimitedCaller, operation: Operation, body: Mapping[str, Any]
+    ) -> Iterator[str]:
+        if operation.body == "AppChanges":
+            changes, conditions = split_conditions(body)  # a condition reveals a value
+            for key in {*changes, *conditions}:
+                declared = APP_KEYS.get(key.partition(".")[0])
+                if declared is None or not declared.for_developers:
+                    yield key
+            return
+        for key, value in body.items():
+            if value is None or (key, value) == ("snapshot", SNAPSHOT_REQUIRED):
+                continue
+            if key == operation.file:
+                if not self._uploads.is_owner(who, value):
+                    yield f"a {key} other than an upload"
+            elif key not in operation.open_keys:
+                yield key
+
+    def _end_with_access(
+        self, request: WebRequest, who: LimitedCaller, operation: Operation, app: str | None
+    ) -> None:
+        """Cut a response off when its app is lost, and the events of all apps when they differ.
+
+        Clients of the events then reconnect, and get the complete state.
+        """
+        before = self._grants.accessible_apps(who.grants)
+
+        def review(_document: Document) -> None:
+            now = self._grants.accessible_apps(who.grants)
+            if (app not in now) if app else (operation.media and now != before):
+                abort_response(request)
+
+        unsubscribe = self._grants.store.subscribe(review)
+        _ = request.notifyFinish().addBoth(lambda _: unsubscribe())

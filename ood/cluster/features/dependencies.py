@@ -1,0 +1,100 @@
+"""The objects that features connect."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass, field
+from typing import Any
+
+from twisted.application.service import MultiService
+from twisted.internet.interfaces import IReactorTime
+
+from ood.api.members import MemberRoutes
+from ood.api.site import Api
+from ood.balancer.subsystem import BalancerSubsystem
+from ood.certs.service import CertificateService
+from ood.cluster.membership.standing import MemberStanding
+from ood.common.home import StateDirectory
+from ood.control.apps.registry import AppRegistry
+from ood.control.controller import Controller
+from ood.control.previews.lifecycle import PreviewLifecycle
+from ood.control.previews.queue import PreviewQueue
+from ood.control.pushes import PushHooks
+from ood.databases.service import Databases
+from ood.deploy.nodes.versions import NodeVersions
+from ood.deploy.store import ReleaseStore
+from ood.events.bus import EventBus
+from ood.interfaces import IAppData, IMembers, IReplicatedStore, IStatsHistory, IStore
+from ood.problems.service import ProblemService
+from ood.procmon.logs import Logs
+from ood.procmon.permits import StartPermits
+from ood.proxysupervisor.supervisor import ProxySupervisor
+from ood.snapshots.app_secrets import AppSecrets
+
+
+@dataclass(frozen=True)
+class FeatureDependencies:
+    """The parts of this ood.
+
+    :ivar service: the parent of any services that features add.
+    :ivar before_shutdown: called in order at the start of a shutdown, while everything still works; not
+        called for an upgrade.
+    :ivar store: the document of the whole cluster.
+    :ivar http_port: the port for HTTP; 0 if there is none.
+    :ivar api: this machine's API.
+    :ivar data: apps' data on this machine.
+    :ivar databases: the sites' databases on this machine.
+    :ivar history: apps' statistics on this machine.
+    :ivar permit: sets whom the process monitor asks before it starts processes.
+    :ivar withdraw: sets whether all apps are stopped here, whatever the document says.
+    """
+
+    reactor: Any
+    clock: IReactorTime
+    home: StateDirectory
+    service: MultiService
+    before_shutdown: list[Callable[[], Awaitable[None]]]
+    store: IStore
+    apps: AppRegistry
+    controller: Controller
+    releases: ReleaseStore
+    data: IAppData
+    databases: Databases
+    nodes: NodeVersions
+    certificates: CertificateService
+    proxies: ProxySupervisor
+    http_port: int
+    balancer: BalancerSubsystem
+    events: EventBus
+    logs: Logs
+    api: Api
+    history: IStatsHistory
+    problems: ProblemService
+    permit: Callable[[StartPermits], None]
+    withdraw: Callable[[bool], None]
+    pushes: PushHooks
+    previews: PreviewLifecycle
+    preview_queue: PreviewQueue
+    secrets: AppSecrets
+
+
+async def _up_to_date() -> None:
+    pass
+
+
+@dataclass(frozen=True)
+class ClusterContext:
+    """The cluster that this machine is in.
+
+    :ivar routes: for requests of other machines, besides the API; features add theirs.
+    :ivar problem_sources: functions that describe this machine's problems; features add theirs.
+    :ivar catch_up: returns when this machine has applied the cluster's present document.
+    :ivar standing: whether this machine may act as a member.
+    """
+
+    members: IMembers
+    shared: IReplicatedStore
+    routes: MemberRoutes
+    problem_sources: list[Callable[[], Iterable[str]]] = field(default_factory=list)
+    catch_up: Callable[[], Awaitable[None]] = _up_to_date
+    standing: MemberStanding = field(default_factory=MemberStanding)

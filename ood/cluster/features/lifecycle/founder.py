@@ -1,0 +1,438 @@
+"""Turns a standalone machine into a member of a new or existing cluster."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import shutil
+import socket
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Any
+
+import msgspec
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+from twisted.internet.threads import deferToThread
+from twisted.logger import Logger
+from zope.interface import implementer
+
+import ood
+from ood.cluster.etcd.external import (
+    AUTHORITY_FILE,
+    CLIENT_FILE,
+    LOGIN_FILE,
+    parse_endpoints,
+    write_credentials,
+)
+from ood.cluster.etcd.files import last_log_message
+from ood.cluster.etcd.gateway import EtcdRefusedError, NoAnswerError, endpoint_url
+from ood.cluster.etcd.process import EtcdProcess, check_version, find_etcd
+from ood.cluster.features.lifecycle.admission import JoinData, remove_etcd_member
+from ood.cluster.features.lifecycle.documents import (
+    KEEP,
+    check_apps_choice,
+    check_name_reuse,
+    new_cluster_document,
+    with_local_apps,
+    without_apps,
+    without_deleted_apps,
+)
+from ood.cluster.features.lifecycle.former_cluster import (
+    NO_FORMER,
+    FormerCluster,
+    forget_former_cluster,
+    read_former_cluster,
+)
+from ood.cluster.features.lifecycle.join_errors import check_source_address, etcd_failure
+from ood.cluster.features.lifecycle.link import (
+    EtcdLink,
+    change_document,
+    make_etcd_process,
+    read_document,
+)
+from ood.cluster.features.lifecycle.machine import (
+    choose_machine_address,
+    choose_machine_name,
+    own_addresses,
+    parse_member_address,
+    source_address_for,
+)
+from ood.cluster.membership.identity import (
+    CertificateAuthority,
+    MemberIdentity,
+    new_key,
+    public_key_pin,
+)
+from ood.cluster.membership.invitations import Invitations, JoinToken, OpenInvitation
+from ood.cluster.membership.join import request_admission
+from ood.cluster.membership.memberfile import ETCD_DIRECTORY, Membership, write_membership
+from ood.cluster.membership.roster import MACHINES_FILE, Roster, RosterEntry
+from ood.cluster.store.codec import DocumentCodec
+from ood.cluster.store.document import DOCUMENT
+from ood.cluster.store.replicated import SHARED
+from ood.cluster.store.values import new_key as new_secret
+from ood.cluster.versions import check_all_can_read
+from ood.common.atomic import replace_file
+from ood.common.background import deferred
+from ood.common.clock import to_rfc3339
+from ood.common.daemons import find_daemon
+from ood.common.home import StateDirectory
+from ood.common.paths import CLUSTER_DIRECTORY
+from ood.detect.facts import Facts
+from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
+from ood.interfaces import IAppData, IClusterFounder, IStore
+from ood.model.cluster.addresses import ADDRESSES
+from ood.model.cluster.members import (
+    ETCD_CLIENTS_PORT,
+    ETCD_PEERS_PORT,
+    MEMBERS_PORT,
+    ClusterBackup,
+    JoiningMachine,
+    Machine,
+    MachineOptions,
+    NewCluster,
+    NewMember,
+)
+from ood.model.cluster.merge import without_machine_settings
+from ood.model.deployment.release import data_directory
+from ood.model.document import App, Document
+from ood.model.schema import parse_document
+from ood.net.listen import port_is_free
+from ood.procmon.service_exec import NewVersionError, check_new_version
+
+READY_SECONDS = 30.0
+"""Time allowed for etcd to respond or catch up, which usually takes a second or two."""
+POLL_SECONDS = 0.2
+
+RestartService = Callable[[], "Deferred[None]"]
+
+
+@implementer(IClusterFounder)
+class ClusterFounder:
+    """See :class:`~ood.interfaces.IClusterFounder`.
+
+    :param store: the document of this machine.
+    :param facts: returns the result of an app's source analysis.
+    :param data: reports which files apps have written.
+    :param restart_service: restarts this ood in place.
+    """
+
+    log = Logger()
+
+    def __init__(
+        self,
+        reactor: Any,
+        clock: IReactorTime,
+        home: StateDirectory,
+        store: IStore,
+        *,
+        facts: Callable[[str, App], Awaitable[Facts]],
+        data: IAppData,
+        restart_service: RestartService,
+    ) -> None:
+        self._reactor = reactor
+        self._clock = clock
+        self._store = store
+        self._facts = facts
+        self._data = data
+        self._home = home
+        self._directory = home.path / CLUSTER_DIRECTORY
+        self._restart_service = restart_service
+
+    # -- a new cluster
+
+    @deferred
+    async def create(self, order: NewCluster) -> bool:
+        machine, document = _machine(order), self._store.document
+        writing = [name for name, app in document.apps.items() if await self._writes(name, app)]
+        former = read_former_cluster(self._home)
+        return await self._create(order, machine, document, {}, writing=writing, former=former)
+
+    async def _writes(self, name: str, app: App) -> bool:
+        """Whether a released app keeps files in its own directory."""
+        if not app.is_program or app.release is None:
+            return False
+        return bool(app.shared or (await self._data.written(name, app)).persistent)
+
+    @deferred
+    async def restore(self, place: JoiningMachine, backup: ClusterBackup) -> bool:
+        try:
+            document = parse_document(backup.document)
+        except InvalidError as error:
+            raise StoreError(
+                f"the backup can't be used: {error.message}",
+                f"it was written by ood {backup.version}; this server runs {ood.__version__}",
+            ) from None
+        machine = _machine(place)
+        local = without_apps(self._store.document, document.apps)
+        check_apps_choice(local, place.apps)
+        if place.apps == KEEP:
+            document = with_local_apps(document, local, machine, root=os.geteuid() == 0)
+        values = {
+            f"{SHARED}{name}": content
+            for name, content in backup.values.items()
+            if not name.startswith(ADDRESSES)  # the machines of the backup may be alive
+        }
+        return await self._create(NewCluster(), machine, document, values)
+
+    async def _create(
+        self,
+        order: NewCluster,
+        machine: Machine,
+        document: Document,
+        values: Mapping[str, bytes],
+        *,
+        writing: Collection[str] = (),
+        former: FormerCluster = NO_FORMER,
+    ) -> bool:
+        """Create a cluster with ``document`` and other shared values.
+
+        :param writing: as in :func:`.founding_document`, like ``former``.
+        """
+        await self._check(runs_etcd=not order.etcd)
+        facts = {
+            name: (await self._facts(name, app)).runtime
+            for name, app in document.apps.items()
+            if app.release is not None and app.is_program
+        }
+        document = new_cluster_document(document, machine, facts, writing, former)
+        membership = Membership(
+            machine=machine,
+            etcd=parse_endpoints(order.etcd) or (endpoint_url(machine.address, ETCD_CLIENTS_PORT),),
+            runs_etcd=not order.etcd,
+            prefix=f"/ood/{secrets.token_hex(4)}/",
+            secret=new_secret(),
+        )
+        external = {
+            AUTHORITY_FILE: order.etcd_ca,
+            CLIENT_FILE: order.etcd_cert,
+            LOGIN_FILE: order.etcd_login,
+        }
+        external = {name: content for name, content in external.items() if content}
+        async with (
+            self._files(machine, external=external),
+            self._etcd(membership, {}) as etcd,
+            self._link(membership) as link,
+        ):
+            await self._wait_for_etcd(etcd, lambda: link.client.range(membership.prefix.encode()))
+            for name, content in values.items():
+                await link.values.change({name: content})
+            await link.values.change(
+                {DOCUMENT: DocumentCodec().encode(without_machine_settings(document))}
+            )
+            machines = {machine.name: RosterEntry(machine, link.identity.pin)}
+            return await self._become_member(membership, machines)
+
+    # -- an existing cluster
+
+    @deferred
+    async def join(self, order: NewMember) -> bool:
+        check_apps_choice(self._store.document, order.apps, witness=order.witness)
+        host, port = parse_member_address(order.host)
+        source = await deferToThread(source_address_for, host, port)
+        machine = _machine(msgspec.structs.replace(order, address=order.address or source))
+        machine = msgspec.structs.replace(machine, witness=order.witness)
+        await self._check(runs_etcd=True)
+        key = new_key()
+        pin = public_key_pin(key.public_key())
+        admission = await request_admission(
+            self._reactor,
+            self._clock,
+            host=host,
+            port=port,
+            token=order.token,
+            machine=machine,
+            pin=pin,
+        )
+        data = msgspec.convert(admission.data, JoinData)
+        here = (endpoint_url(machine.address, ETCD_CLIENTS_PORT),) if data.peers else ()
+        membership = Membership(
+            machine=admission.machine,
+            etcd=(*here, *data.etcd),
+            runs_etcd=bool(data.peers),
+            prefix=data.prefix,
+            secret=data.secret,
+        )
+        others = msgspec.structs.replace(membership, etcd=data.etcd)
+        async with (
+            self._files(machine, admission.authority, key, external=data.files),
+            self._etcd(membership, data.peers) as etcd,
+            self._link(others) as link,
+        ):
+            try:
+                members = [entry.machine for entry in data.machines.values()]
+                if data.peers:
+                    check_source_address(machine, source, members)
+                await self._wait_for_etcd(etcd, lambda: self._promote(link, machine))
+                check_name_reuse((await read_document(link.values))[1], machine, self._has_data)
+                if order.apps == KEEP:
+                    await change_document(link.values, partial(self._add_apps, machine, members))
+                return await self._become_member(membership, data.machines)
+            except BaseException:
+                await self._withdraw(link, machine, pin, JoinToken.parse(order.token))
+                raise
+
+    def _has_data(self, name: str) -> bool:
+        is_kept = name in self._store.document.apps
+        return is_kept or os.path.isdir(data_directory(str(self._home.apps), name))
+
+    def _add_apps(self, machine: Machine, members: list[Machine], shared: Document) -> Document:
+        root, former = os.geteuid() == 0, read_former_cluster(self._home)
+        others = {member.name for member in members} - {machine.name}
+        local = without_deleted_apps(self._store.document, shared, former, others)
+        new = with_local_apps(shared, local, machine, root=root, former=former)
+        check_all_can_read(members, shared, new)
+        return new
+
+    async def _promote(self, link: EtcdLink, machine: Machine) -> None:
+        """Promote this machine's etcd to a voting member once it has caught up."""
+        peer_url = endpoint_url(machine.address, ETCD_PEERS_PORT)
+        for member in await link.client.members():
+            if peer_url in member.peerURLs and member.isLearner:
+                await link.client.promote(member.ID)
+
+    async def _withdraw(self, link: EtcdLink, machine: Machine, pin: str, token: JoinToken) -> None:
+        """Undo an unfinished admission, and restore the invitation."""
+        roster = Roster(self._directory, link.shared, link.identity, machine)
+        invitations = Invitations(link.shared, link.identity)
+        try:
+            await remove_etcd_member(link, machine)
+            await invitations.restore(token.pin, OpenInvitation(to_rfc3339(token.ends)))
+            await roster.undo_add(machine, pin)
+        except OodError as error:
+            self.log.warn(
+                "{name} did not join, but the other servers may list it as a member: {error}; on "
+                "one of them: ood cluster remove {name}",
+                name=machine.name,
+                error=str(error),
+            )
+
+    # -- steps, each of which is undone after a failure
+
+    async def _check(self, *, runs_etcd: bool) -> None:
+        """Check that this machine has the required programs and free ports.
+
+        :raises OodError: something is missing.
+        """
+        left = find_daemon(self._reactor, self._directory / ETCD_DIRECTORY)
+        if left is not None:  # left by an interrupted attempt
+            await left.end(self._clock)
+        ports = [MEMBERS_PORT]
+        if runs_etcd:
+            await deferToThread(check_version, find_etcd())
+            ports += [ETCD_CLIENTS_PORT, ETCD_PEERS_PORT]
+        for port in ports:
+            if not port_is_free(port):
+                raise ConflictError(
+                    f"port {port} is in use on this server, and the cluster needs it",
+                    f"see what is listening: sudo ss -ltnp sport = :{port:d}",
+                )
+        await deferToThread(check_new_version, str(self._home.path))
+
+    @asynccontextmanager
+    async def _files(
+        self,
+        machine: Machine,
+        authority: CertificateAuthority | None = None,
+        key: Any = None,
+        *,
+        external: Mapping[str, str],
+    ) -> AsyncIterator[None]:
+        """Create the certificates of a member.
+
+        :param authority: the cluster's CA; a new one if absent.
+        :param key: the machine's key; a new one if absent.
+        :param external: credentials for an external etcd, see :mod:`ood.cluster.etcd.external`.
+        """
+        await deferToThread(shutil.rmtree, self._directory, ignore_errors=True)
+        try:
+            MemberIdentity.establish(
+                self._directory, machine.name, machine.address, authority=authority, key=key
+            )
+            write_credentials(self._directory, external)
+            yield
+        except BaseException:
+            await deferToThread(shutil.rmtree, self._directory, ignore_errors=True)
+            raise
+
+    @asynccontextmanager
+    async def _etcd(
+        self, membership: Membership, peers: Mapping[str, str]
+    ) -> AsyncIterator[EtcdProcess | None]:
+        """Run an etcd, if necessary.
+
+        :param peers: its members, including this one; empty if it is the first.
+        """
+        if not membership.runs_etcd:
+            yield None
+            return
+        alone = {membership.machine.name: endpoint_url(membership.machine.address, ETCD_PEERS_PORT)}
+        etcd = make_etcd_process(self._reactor, self._clock, self._home, membership, peers or alone)
+        etcd.startService()
+        try:
+            yield etcd
+        except BaseException:
+            await etcd.stopService()
+            raise
+
+    @asynccontextmanager
+    async def _link(self, membership: Membership) -> AsyncIterator[EtcdLink]:
+        """Connect to the cluster's shared data temporarily."""
+        link = EtcdLink(self._reactor, self._clock, self._home, membership)
+        try:
+            yield link
+        finally:
+            await link.client.close()
+
+    async def _wait_for_etcd(
+        self, etcd: EtcdProcess | None, work: Callable[[], Awaitable[object]]
+    ) -> None:
+        """Retry ``work`` until it succeeds, because etcd takes a moment to become ready.
+
+        :raises UnavailableError: etcd has exited, or the attempts timed out.
+        """
+        end = self._clock.seconds() + READY_SECONDS
+        while True:
+            try:
+                await work()
+                return
+            except (UnavailableError, NoAnswerError, EtcdRefusedError) as error:
+                problem = etcd.problem if etcd else ""
+                if problem or self._clock.seconds() > end:
+                    reason = problem and (
+                        last_log_message(self._directory / ETCD_DIRECTORY) or problem
+                    )
+                    raise etcd_failure(reason or error.message) from None
+            await deferLater(self._clock, POLL_SECONDS)
+
+    async def _become_member(
+        self, membership: Membership, machines: Mapping[str, RosterEntry]
+    ) -> bool:
+        """Continue as a member; return whether ood restarts itself for that.
+
+        :param machines: all members, including this one.
+        """
+        content = msgspec.json.encode(machines)
+        await deferToThread(replace_file, self._directory / MACHINES_FILE, content)
+        await deferToThread(write_membership, self._directory, membership)
+        await deferToThread(forget_former_cluster, self._home)
+        try:
+            await self._restart_service()
+        except NewVersionError:
+            raise
+        except UnavailableError as error:
+            self.log.warn("{error}", error=str(error))
+            return False
+        return True
+
+
+def _machine(order: MachineOptions) -> Machine:
+    """Return the description of this machine for the roster."""
+    return Machine(
+        name=choose_machine_name(order.name, socket.gethostname()),
+        address=choose_machine_address(order.address, own_addresses()),
+        version=ood.__version__,
+    )

@@ -1,0 +1,211 @@
+"""Composes the parts for a machine in a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.threads import deferToThread
+from twisted.logger import Logger
+
+from ood.cluster.etcd.gateway import endpoint_url
+from ood.cluster.etcd.space import SpaceWatcher
+from ood.cluster.features import (
+    address,
+    apps,
+    balancer,
+    certificates,
+    databases,
+    permits,
+    propagation,
+    pushes,
+    visitors,
+)
+from ood.cluster.features.channel import MemberChannel
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.lifecycle.admin import ClusterAdmin
+from ood.cluster.features.lifecycle.admission import prepare_join
+from ood.cluster.features.lifecycle.damaged import DamagedCluster
+from ood.cluster.features.lifecycle.link import EtcdLink, etcd_endpoints, make_etcd_process
+from ood.cluster.features.lifecycle.rollover import CaRollover
+from ood.cluster.features.view import api, problems
+from ood.cluster.membership.memberfile import read_membership
+from ood.cluster.membership.standing import StandingMonitor
+from ood.cluster.store.document import ClusterStore
+from ood.cluster.versions import check_all_can_read
+from ood.common.home import StateDirectory
+from ood.errors import StartupError
+from ood.model.cluster.members import ETCD_CLIENTS_PORT
+from ood.store.config_file import FileStore
+
+FEATURES = (
+    permits,
+    address,
+    apps,
+    balancer,
+    certificates,
+    databases,
+    api,
+    problems,
+    pushes,
+    visitors,
+)
+"""Modules with a function ``connect(cluster, parts)``."""
+
+
+def check_cluster_files(home: Path) -> None:
+    """:raises StartupError: the cluster files in ``home`` can't be read."""
+    read_membership(home)
+
+
+def make_cluster_subsystem(
+    reactor: Any,
+    clock: IReactorTime,
+    home: StateDirectory,
+    file: FileStore,
+    *,
+    restart_service: Callable[[], Deferred[None]],
+) -> ClusterSubsystem | DamagedCluster:
+    """Return the cluster part, or a stand-in if its files are damaged."""
+    try:
+        return ClusterSubsystem(reactor, clock, home, file, restart_service=restart_service)
+    except StartupError as error:  # a cluster must not cost a machine its sites
+        return DamagedCluster(
+            reactor, clock, home, file.document, error, restart_service=restart_service
+        )
+
+
+class ClusterSubsystem(Service):
+    """The additional parts of a machine in a cluster.
+
+    As a service it runs etcd, which continues when the service stops: see :meth:`close`.
+
+    :param file: the document of this machine.
+    :param restart_service: restarts this ood in place.
+    :ivar store: the document of the whole cluster.
+    :ivar admin: the cluster's administration.
+    """
+
+    log = Logger()
+
+    def __init__(
+        self,
+        reactor: Any,
+        clock: IReactorTime,
+        home: StateDirectory,
+        file: FileStore,
+        *,
+        restart_service: Callable[[], Deferred[None]],
+    ) -> None:
+        membership = read_membership(home.path)
+        machine = membership.machine
+        self.machine_name = machine.name
+        self._link = link = EtcdLink(reactor, clock, home, membership)
+        self.store = ClusterStore(file, link.values, link.directory, deferToThread)
+        self._channel = channel = MemberChannel(
+            reactor, clock, link.directory, machine, shared=link.shared, identity=link.identity
+        )
+        self.store.check = lambda *change: check_all_can_read(
+            channel.members.machines.values(), *change
+        )
+        self._standing = StandingMonitor(
+            clock,
+            link.directory,
+            link.shared,
+            channel.roster,
+            channel.members,
+            catch_up=self.store.catch_up,
+            votes=membership.runs_etcd,
+            is_leaving=lambda: self.admin.leaving,
+        )
+        self._space = SpaceWatcher(link.client, clock, repairs=membership.runs_etcd)
+        self._space.setServiceParent(link.values)  # type: ignore[no-untyped-call]
+        self._etcd = self._rollover = None
+        if membership.runs_etcd:
+            self._etcd = make_etcd_process(reactor, clock, home, membership)
+            self._rollover = CaRollover(
+                clock,
+                link.identity,
+                channel.roster,
+                channel.members,
+                link.shared,
+                client=link.client,
+                etcd=self._etcd,
+                endpoint=endpoint_url(machine.address, ETCD_CLIENTS_PORT),
+            )
+        self.admin = ClusterAdmin(
+            home,
+            link,
+            channel,
+            store=self.store,
+            standing=self._standing,
+            rollover=self._rollover,
+            close=self.close,
+            restart_service=restart_service,
+        )
+
+    def connect(self, deps: FeatureDependencies) -> None:
+        """Connect all features with the parts of this ood."""
+        self._channel.members.subscribe(self._machines_changed)
+        self._machines_changed()
+        services = self._channel.services(deps.api, partial(prepare_join, self._link))
+        if self._rollover is not None:
+            self._rollover.mount(self._channel.routes)
+            services = (*services, self._rollover)
+        for service in (self, self._link.values, *services, self._standing):
+            service.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
+        members, routes = self._channel.members, self._channel.routes
+        cluster = ClusterContext(
+            members,
+            self._link.shared,
+            routes,
+            [self._problems],
+            catch_up=self.store.catch_up,
+            standing=self._standing,
+        )
+        for feature in FEATURES:
+            try:
+                feature.connect(cluster, deps)
+            except Exception:  # sites continue with this machine's resources
+                self.log.failure("{topic} does not work", topic=feature.__name__)
+        records = permits.JobRecordCleaner(cluster, self.store, self._has_app)
+        records.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
+        propagation.connect(
+            cluster, deps, self.store
+        )  # last, to see requests before other features
+
+    def _has_app(self, name: str) -> bool:
+        return name in self.store.document.apps or name in self.store.unread.apps
+
+    def _problems(self) -> Iterator[str]:
+        yield from self._standing.problems()
+        if self._etcd is not None and self._etcd.problem:
+            yield f"etcd is not running: {self._etcd.problem}"
+        if self._space.problem:
+            yield self._space.problem
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        if self._etcd is not None:
+            self._etcd.startService()
+
+    async def close(self) -> None:
+        """Stop etcd. Call this last: the other parts need etcd until they have stopped."""
+        await self._link.client.close()
+        if self._etcd is not None:
+            await self._etcd.stopService()
+
+    def _machines_changed(self) -> None:
+        """Update etcd's list of revoked certificates, and its endpoints."""
+        if self._etcd is not None:
+            self._etcd.maintain()
+            if not self.admin.leaving:
+                machines = self._channel.members.machines
+                self._link.client.endpoints = etcd_endpoints(
+                    self._link.membership.machine, machines
+                )

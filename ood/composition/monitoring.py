@@ -1,0 +1,120 @@
+"""Creates the sources that monitor apps, databases and the server."""
+
+from __future__ import annotations
+
+import os
+import socket
+from functools import partial
+
+from twisted.internet.threads import deferToThread
+
+from ood.common.paths import DATABASES_DIRECTORY
+from ood.composition.assembly import Subsystems
+from ood.model.monitoring.problems import ProblemSource
+from ood.model.monitoring.resources import MachineUsage
+from ood.problems.sources.databases import DatabaseProbe
+from ood.problems.sources.disks import DiskProbe
+from ood.problems.sources.errors import HttpErrorProbe
+from ood.problems.sources.example_values import UnsafeVariableSource
+from ood.problems.sources.fatal_requests import FatalRequestCounter
+from ood.problems.sources.health import HealthPathProbe
+from ood.problems.sources.interpreter import interpreter_probe
+from ood.problems.sources.machine import CpuProbe, MemoryProbe
+from ood.problems.sources.readiness import ReadinessProbe
+from ood.problems.sources.requester import AppRequester
+from ood.problems.sources.stuck_workers import stuck_worker_troubles
+from ood.procmon.app import NodeApp
+from ood.system import machine
+from ood.system.runner import Runner
+
+
+class MonitoringSubsystem:
+    """:ivar sources: by name. Problem IDs are derived from these names, so they must not change."""
+
+    def __init__(self, subsystems: Subsystems) -> None:
+        self._subsystems = subsystems
+        reactor, clock, store, problems = (
+            subsystems.reactor,
+            subsystems.clock,
+            subsystems.store,
+            subsystems.records.problems,
+        )
+        home, programs = subsystems.base.home, subsystems.runtime.monitor.long_running
+        asker = AppRequester(reactor, clock, subsystems.records.traffic, self._program)
+        fatalities = FatalRequestCounter(self._program, subsystems.state.masker.masked)
+        subsystems.events.subscribe(fatalities.follow)
+        store.subscribe(subsystems.records.home_pages.converge)
+        servers = DatabaseProbe(
+            reactor,
+            clock,
+            store,
+            subsystems.runtime.databases,
+            directory=home.path / DATABASES_DIRECTORY,
+            problems=problems,
+            in_thread=deferToThread,
+        )
+        self._disks = DiskProbe(
+            clock,
+            home,
+            store,
+            more_locations=servers.write_locations,
+            cleanup=subsystems.controller.make_disk_cleanup(
+                home, Runner(reactor, clock), deferToThread
+            ),
+            working=self._is_working,
+            problems=problems,
+            in_thread=deferToThread,
+        )
+        servers.is_disk_full = self._disks.is_full
+        self._processors = CpuProbe(clock, programs, problems, self._is_working)
+        self.sources: dict[str, ProblemSource] = {
+            "the sites' responses": HttpErrorProbe(
+                clock,
+                store,
+                subsystems.records.traffic,
+                asker,
+                problems,
+                fatal_requests=fatalities,
+                home_pages=subsystems.records.home_pages,
+            ),
+            "the sites' tables": ReadinessProbe(
+                clock,
+                store,
+                subsystems.records.traffic,
+                subsystems.controller,
+                problems,
+                mask_secrets=subsystems.state.masker.masked,
+            ),
+            "the apps' variables": UnsafeVariableSource(
+                store, subsystems.runtime.analyzer.of, subsystems.controller.machines.leads
+            ),
+            "the sites' health": HealthPathProbe(clock, store, asker, problems),
+            "the workers' event loops": partial(stuck_worker_troubles, programs),
+            "redirects": subsystems.network.loops,
+            "deployments": subsystems.control.interruptions,
+            "the database servers": servers,
+            "the disks": self._disks,
+            "the memory": MemoryProbe(
+                clock, programs, problems, self._is_working, subsystems.runtime.memory
+            ),
+            "the processors": self._processors,
+            "Python": interpreter_probe(clock),
+        }
+
+    def _program(self, name: str) -> NodeApp | None:
+        app = self._subsystems.runtime.monitor.apps.get(name)
+        return app if isinstance(app, NodeApp) else None
+
+    def _is_working(self) -> bool:
+        return self._subsystems.controller.deployments.busy or self._subsystems.backups.is_busy
+
+    def usage(self) -> MachineUsage:
+        return MachineUsage(
+            name=socket.gethostname(),
+            cores=machine.cores(),
+            cpu_percent=self._processors.percent,
+            load=tuple(round(load, 2) for load in os.getloadavg()),
+            memory_bytes=machine.total_bytes(),
+            free_memory_bytes=machine.free_bytes(),
+            disks=self._disks.usage(),
+        )

@@ -1,0 +1,243 @@
+"""Gives a clone its release and data: by a restore of its original, or by a first deployment."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from shlex import quote
+
+from msgspec.structs import replace
+
+from ood.common.atomic import replace_file
+from ood.common.background import wait_shielded
+from ood.control.apps.configuration import ConfigCommands
+from ood.control.apps.new_app import NewAppTarget
+from ood.control.clones.conversion import convert_to_clone
+from ood.control.clones.envfiles import keep_env_files
+from ood.control.clones.rewriting import AddressRewriter
+from ood.control.clones.settings import CloneBlueprint, source_digest
+from ood.control.dependencies import Dependencies, with_app_values
+from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.pipeline import Pipeline
+from ood.control.deploying.progress import DeploymentProgress
+from ood.control.machines import Machines
+from ood.control.settings.provenance import complete_order
+from ood.databases.core.env_references import SYSTEM_DIRECTORIES
+from ood.deploy.planning.recorded_plan import recorded_plan
+from ood.deploy.releases.files import ReleaseFiles
+from ood.errors import ConflictError, DataLossRiskError
+from ood.interfaces.data import IAppArchives, IDatabases
+from ood.model import logins, plan
+from ood.model.data.backups import BackupInterruptedError
+from ood.model.data.tables import abbreviate_names
+from ood.model.deployment.clones import CloneOrder
+from ood.model.deployment.release import FACTS, DeployOrder, data_directory, release_directory
+from ood.model.document import App, Document
+from ood.snapshots.inventory import TOP_DIRECTORIES, read_app_variables, used_paths
+from ood.snapshots.saved_app import SavedAppDirectory
+from ood.system.accounts import blocking_path, find_account
+
+
+@dataclass(frozen=True, kw_only=True)
+class Cloner:
+    """:ivar apps: the directory with all apps' files."""
+
+    apps: Path
+    deps: Dependencies
+    archives: IAppArchives
+    databases: IDatabases
+    machines: Machines
+    deployments: Deployments
+    configuration: ConfigCommands
+
+    async def blueprints(
+        self,
+        names: Mapping[str, str],
+        ports: Mapping[str, int],
+        order: CloneOrder,
+        visitors: Mapping[str, str],
+    ) -> list[CloneBlueprint]:
+        """:param names: the clones by their originals.
+        :param ports: by clone.
+        """
+        apps = {original: self.deps.store.document.app(original) for original in names}
+        addresses = AddressRewriter(
+            hosts={
+                host: App().main_host(names[original])
+                for original, app in apps.items()
+                for host in app.hosts(original)
+            },
+            ports={str(app.port): str(ports[names[key]]) for key, app in apps.items() if app.port},
+            paths=await self.deps.in_thread(self._paths, apps, names),
+            passwords=self.databases.withheld_passwords(next(iter(names))),
+        )
+        return [
+            CloneBlueprint(
+                original=original,
+                app=app,
+                order=order,
+                names=names,
+                addresses=addresses,
+                from_files=await self.deps.in_thread(self._from_files, original, app),
+                logins=self.databases.of(original),
+                password_hashes=visitors,
+            )
+            for original, app in apps.items()
+        ]
+
+    def _from_files(self, name: str, app: App) -> Mapping[str, str]:
+        return read_app_variables(self.apps, name, replace(app, env={}, source=None, root=""))
+
+    def _paths(self, apps: Mapping[str, App], names: Mapping[str, str]) -> dict[str, str]:
+        """Return the clones' paths for all those that their originals can write to."""
+        paths = {}
+        for original, app in apps.items():
+            for name in (original, *app.former_names):
+                paths[str(self.apps / name)] = str(self.apps / names[original])
+            data = Path(data_directory(str(self.apps), names[original]))
+            used = used_paths(self.apps, original, app) if app.is_program else ()
+            for path in map(Path, {*used} - {*TOP_DIRECTORIES, *SYSTEM_DIRECTORIES}):
+                is_copied = any(path.is_relative_to(self.apps.resolve() / name) for name in names)
+                if not is_copied and _is_writable_data(app, path):
+                    paths[str(path)] = str(data / path.name)
+        return paths
+
+    async def create_empty(self, blueprint: CloneBlueprint, progress: DeploymentProgress) -> None:
+        name, app, data = blueprint.name, blueprint.settings(), self.deps.data
+        if app.user is None and os.geteuid() == 0:
+            app = replace(app, user=await data.make_user(name))
+        app = self.machines.pinned(app)
+        await data.prepare(name, app)
+        engines = ",".join(login.engine for login in blueprint.logins) or logins.NONE
+        parent = self.deps.store.document.app(next(iter(blueprint.names)))
+        ref = blueprint.order.ref if blueprint.app.source == parent.source else None
+        order = DeployOrder(ref=ref, answers={logins.DATABASE: engines})
+        target = NewAppTarget(
+            self.deps,
+            self.machines,
+            self.configuration,
+            progress,
+            name=name,
+            app=app,
+            order=complete_order(app, order),
+            free_port=False,
+        )
+        await Pipeline(self.deps.releases, target, progress).run()
+
+    async def restore_as_clone(
+        self, blueprint: CloneBlueprint, directory: Path, progress: DeploymentProgress
+    ) -> bool:
+        """Restore the original as the clone; return whether its release has to be built again.
+
+        :param directory: for the saved app; doesn't exist yet.
+        """
+        original, name, saved = blueprint.original, blueprint.name, SavedAppDirectory(directory)
+        progress.step(f"copying {original}")
+        try:
+            await self.archives.save(original, directory)
+            if saved.read_info().release != blueprint.app.release:
+                raise BackupInterruptedError
+        except BackupInterruptedError:
+            reason = f"copying {original} was interrupted by an update or a restore"
+            raise ConflictError(reason, "repeat the command") from None
+        record = self.deployments.release_record(original, saved.read_info().release)
+        store = self.deps.store
+        if blueprint.order.refresh:
+            keep = partial(keep_env_files, saved, self.apps / name, store.document.app(name))
+            withheld = await wait_shielded(self.deps.in_thread(keep))
+            await store.update(partial(_with_new_variables, blueprint, withheld))
+        found = await wait_shielded(self.deps.in_thread(convert_to_clone, saved, blueprint, record))
+        progress.step(f"loading the data into {name}")
+        await self._load(blueprint, saved, progress)
+        if blueprint.order.refresh:
+            await store.update(partial(_with_inherited_source, blueprint))
+        if found.redacted:
+            progress.note(
+                f"passwords are overwritten in the clone's copy of {abbreviate_names(found.redacted)}"
+            )
+        is_built = record.build or any(
+            entry.kind == plan.BUILD and entry.value != plan.NONE
+            for entry in recorded_plan(record).entries
+        )
+        return is_built and (found.has_traces or not blueprint.order.secrets)
+
+    async def _load(
+        self, blueprint: CloneBlueprint, saved: SavedAppDirectory, progress: DeploymentProgress
+    ) -> None:
+        name = blueprint.name
+        self.check_target(blueprint.original, name, exists=blueprint.order.refresh)
+        facts = self._copy_facts(blueprint)
+        occasion = self.archives.occasion("the refresh")
+        try:
+            replaced = await self.archives.load(name, saved.path, occasion=occasion)
+        except DataLossRiskError as error:
+            raise ConflictError(error.message, "a refresh never touches another app") from None
+        if not blueprint.order.secrets:  # they quote its env files
+            facts.unlink(missing_ok=True)
+        for note in replaced.notes:
+            progress.note(note.removeprefix(f"{name}: "))
+        for gap in replaced.gaps:
+            progress.note(f"warning: not copied: {gap.text}")
+        if replaced.undo:
+            progress.note(f"to restore the clone's previous data: {replaced.undo}")
+
+    def _copy_facts(self, blueprint: CloneBlueprint) -> Path:
+        """Spare the clone the analysis of the same release."""
+        source, target = (
+            Path(release_directory(str(self.apps), name, str(blueprint.app.release)) + FACTS)
+            for name in (blueprint.original, blueprint.name)
+        )
+        with suppress(OSError):  # they are only a cache
+            ReleaseFiles(self.apps).make_parents(blueprint.name)
+            replace_file(target, source.read_bytes(), durable=False)
+        return target
+
+    def check_target(self, original: str, name: str, *, exists: bool) -> None:
+        """Check that loading data under a name can't replace any but a clone's.
+
+        :raises OodError: it could.
+        """
+        document = self.deps.store.document
+        if not exists and name not in document.apps:
+            return
+        if document.app(name).clone_of != original:
+            reason = f"the app {name} exists, and is not a clone of {original}"
+            raise ConflictError(reason, "choose another name")
+        if not exists:
+            hint = f"to copy the data again: ood clone {quote(original)} {quote(name)} --refresh"
+            raise ConflictError(f"the clone {name} already exists", hint)
+        for login in (login for login in self.databases.of(name) if login.external):
+            raise ConflictError(
+                f"{name} uses the database {login.database} on {login.host}, which isn't its own",
+                f"detach it first: ood database remove {quote(name)} {quote(login.engine)}",
+            )
+
+
+def _is_writable_data(app: App, path: Path) -> bool:
+    is_data = path.is_dir() or (path.is_file() and not os.access(path, os.X_OK))
+    return is_data and blocking_path(find_account(app.user, app.group), path, os.W_OK) is None
+
+
+def _with_inherited_source(blueprint: CloneBlueprint, document: Document) -> Document:
+    """Give a clone its original's present source and ref, unless it has its own."""
+    clone = document.app(blueprint.name)
+    if source_digest(clone) != clone.cloned_source:
+        return document
+    return with_app_values(document, blueprint.name, **blueprint.inherited_source)
+
+
+def _with_new_variables(
+    blueprint: CloneBlueprint, withheld: Collection[str], document: Document
+) -> Document:
+    """Give a clone its values for the variables that are removed from its env files.
+
+    :param withheld: the variables in the files that it doesn't get.
+    """
+    own = document.app(blueprint.name).env
+    names = blueprint.overrides.keys() & blueprint.from_files.keys() - {"PORT", *own, *withheld}
+    env = {**own, **{name: blueprint.overrides[name] for name in sorted(names)}}
+    return with_app_values(document, blueprint.name, env=env)

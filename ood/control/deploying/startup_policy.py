@@ -1,0 +1,200 @@
+"""Protects the data of sites whose servers may change their tables as they start.
+
+An ORM that makes the tables match its models drops each column that the models lack, so even a
+return to earlier code can destroy data. A seed may empty tables at each start.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from shlex import join, quote
+
+from ood.common.reporting import warn_on_error
+from ood.control.dependencies import Dependencies, with_app_values
+from ood.control.deploying.risks import START, DataRisk
+from ood.control.deploying.snapshot_groups import (
+    NO_SNAPSHOT,
+    conclude_snapshot,
+    list_snapshots,
+    take_snapshot,
+)
+from ood.control.records.interruptions import BEFORE_START
+from ood.detect.facts import Facts
+from ood.detect.schema.facts import StartupFacts
+from ood.errors import DataLossRiskError, OodError, WorkerError
+from ood.model.data.snapshots import SnapshotOccasion, rollback_command
+from ood.model.data.tables import abbreviate_names
+from ood.model.deployment.release import OWN_DIRECTORY
+from ood.model.document import App
+from ood.model.settings.snapshots import NEVER
+from ood.snapshots.core.losses import A_TENTH, HALF
+from ood.snapshots.loss_detection.detector import LossWatch
+from ood.snapshots.loss_detection.startup import (
+    describe_erasing_start,
+    may_erase_at_start,
+    recovery_hint,
+)
+
+
+class StartupSnapshotPolicy:
+    def __init__(self, deps: Dependencies) -> None:
+        self._deps, self._store = deps, deps.store
+        self._watch, self._facts = deps.watch_tables, deps.facts
+
+    async def may_lose_data(self, name: str, app: App) -> bool:
+        """Whether an app's start may do so with these settings, which name its release."""
+        startup = await self._startup(name, app)
+        return startup.may_reshape or may_erase_at_start(app, startup)
+
+    async def risk(self, name: str, old: App, new: App) -> DataRisk:
+        """Return that of a new release's first start, which may apply its new migrations."""
+        if await self._later_migrations(name, new, old):
+            return DataRisk.MIGRATION
+        return DataRisk.START if await self.may_lose_data(name, new) else DataRisk.NONE
+
+    async def _startup(self, name: str, app: App) -> StartupFacts:
+        if not app.is_program:
+            return StartupFacts(may_erase=False, may_reshape=False)
+        return (await self._facts(name, app)).startup
+
+    async def _later_migrations(self, name: str, later: App, earlier: App) -> list[str]:
+        if not (later.is_program and earlier.is_program):
+            return []
+        now, then = await self._facts(name, later), await self._facts(name, earlier)
+        return sorted({*now.schema.migrations} - {*then.schema.migrations})
+
+    async def later_migration_warnings(self, name: str, current: App, earlier: App) -> list[str]:
+        """Warn of the migrations that an earlier release doesn't know, and that stay applied."""
+        later = await self._later_migrations(name, current, earlier)
+        if not later:
+            return []
+        back = ("rollback", name, current.release or OWN_DIRECTORY)
+        undo = join(("ood", *(("update", current.part_of) if current.part_of else back)))
+        ways = [f"undo the rollback: {undo}"]
+        snapshots = list_snapshots(self._deps, name)
+        if any(
+            snapshot.release == (earlier.release or "") and not snapshot.partial
+            for snapshot in snapshots
+        ):
+            command = join(("ood", "rollback", name, earlier.release or OWN_DIRECTORY, "--data"))
+            ways.append(f"restore the data from that time, too: {command}")
+        return [
+            f"warning: later migrations remain applied to the database of {name}: "
+            f"{abbreviate_names(later)}. If this release fails with them, {'; or '.join(ways)}"
+        ]
+
+    async def roll_back(
+        self, name: str, activate: Callable[[], Awaitable[list[str]]], *, overwrite: bool
+    ) -> list[str]:
+        """Activate an earlier release whose server may drop the columns that it doesn't know."""
+        remarks: list[str] = []
+        risk = f"the earlier release of {name} may drop data as it starts"
+        try:
+            snapshot = await self._snapshot("the rollback", name, remarks.append)
+        except OodError as error:
+            if not overwrite:
+                raise DataLossRiskError(
+                    f"{risk}, and its snapshot failed: {error.message}"
+                ) from None
+            snapshot = None
+        way_back = "there is no snapshot"
+        if snapshot is not None:
+            await conclude_snapshot(self._deps, name, snapshot, remarks.append)
+            way_back = f"to restore the data from before the rollback: {rollback_command(name, snapshot.name)}"
+        watch = await self._watch(name, self._store.document.app(name), snapshot is not None)
+        try:
+            async with watch.during(START, remarks.append, A_TENTH):
+                remarks += await activate()
+        except WorkerError as error:
+            raise _with_remarks(error, *remarks, f"{risk}; {way_back}") from None
+        return [*remarks, f"{risk}; {way_back}"]
+
+    @asynccontextmanager
+    async def explaining_failure(self, name: str, old: App, new: App) -> AsyncIterator[None]:
+        """If a new release fails to start, warn that the old one may not start again either."""
+        later = await self._later_migrations(name, new, old)
+        try:
+            yield
+        except WorkerError as error:
+            if not later or not (await self._startup(name, old)).refuses_newer_journal:
+                raise
+            raise _with_remarks(
+                error,
+                f"warning: if the new migrations have run ({abbreviate_names(later)}), the previous release "
+                "will fail at its next start, for example after a reboot. Complete the update "
+                "soon, or restore the previous data",
+            ) from None
+
+    @asynccontextmanager
+    async def restarting(
+        self, name: str, app: App, warn: Callable[[str], None]
+    ) -> AsyncIterator[None]:
+        """Watch a start. If it may empty tables, take a snapshot, and keep that if it does."""
+        # Crash reports use these facts, too.
+        facts = await self._facts(name, app) if app.is_program else Facts()
+        startup = facts.startup
+        if not app.is_program or app.snapshot_at_start is False:
+            yield
+            return
+        expected = may_erase_at_start(app, startup) if app.release else bool(app.snapshot_at_start)
+        # A seed may put back as many rows as it has removed.
+        erasing = (
+            [f"warning: {describe_erasing_start(startup)}"] if expected and startup.erases else []
+        )
+        watch = await self._watch(name, app, False)
+        if watch.before and not (watch.has_rows or watch.faults):  # there is nothing to lose yet
+            for text in erasing:
+                warn(f"{text}; fix the source code before the app goes live")
+            yield
+            return
+        # The search for SQLite files is bounded, and may have missed this app's.
+        is_unseen = app.running and not watch.before and facts.databases.uses_sqlite
+        snapshot, gaps = None, list[str]()
+        if expected and app.snapshots != NEVER:
+            # A failed snapshot must not keep the app down.
+            with warn_on_error("can't take a snapshot before starting the app", warn):
+                snapshot = await self._snapshot(BEFORE_START, name, gaps.append)
+            watch = await self._watch(name, app, snapshot is not None)  # the snapshot took time
+        try:
+            async with watch.during(START, warn, A_TENTH if expected else HALF):
+                yield
+        finally:
+            if snapshot is not None:
+                is_needed = bool(erasing) or is_unseen or not watch.is_intact
+                await conclude_snapshot(self._deps, name, snapshot, warn, is_needed=is_needed)
+            if erasing or watch.losses:
+                advice = (
+                    recovery_hint(name, rollback_command(name, snapshot.name))
+                    if snapshot
+                    else NO_SNAPSHOT
+                )
+                for text in (*erasing, *gaps, advice):
+                    warn(text)
+            await self.record_losses(name, watch, warn)
+
+    async def record_losses(self, name: str, watch: LossWatch, warn: Callable[[str], None]) -> None:
+        """Give an app that has lost rows as it started a snapshot before its later starts."""
+        app = self._store.document.apps.get(name)
+        if not watch.found.rows or app is None or app.snapshot_at_start is not None:
+            return
+        with warn_on_error("can't set snapshotAtStart", warn):
+            await self._store.update(lambda now: with_app_values(now, name, snapshot_at_start=True))
+            if app.snapshots != NEVER:
+                warn(
+                    "from now on, ood takes a snapshot before it starts this app. If the deletion "
+                    f"was intended: ood config -a {quote(name)} -s snapshotAtStart false"
+                )
+
+    async def _snapshot(
+        self, reason: str, name: str, note: Callable[[str], None]
+    ) -> SnapshotOccasion:
+        occasion = self._deps.snapshots.occasion(reason, apps=(name,))
+        await take_snapshot(self._deps, name, occasion, note)
+        return occasion
+
+
+def _with_remarks(error: WorkerError, *remarks: str) -> WorkerError:
+    return WorkerError(error.message, error.remedies, error.log).with_details(
+        *error.details, *remarks
+    )

@@ -1,1 +1,0 @@
-"""The sites' data: databases, and copies of complete sites."""

@@ -1,1 +1,0 @@
-"""An app's system user and data, which outlive its releases."""

@@ -1,1 +1,0 @@
-"""Saves, restores and checks file-based copies of whole sites."""

@@ -1,1 +1,0 @@
-"""Observes what builds, migrations and starts do to the tables of an app."""

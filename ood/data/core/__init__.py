@@ -1,1 +1,0 @@
-"""Generates SQL and option files, without I/O."""

@@ -1,1 +1,0 @@
-"""Database engines, with one module for each kind of server."""

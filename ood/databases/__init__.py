@@ -1,0 +1,1 @@
+"""Creates, runs, dumps and loads apps' databases, with one package for each engine."""

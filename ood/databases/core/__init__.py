@@ -1,0 +1,1 @@
+"""Recognises dumps and references to databases, and compares row counts, without I/O."""

@@ -1,0 +1,1 @@
+"""Writes, compresses and unpacks dumps for all engines."""

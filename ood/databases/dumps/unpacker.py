@@ -1,0 +1,67 @@
+"""Prepares a file that a user has brought for an engine."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
+from pathlib import Path
+
+from ood.common import userfiles
+from ood.databases.clients import ClientRunner, DatabaseError, account_of, client_user
+from ood.databases.core.dump_formats import AS_MONGODB_ARCHIVE, TITLES
+from ood.errors import ConflictError, NotFoundError
+from ood.model.logins import Login
+from ood.system.programs.calling import ProgramCrashError
+from ood.system.programs.protocol import HelperProgram, HelperProgramError
+
+PROGRAM = HelperProgram("unpacking the dump", "ood.databases.dumps.unpack_program", str, type(None))
+
+
+class DumpUnpacker:
+    """:param directory: on the disk that takes unpacked dumps. They have no name, so that nothing
+    is left if ood is killed.
+    """
+
+    def __init__(self, clients: ClientRunner, directory: Path) -> None:
+        self._clients = clients
+        self._directory = directory
+
+    @asynccontextmanager
+    async def unpacked(self, path: str, login: Login, name: str) -> AsyncIterator[Path]:
+        """Provide a directory in which ``name`` is the plain dump that the file at ``path`` has.
+
+        :raises OodError: it is damaged, or isn't a dump for this database's engine.
+        """
+        with ExitStack() as stack:
+            dump = _open(path, login.engine)
+            stack.callback(os.close, dump)
+            if login.engine in TITLES:
+                plain = stack.enter_context(tempfile.TemporaryFile(dir=self._directory)).fileno()
+                await self._unpack(dump, plain, login)
+                dump = plain if os.fstat(plain).st_size else dump
+            directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ood-load")))
+            (directory / name).symlink_to(f"/proc/self/fd/{dump}")
+            yield directory
+
+    async def _unpack(self, dump: int, plain: int, login: Login) -> None:
+        account = account_of(client_user(login))
+        try:
+            await self._clients.call(PROGRAM, login.engine, account, stdin=dump, stdout=plain)
+        except ProgramCrashError as error:
+            raise DatabaseError(error.message) from None
+        except HelperProgramError as error:
+            raise ConflictError(f"the file can't be loaded: {error.message}", error.hint) from None
+
+
+def _open(path: str, engine: str) -> int:
+    try:
+        return userfiles.open_file(path)
+    except OSError as error:
+        hint = ""
+        if userfiles.is_file(f"{path}/toc.dat"):
+            hint = "run pg_restore --file dump.sql DIRECTORY, and load dump.sql"
+        elif engine == "mongodb" and userfiles.is_directory(path):
+            hint = f"ood loads archives; {AS_MONGODB_ARCHIVE}"
+        raise NotFoundError(f"can't read {path}: {error.strerror}", hint) from None

@@ -1,0 +1,1 @@
+"""The MariaDB engine, which also loads MySQL's dumps."""

@@ -1,0 +1,1 @@
+"""Generates MariaDB's SQL, and parses and translates its dumps, without I/O."""

@@ -1,0 +1,254 @@
+"""The input of the client that loads a dump into MariaDB, and the meaning of its output."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+import msgspec
+
+from ood.databases.mariadb.core.lexer import DumpError, Statement, display_text
+from ood.databases.mariadb.core.rows import (
+    LARGE_VALUE_BYTES,
+    TableColumns,
+    split_oversized_statement,
+)
+from ood.databases.mariadb.core.statements import describe_statement, parse_ddl, parse_insert
+from ood.databases.mariadb.core.translation import StatementTranslator, TargetDatabase
+
+TRUNCATED = 1265
+UNKNOWN_DATABASE = 1049
+HARMLESS = frozenset(
+    {
+        1031,  # the storage engine has no keys to disable
+        1062,  # INSERT IGNORE skipped a duplicate
+        1071,  # a key covers only a prefix
+        1287,  # deprecated syntax
+        1300,  # binary data in a string
+        1364,  # a column that isn't given has no default
+        1478,  # a storage option doesn't apply
+        1592,  # unsafe for replication
+        1906,  # the value of a generated column is computed again
+    }
+)
+"""Warnings about a statement that writes rows which don't mean that a value was changed."""
+WRITING = frozenset(b"INSERT REPLACE UPDATE ALTER CALL EXECUTE BEGIN".split())
+"""Statements that can write rows."""
+_PRIVILEGES = "it needs privileges that an app doesn't have", "remove that statement from the dump"
+_OUTSIDE = "it reaches outside the app's database", "remove the other database's name or object"
+_UNGRANTED = (
+    "the database's user lacks a privilege in its own database",
+    "have the server's administrator grant it all privileges there",
+)
+_DIALECT = (
+    "MariaDB doesn't understand it",
+    "if it is a feature of MySQL only, change it in the dump",
+)
+_CHANGED = "a value doesn't fit its column", "correct the value or the column in the dump"
+_MISSING = "it uses an object that the dump doesn't have", "export the whole database"
+_LOST = "the connection to the database server was lost", "see the server's log, then try again"
+_FULL = "the server's disk is full", "free some space, then try again"
+CAUSES = {
+    **dict.fromkeys((1044, 1049, 1142, 1143, 1370), _OUTSIDE),
+    **dict.fromkeys((1045, 1227, 1419), _PRIVILEGES),
+    **dict.fromkeys((1064, 1193, 1231, 1901, 1911, 4161), _DIALECT),
+    **dict.fromkeys((1048, 1264, 1265, 1292, 1406, 4025), _CHANGED),
+    **dict.fromkeys((1054, 1146, 1305, 1356, 4091), _MISSING),
+    **dict.fromkeys((1053, 1927, 2006, 2013), _LOST),
+    **dict.fromkeys((1021, 1114), _FULL),
+    1050: ("it creates a table twice", "export one database, once"),
+    1062: ("two rows have the same key", "remove one, or choose a collation that tells them apart"),
+    1115: ("this MariaDB lacks its character set", "export the dump in utf8mb4"),
+    1273: ("this MariaDB lacks its collation", "replace it with one that SHOW COLLATION lists"),
+    1286: ("this MariaDB lacks its storage engine", "replace it with InnoDB in the dump"),
+    1366: (
+        "a value doesn't fit the type or the character set of its column",
+        "a dump that isn't in UTF-8 has to begin with a line such as: SET NAMES latin1;",
+    ),
+}
+"""The meaning of the server's error codes, and the remedy."""
+
+LEFT_OUT = 1642
+"""Code of the warning with which :data:`_OPTIONAL` reports a view."""
+_OPTIONAL = (
+    b"BEGIN NOT ATOMIC DECLARE EXIT HANDLER FOR 1044, 1049, 1142, 1143, 1146, 1356, 1370 "
+    b"SIGNAL SQLSTATE '01000';\n%b\n; END"
+)
+
+_WARNING = re.compile(rb"(Warning|Error|Note) \(Code (\d+)\): (.*)")
+_COLUMN = re.compile(rb"[Cc]olumn (?:`.*`\.)?[`'](.*)[`'] (?:at row|cannot)")
+_DENIED_IN = re.compile(rb" (?:to database '(.*)'|(?:table|routine) [`'](.*?)`?\.`?[^`]*[`'])$")
+"""The database in which access was denied; MySQL and older MariaDB name only a table."""
+_ERROR = re.compile(rb"ERROR (\d+)[^:]*: (.*)")
+
+
+class LoadStep(msgspec.Struct, kw_only=True):
+    """Statements whose errors and warnings are judged alike.
+
+    :ivar line: where they begin in the dump; 0 announces its end.
+    :ivar writes: whether they can write rows.
+    :ivar empty_enums: the number of truncations that only seem to be.
+    :ivar generated: generated columns; warnings about their expressions lose nothing.
+    :ivar optional: whether it is a view that may be left out.
+    """
+
+    line: int = 0
+    subject: str = ""
+    writes: bool = False
+    empty_enums: int = 0
+    generated: list[bytes] = []
+    optional: bool = False
+
+
+class LoadScript:
+    """Turns the statements of a dump into input for the client.
+
+    Each :class:`LoadStep` is announced by a query whose result :class:`ClientOutputParser` reads.
+
+    :param token: a random word, which is also the client's delimiter.
+    :param optional_views: whether to go on if a view can't read its tables.
+    """
+
+    def __init__(
+        self,
+        translator: StatementTranslator,
+        token: bytes,
+        target: TargetDatabase,
+        *,
+        optional_views: bool = False,
+    ) -> None:
+        self._optional_views = optional_views
+        self._translator = translator
+        self._token = token
+        self._target = target
+        self._tables: dict[bytes, TableColumns] = {}
+        self._filling: bytes | None = None
+
+    def chunks(self, statements: Iterable[Statement]) -> Iterator[bytes]:
+        ending = b"\n" + self._token + b"\n"
+        for statement in statements:
+            for text in self._texts(statement):
+                yield text
+                yield ending
+        yield b"COMMIT" + ending + self._announcement(LoadStep()) + ending
+
+    def _texts(self, original: Statement) -> Iterator[bytes]:
+        statement = replace(original, text=self._translator.translate(original))
+        if not statement.text:
+            return
+        step = None
+        if insert := parse_insert(statement):
+            table = self._tables.get(insert.table, TableColumns())
+            empty = table.empty_enums(statement, insert)
+            if insert.table != self._filling or empty:
+                step = LoadStep(writes=True, empty_enums=empty, generated=list(table.generated))
+            self._filling = None if empty else insert.table
+            if self._target.is_mysql:
+                statement = replace(statement, text=table.without_generated(statement, insert))
+        else:
+            step, self._filling = LoadStep(writes=self._writes(statement)), None
+            if self._optional_views and _creates_view(statement):
+                step.optional = True
+                statement = replace(statement, text=_OPTIONAL % statement.text)
+        if step is not None:
+            step.line, step.subject = original.line, describe_statement(original)
+            yield self._announcement(step)
+        if len(statement.text) > self._target.packet_bytes - LARGE_VALUE_BYTES:
+            yield from split_oversized_statement(statement, self._target.packet_bytes)
+        else:
+            yield statement.text
+
+    def _writes(self, statement: Statement) -> bool:
+        definition = parse_ddl(statement)
+        if definition and (definition.verb, definition.kind) == (b"CREATE", b"TABLE"):
+            self._tables[definition.name] = TableColumns.of(statement, definition)
+            return any(token.key == b"SELECT" for token in statement.tokens())
+        return statement.head()[0].key in WRITING
+
+    def _announcement(self, step: LoadStep) -> bytes:
+        packed = msgspec.msgpack.encode(step).hex().encode()
+        return b"SELECT _binary'%b%b' LIMIT 1" % (self._token, packed)
+
+
+def _creates_view(statement: Statement) -> bool:
+    definition = parse_ddl(statement)
+    return definition is not None and (definition.verb, definition.kind) == (b"CREATE", b"VIEW")
+
+
+class ClientOutputParser:
+    """Follows the client's output, line by line.
+
+    :param database: the one that is loaded.
+    :ivar remarks: on the views that were left out.
+    """
+
+    def __init__(self, token: bytes, database: bytes) -> None:
+        self._database = database
+        self.remarks: list[str] = []
+        self._token = token
+        self._step: LoadStep | None = None
+        self._last = b""
+
+    def line(self, text: bytes) -> None:
+        """:raises DumpError: a statement failed, or changed a value."""
+        if text.startswith(self._token):
+            packed = bytes.fromhex(text.removeprefix(self._token).decode())
+            self._step = msgspec.msgpack.decode(packed, type=LoadStep)
+        elif found := _ERROR.match(text):
+            raise self._failure(int(found[1]), found[2], ("the server refuses it", ""))
+        elif (found := _WARNING.match(text)) and self._step is not None:
+            if self._step.optional and int(found[2]) == LEFT_OUT:
+                self.remarks.append(
+                    f"the {self._step.subject} is left out, because it reads another database, "
+                    "which is missing or not accessible to the app; grant SELECT on it, then "
+                    "repeat the command"
+                )
+            if _changes_value(self._step, found[1], int(found[2]), found[3]):
+                raise self._failure(int(found[2]), found[3], _CHANGED)
+        else:
+            self._last = text
+
+    def end(self) -> None:
+        """:raises DumpError: the client hasn't executed everything."""
+        if self._step != LoadStep():
+            reason = "the client program exited early", ""
+            raise self._failure(0, self._last or b"no message", reason)
+
+    def _failure(self, code: int, message: bytes, otherwise: tuple[str, str]) -> DumpError:
+        if self._step is None:
+            return DumpError(f"can't connect to the database: {display_text(message)}")
+        cause, remedy = CAUSES.get(code, otherwise)
+        if (cause, remedy) == _OUTSIDE and code != UNKNOWN_DATABASE:
+            named = _DENIED_IN.search(message.rstrip())
+            if named is None:
+                cause = f"{_UNGRANTED[0]}, or {cause}"
+                remedy = f"{_UNGRANTED[1]}, or {remedy}"
+            elif self._database in named.groups():
+                cause, remedy = _UNGRANTED
+        place = f"line {self._step.line} ({self._step.subject})"
+        return DumpError(f"the dump failed at {place}: {cause}: {display_text(message)}", remedy)
+
+
+def _changes_value(step: LoadStep, level: bytes, code: int, message: bytes) -> bool:
+    if not step.writes or code in HARMLESS or (level == b"Note" and code != TRUNCATED):
+        return False
+    column = _COLUMN.search(message)
+    if step.generated and (column is None or column[1] in step.generated):
+        return False
+    if code == TRUNCATED and step.empty_enums:
+        step.empty_enums -= 1
+        return False
+    return True
+
+
+def without_tables(statements: Iterable[Statement]) -> Iterator[Statement]:
+    """Leave tables and sequences out of a dump without rows that mariadb-dump wrote."""
+    for statement in statements:
+        definition = parse_ddl(statement)
+        stored = definition is not None and definition.kind in {b"TABLE", b"SEQUENCE"}
+        # Statements about tables that stand in for views are in comments.
+        if stored and not statement.text.startswith(b"/*"):
+            continue
+        if b"SETVAL" not in (token.key for token in statement.head()[:2]):
+            yield statement

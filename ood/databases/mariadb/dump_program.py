@@ -1,0 +1,182 @@
+"""The program that reads dumps for MariaDB, so that their size doesn't matter to the service.
+
+It gets the dump as its standard input, and runs as the user of the client that it starts.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import subprocess
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from itertools import chain
+from typing import IO
+
+import msgspec
+
+from ood.common.descriptors import create_memfd
+from ood.databases.dumps.decompression import decompressed_stdin
+from ood.databases.mariadb.core.emoji import ColumnLiterals
+from ood.databases.mariadb.core.lexer import DumpError, Lexer, Statement
+from ood.databases.mariadb.core.load_script import ClientOutputParser, LoadScript, without_tables
+from ood.databases.mariadb.core.rows import describe_differences, digest_dump
+from ood.databases.mariadb.core.translation import EventPolicy, StatementTranslator, TargetDatabase
+from ood.databases.mariadb.core.validation import validate_dump
+from ood.model.data.snapshots import AdaptationRemark
+from ood.model.logins import ClientProgram
+from ood.system.programs.protocol import HelperProgram, HelperProgramError
+from ood.system.programs.user import end_with
+
+SECRET_DESCRIPTOR = 3
+LINE_BYTES = 1 << 20
+"""Longest piece of the client's output to hold: a dump can have queries."""
+ERROR_BYTES = 4096
+DIFFERENCES_SHOWN = 5
+
+
+class Inspect(msgspec.Struct, frozen=True, tag=True):
+    """Check that a dump is complete, before anything is changed."""
+
+
+class Load(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """Execute a dump.
+
+    :ivar user: user and group of this program and the client; None means the service's.
+    :ivar names: names that the dump has for its database.
+    :ivar first: statements to execute before it.
+    :ivar only_programs: whether to leave out tables and sequences.
+    :ivar optional_views: whether to leave out and name views that can't be created.
+    :ivar rehearsal: whether to only find out what can't be sent to this server.
+    """
+
+    client: ClientProgram
+    user: tuple[int, int] | None
+    names: list[bytes]
+    target: TargetDatabase
+    events: EventPolicy
+    first: list[str] = []
+    spellings: list[ColumnLiterals] = []
+    only_programs: bool = False
+    optional_views: bool = False
+    rehearsal: bool = False
+
+
+class Compare(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """Compare a dump with the one that a client writes."""
+
+    client: ClientProgram
+    user: tuple[int, int] | None
+    only_counted: list[str]
+
+
+DumpJob = Inspect | Load | Compare
+
+
+class DumpJobResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The findings of an inspection, or the remarks on a load."""
+
+    adaptations: list[str] = []
+    omissions: list[str] = []
+    names: list[bytes] = []
+    longest_bytes: int = 0
+
+    def all_remarks(self) -> list[str]:
+        return [*map(AdaptationRemark, self.adaptations), *self.omissions]
+
+
+class MariadbRequest(msgspec.Struct, frozen=True):
+    """A job of any kind."""
+
+    job: DumpJob
+
+
+PROGRAM = HelperProgram("the process that reads the dump", __name__, MariadbRequest, DumpJobResult)
+
+
+def main(request: MariadbRequest) -> DumpJobResult:
+    try:
+        if isinstance(request.job, Load):
+            return _load(request.job)
+        if isinstance(request.job, Compare):
+            return _compare(request.job)
+        found = validate_dump(decompressed_stdin(DumpError).read)
+    except DumpError as error:
+        raise HelperProgramError(error.message, error.hint) from None
+    return DumpJobResult(names=sorted(found.names), longest_bytes=found.longest_bytes)
+
+
+def _load(job: Load) -> DumpJobResult:
+    translator = StatementTranslator(job.names, job.target, job.events, job.spellings)
+    token = b"ood" + secrets.token_hex(6).encode()  # a delimiter has at most 15 bytes
+    dump = Lexer(decompressed_stdin(DumpError).read)
+    first = (Statement(text.encode(), 1) for text in job.first)
+    statements = chain(first, without_tables(dump) if job.only_programs else dump)
+    script = LoadScript(translator, token, job.target, optional_views=job.optional_views)
+    chunks, transcript = script.chunks(statements), ClientOutputParser(token, job.target.name)
+    if job.rehearsal:
+        for _ in chunks:
+            pass
+    else:
+        _execute(job, token, chunks, transcript)
+    return DumpJobResult(adaptations=[*translator.remarks], omissions=transcript.remarks)
+
+
+def _execute(
+    job: Load, token: bytes, chunks: Iterator[bytes], transcript: ClientOutputParser
+) -> None:
+    arguments = (*job.client.arguments, f"--delimiter={token.decode()}")
+    client = _start(msgspec.structs.replace(job.client, arguments=arguments))
+    assert client.stdin is not None and client.stdout is not None
+    with ThreadPoolExecutor(1) as pool:
+        feeding = pool.submit(_feed, client, client.stdin, chunks)
+        try:
+            while line := client.stdout.readline(LINE_BYTES):
+                transcript.line(line)
+        finally:
+            client.kill()
+            client.wait()
+        feeding.result()
+    transcript.end()
+
+
+def _feed(client: subprocess.Popen[bytes], pipe: IO[bytes], chunks: Iterable[bytes]) -> None:
+    with suppress(BrokenPipeError), pipe:  # the client's output has the reason
+        try:
+            pipe.writelines(chunks)
+        except BaseException:
+            client.kill()  # at the end of its input, it would execute half a statement
+            raise
+
+
+def _compare(job: Compare) -> DumpJobResult:
+    saved = digest_dump(decompressed_stdin(DumpError).read)
+    with open(create_memfd(b""), "w+b") as errors, _start(job.client, errors) as client:
+        assert client.stdout is not None
+        found = digest_dump(client.stdout.read)
+        if client.wait() != 0:
+            errors.seek(0)
+            reason = errors.read(ERROR_BYTES).decode("utf-8", "replace").strip()
+            raise HelperProgramError(f"the database can't be read: {reason}")
+    listed = list(describe_differences(saved, found, only_counted=job.only_counted))[
+        :DIFFERENCES_SHOWN
+    ]
+    if listed:
+        raise HelperProgramError(f"the database differs from its dump: {'; '.join(listed)}")
+    return DumpJobResult()
+
+
+def _start(program: ClientProgram, errors: IO[bytes] | None = None) -> subprocess.Popen[bytes]:
+    """Start a client; its errors go to ``errors``, or else into its output."""
+    os.dup2(create_memfd(program.secret.encode()), SECRET_DESCRIPTOR)
+    os.fchmod(SECRET_DESCRIPTOR, 0o600)
+    return subprocess.Popen(  # noqa: S603 - the service's own command
+        program.arguments,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=errors or subprocess.STDOUT,
+        pass_fds=(SECRET_DESCRIPTOR,),
+        preexec_fn=partial(end_with, os.getpid()),  # noqa: PLW1509 - there are no threads yet
+    )

@@ -1,0 +1,1 @@
+"""The MongoDB engine, with one server for each app."""

@@ -1,0 +1,162 @@
+"""MongoDB's settings, the names of a dump's databases, and the steps that install a server."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from shlex import quote
+from typing import Literal
+
+import msgspec
+
+from ood.model.logins import Login
+from ood.text.truncation import truncate
+
+ADMIN = "admin"
+OPTIONS = "authSource=admin&directConnection=true&appName=ood"
+"""Options of a site's URL. The last one absorbs the ``/NAME`` that many sites append to it."""
+REPLICA_SET = "ood"
+"""Transactions, change streams and reads as of one moment need a replica set, if only of one."""
+SETTINGS = (
+    "--quiet",
+    "--nounixsocket",
+    "--wiredTigerCacheSizeGB=0.5",  # instead of half the memory; less refuses large documents
+    "--wiredTigerEngineConfigString=log=(file_max=10MB,prealloc=false)",  # instead of 300 MB
+    "--setParameter=enableLocalhostAuthBypass=false",
+    "--setParameter=diagnosticDataCollectionEnabled=false",
+    "--setParameter=shutdownTimeoutMillisForSignaledShutdown=0",
+)
+REPLICATION_OPTIONS = (f"--replSet={REPLICA_SET}", "--oplogSize=64")
+WITHOUT_EXPIRY = "--setParameter=ttlMonitorEnabled=false"
+"""Keeps a server from deleting documents while they are compared with a dump."""
+READ_POINT_LOST = 3
+"""Error code of a dump that has outlasted the server's history."""
+CAUSE_LENGTH_MAX = 500
+"""Characters of a log entry to show."""
+
+SERIES = "8.0"
+KEYRING = f"/usr/share/keyrings/mongodb-server-{SERIES}.asc"
+_REPOSITORIES = {
+    "bookworm": ("debian", "main", ("x86_64",)),
+    "jammy": ("ubuntu", "multiverse", ("x86_64", "aarch64")),
+    "noble": ("ubuntu", "multiverse", ("x86_64", "aarch64")),
+}
+"""Distribution, component and processors of the vendor's server packages, by release."""
+_STAND_INS = {"trixie": "bookworm"}
+"""The vendor's repository for Debian 13 has only clients."""
+_MANUAL = "https://www.mongodb.com/docs/manual/administration/install-on-linux/"
+
+Action = Literal[
+    "setup",
+    "check",
+    "counts",
+    "size",
+    "load",
+    "compare",
+    "probe",
+    "empty",
+    "logins",
+]
+
+
+class MongodbJob(msgspec.Struct, frozen=True, kw_only=True):
+    """The credentials and options for :mod:`ood.databases.mongodb.client_program`.
+
+    :ivar key: the server's key, with which its users are set up.
+    :ivar snapshot: whether to read as of one moment, where the server can.
+    :ivar present: the databases that the site's server has before a load.
+    :ivar limit: the number of documents at which counting a collection stops.
+    """
+
+    login: Login
+    key: str = ""
+    snapshot: bool = True
+    present: tuple[str, ...] = ()
+    limit: int | None = None
+
+
+class MongodbResult(msgspec.Struct, frozen=True, kw_only=True):
+    """:ivar numbers: documents by collection, or bytes by database."""
+
+    numbers: dict[str, int] = {}
+    adaptations: list[str] = []
+    omissions: list[str] = []
+
+
+class MongodbError(Exception):
+    """Its arguments are a problem and, optionally, a hint."""
+
+
+class _LogEntry(msgspec.Struct):
+    """A line of the server's log."""
+
+    severity: str = msgspec.field(name="s")
+    msg: str
+    attr: dict[str, object] = {}
+
+    def __str__(self) -> str:
+        details = (value for value in self.attr.values() if isinstance(value, str | dict))
+        texts = (text for text in (self.msg, *map(str, details)) if not text.startswith("{str}"))
+        return truncate(" ".join(": ".join(texts).split()), CAUSE_LENGTH_MAX)
+
+
+def exit_cause(lines: Sequence[str]) -> str:
+    """Return why mongod has ended, by its log, in which a backtrace or a shutdown follows that."""
+    if not lines:
+        return "it exited without a message, which happens on x86-64 CPUs without AVX"
+    entries: list[_LogEntry] = []
+    for line in lines:
+        with suppress(msgspec.DecodeError):
+            entries.append(msgspec.json.decode(line, type=_LogEntry))  # noqa: TID251 - mongod's log
+    errors = (entry for entry in entries if entry.severity in {"E", "F"})
+    if error := next(errors, None):
+        return str(error)
+    return "it exited without an error" if entries else truncate(lines[0], CAUSE_LENGTH_MAX)
+
+
+def map_database_names(
+    dumped: Collection[str], main: str, login: Login, present: Collection[str]
+) -> dict[str, str]:
+    """Map the databases of a dump to those that they are loaded into.
+
+    :param main: the one that the site's URL led to, if ood has written the dump.
+    :param present: the databases that the site has; its code may name them.
+    :raises MongodbError: they don't fit into an external database.
+    """
+    names = {name: name for name in dumped}
+    if login.external:
+        if len(names) > 1:
+            raise MongodbError(
+                f"the dump has the databases {', '.join(sorted(names))}, but the URL points to "
+                "only one",
+                "dump only that database: mongodump --db NAME --archive=FILE",
+            )
+        return dict.fromkeys(names, login.database)
+    own = [name for name in names if name != ADMIN]
+    if not main and len(own) == 1:
+        main = own[0]
+    if main in names and main not in present and login.database not in names:
+        names[main] = login.database
+    return names
+
+
+def install_instructions(release: Mapping[str, str], processor: str) -> str:
+    """Return how to install the vendor's packages.
+
+    :param release: the content of ``/etc/os-release``.
+    """
+    name = release.get("UBUNTU_CODENAME") or release.get("VERSION_CODENAME", "")
+    name = _STAND_INS.get(name, name)
+    distribution, component, processors = _REPOSITORIES.get(name, ("", "", ()))
+    if processor not in processors:
+        return f"use an external MongoDB server, or look for packages for this system: {_MANUAL}"
+    source = f"https://repo.mongodb.org/apt/{distribution} {name}/mongodb-org/{SERIES} {component}"
+    entry = f"deb [signed-by={KEYRING}] {source}"
+    steps = (
+        "sudo apt-get install -y curl ca-certificates",
+        f"sudo curl -fsSLo {KEYRING} https://pgp.mongodb.com/server-{SERIES}.asc",
+        f"echo {quote(entry)} | sudo tee /etc/apt/sources.list.d/mongodb.list",
+        "sudo apt-get update",
+        "sudo apt-get install -y mongodb-org-server mongodb-mongosh",
+    )
+    return f"install the vendor's packages, then repeat the command: {' && '.join(steps)}"

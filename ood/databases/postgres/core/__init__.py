@@ -1,0 +1,1 @@
+"""Generates PostgreSQL's SQL and parses its dumps, without I/O."""

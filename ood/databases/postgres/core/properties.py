@@ -1,0 +1,241 @@
+"""What a PostgreSQL database has besides its content, and only a superuser can give it.
+
+All of it is read from the catalogs and reaches the superuser as quoted names and values.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+
+import msgspec
+
+from ood.databases.postgres.core.sql import identifier, literal
+
+EVERYBODY = ""
+"""In place of a role."""
+LIST_SETTINGS = frozenset(
+    {"search_path", "temp_tablespaces", "local_preload_libraries", "session_preload_libraries"}
+)
+"""Settings that are stored as lists of quoted names."""
+_ELEMENT = re.compile(r'"((?:[^"]|"")*)"|([^,\s]+)')
+
+
+class Locale(msgspec.Struct, frozen=True, kw_only=True):
+    """:ivar provider: ``c`` for libc, ``i`` for ICU, ``b`` for built in.
+    :ivar name: the locale of a provider other than libc.
+    """
+
+    encoding: str
+    collate: str
+    ctype: str
+    provider: str = "c"
+    name: str = ""
+
+
+class Extension(msgspec.Struct, frozen=True):
+    """:ivar of_site: whether the site created it, and one of the administrator's requires it."""
+
+    name: str
+    schema: str
+    of_site: bool = False
+
+
+class PrivilegeGrant(msgspec.Struct, frozen=True):
+    """:ivar target: an object of an extension, as SQL; empty for the database."""
+
+    role: str
+    privilege: str
+    target: str = ""
+
+
+class Publication(msgspec.Struct, frozen=True):
+    """A publication of all tables."""
+
+    name: str
+    publish: str
+    via_root: bool
+
+
+class AdminObjects(msgspec.Struct, frozen=True, kw_only=True):
+    """What an administrator has added inside a database."""
+
+    extensions: tuple[Extension, ...] = ()
+    grants: tuple[PrivilegeGrant, ...] = ()
+    publications: tuple[Publication, ...] = ()
+
+
+class DatabaseProperties(msgspec.Struct, frozen=True, kw_only=True):
+    """:ivar settings: the role and ``name=value`` of each setting in the database.
+    :ivar role_settings: ``name=value`` of the site's role in all databases.
+    :ivar slots: replication slots, which can't be carried over.
+    """
+
+    locale: Locale
+    comment: str | None
+    connection_limit: int
+    settings: tuple[tuple[str, str], ...]
+    role_settings: tuple[str, ...]
+    grants: tuple[PrivilegeGrant, ...]
+    slots: tuple[str, ...]
+
+
+class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True):
+    """The file beside a dump.
+
+    :ivar role: the site's role when the dump was made.
+    :ivar properties: None for an external database, whose administrator isn't this machine's.
+    :ivar schemas: the search path that the site had in an external database.
+    """
+
+    role: str
+    properties: DatabaseProperties | None = None
+    additions: AdminObjects = AdminObjects()
+    schemas: tuple[str, ...] = ()
+
+
+SCHEMAS = "SELECT pg_catalog.to_json(pg_catalog.current_schemas(false));"
+SEARCH_PATH = """\
+SELECT jsonb_build_array(
+    coalesce((SELECT setting FROM pg_db_role_setting, pg_database AS d, unnest(setconfig) AS setting
+        WHERE (setdatabase, setrole, datname) = (d.oid, 0, current_database())
+            AND starts_with(setting, 'search_path=')), 'search_path="$user", public'),
+    EXISTS (SELECT FROM pg_namespace WHERE nspname = {schema}))
+"""
+"""A database's setting, and whether it has a schema."""
+
+PROPERTIES = """\
+SELECT jsonb_build_object(
+    'locale', jsonb_build_object(
+        'encoding', pg_encoding_to_char(encoding), 'collate', datcollate, 'ctype', datctype,
+        'provider', coalesce(to_jsonb(d) ->> 'datlocprovider', 'c'),
+        'name', coalesce(to_jsonb(d) ->> 'datlocale', to_jsonb(d) ->> 'daticulocale', '')),
+    'comment', shobj_description(d.oid, 'pg_database'),
+    'connection_limit', greatest(datconnlimit, -1),
+    'settings', ARRAY(SELECT jsonb_build_array(coalesce(rolname, ''), unnest(setconfig))
+        FROM pg_db_role_setting LEFT JOIN pg_roles ON oid = setrole WHERE setdatabase = d.oid),
+    'role_settings', ARRAY(SELECT unnest(rolconfig) FROM pg_roles WHERE rolname = {role}),
+    'grants', ARRAY(
+        SELECT jsonb_build_object('role', coalesce(rolname, ''), 'privilege', privilege_type)
+        FROM aclexplode(datacl) LEFT JOIN pg_roles ON oid = grantee WHERE grantee <> datdba),
+    'slots', ARRAY(SELECT slot_name FROM pg_replication_slots WHERE datoid = d.oid))
+FROM pg_database AS d WHERE datname = {database}
+"""
+
+ADDITIONS = """\
+WITH RECURSIVE site AS (
+    SELECT oid FROM pg_roles WHERE NOT rolsuper
+        AND oid = (SELECT datdba FROM pg_database WHERE datname = current_database())
+), needed(id, depth) AS (
+    SELECT oid, 0 FROM pg_extension WHERE extname <> 'plpgsql' AND extowner NOT IN (TABLE site)
+    UNION SELECT refobjid, depth + 1 FROM pg_depend JOIN needed ON objid = id
+        WHERE classid = 'pg_extension'::regclass AND refclassid = classid
+), members AS (
+    SELECT classid, objid, kind, acl FROM pg_depend JOIN (
+        SELECT tableoid, oid, 'TABLE', relacl FROM pg_class
+        UNION ALL SELECT tableoid, oid, 'ROUTINE', proacl FROM pg_proc
+        UNION ALL SELECT tableoid, oid, 'SCHEMA', nspacl FROM pg_namespace
+        UNION ALL SELECT tableoid, oid, 'FOREIGN DATA WRAPPER', fdwacl FROM pg_foreign_data_wrapper
+    ) AS objects(catalog, id, kind, acl) ON (catalog, id) = (classid, objid)
+    WHERE deptype = 'e' AND refobjid IN (SELECT id FROM needed WHERE depth = 0)
+        AND objid IN (SELECT objid FROM pg_shdepend WHERE deptype = 'a')
+)
+SELECT jsonb_build_object(
+    'extensions', ARRAY(
+        SELECT jsonb_build_object('name', extname, 'schema', nspname,
+            'of_site', extowner IN (TABLE site))
+        FROM (SELECT id, max(depth) AS depth FROM needed GROUP BY id) AS deepest
+        JOIN pg_extension ON pg_extension.oid = id
+        JOIN pg_namespace ON pg_namespace.oid = extnamespace ORDER BY depth DESC, id),
+    'grants', ARRAY(
+        SELECT jsonb_build_object('role', rolname, 'privilege', privilege_type,
+            'target', kind || ' ' || (pg_identify_object(classid, objid, 0)).identity)
+        FROM members, aclexplode(acl) JOIN pg_roles ON oid = grantee WHERE NOT rolsuper),
+    'publications', ARRAY(
+        SELECT jsonb_build_object('name', pubname, 'via_root', pubviaroot, 'publish',
+            concat_ws(',', CASE WHEN pubinsert THEN 'insert' END,
+                CASE WHEN pubupdate THEN 'update' END, CASE WHEN pubdelete THEN 'delete' END,
+                CASE WHEN pubtruncate THEN 'truncate' END))
+        FROM pg_publication WHERE puballtables))
+"""
+
+CONFIGURATION_TABLES = """\
+SELECT format('{change}', CASE relkind WHEN 'S' THEN 'UPDATE' ELSE 'INSERT' END,
+    oid::regclass, {role})
+FROM pg_class WHERE oid IN (SELECT unnest(extconfig) FROM pg_extension
+    WHERE pg_get_userbyid(extowner) <> {role}) \\gexec
+"""
+
+
+def set_extension_table_access(role: str, *, writable: bool) -> str:
+    """Let a role fill the tables of extensions that dumps have rows for, or end that."""
+    change = "GRANT %s ON %s TO %I" if writable else "REVOKE %s ON %s FROM %I"
+    return CONFIGURATION_TABLES.format(change=change, role=literal(role))
+
+
+def locale_options(locale: Locale) -> str:
+    """Return the options of CREATE DATABASE."""
+    provider = {"i": "icu", "b": "builtin"}.get(locale.provider)
+    other = f" LOCALE_PROVIDER {provider} {provider}_LOCALE {literal(locale.name)}"
+    return (
+        f"ENCODING {literal(locale.encoding)} LC_COLLATE {literal(locale.collate)}"
+        f" LC_CTYPE {literal(locale.ctype)}{other if provider else ''}"
+    )
+
+
+def merge_admin_objects(additions: Iterable[AdminObjects]) -> AdminObjects:
+    """Combine additions; of two with one name, the first counts."""
+    extensions: dict[str, Extension] = {}
+    publications: dict[str, Publication] = {}
+    grants: list[PrivilegeGrant] = []
+    for added in additions:
+        for extension in added.extensions:
+            extensions.setdefault(extension.name, extension)
+        for publication in added.publications:
+            publications.setdefault(publication.name, publication)
+        grants += added.grants
+    return AdminObjects(
+        extensions=tuple(extensions.values()),
+        grants=tuple(grants),
+        publications=tuple(publications.values()),
+    )
+
+
+def create_admin_objects(additions: AdminObjects, role: str) -> Iterator[str]:
+    """Yield statements for a database in which the site has created nothing yet."""
+    owner = identifier(role)
+    for extension in additions.extensions:
+        schema = identifier(extension.schema)
+        if not extension.schema.startswith("pg_"):
+            yield f"CREATE SCHEMA IF NOT EXISTS {schema} AUTHORIZATION {owner};"
+        create = f"CREATE EXTENSION IF NOT EXISTS {identifier(extension.name)} SCHEMA {schema};"
+        yield f"SET ROLE {owner}; {create} SET ROLE NONE;" if extension.of_site else create
+    for publication in additions.publications:
+        yield (
+            f"CREATE PUBLICATION {identifier(publication.name)} FOR ALL TABLES"
+            f" WITH (publish = {literal(publication.publish)},"
+            f" publish_via_partition_root = {publication.via_root});"
+        )
+
+
+def grant_statements(
+    grants: Iterable[PrivilegeGrant], database: str, roles: Mapping[str, str]
+) -> Iterator[str]:
+    """:param roles: the present names of those that may get privileges."""
+    for granted in grants:
+        if granted.role == EVERYBODY or granted.role in roles:
+            target = granted.target or f"DATABASE {identifier(database)}"
+            role = identifier(roles[granted.role]) if granted.role else "PUBLIC"
+            yield f"GRANT {granted.privilege} ON {target} TO {role};"
+
+
+def set_setting(setting: str, *, role: str = EVERYBODY, database: str = "") -> str:
+    """Return the statement for ``name=value`` of a role, a database or both."""
+    name, _, value = setting.partition("=")
+    values = [value]
+    if name in LIST_SETTINGS:
+        values = [bare or quoted.replace('""', '"') for quoted, bare in _ELEMENT.findall(value)]
+    scope = [f"ROLE {identifier(role)}"] if role else []
+    scope += [f"DATABASE {identifier(database)}"] if database else []
+    listed = ", ".join(map(literal, values or [""]))
+    return f"ALTER {' IN '.join(scope)} SET {identifier(name)} TO {listed};"

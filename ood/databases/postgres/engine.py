@@ -1,0 +1,360 @@
+"""PostgreSQL."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from pwd import struct_passwd
+
+from msgspec.structs import replace
+from twisted.internet.defer import DeferredLock
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from ood.common.background import Background
+from ood.databases.clients import (
+    CONNECT_SECONDS,
+    COUNT_SECONDS,
+    LOCK_SECONDS,
+    QUERY_SECONDS,
+    ClientRunner,
+    DatabaseError,
+    DatabaseExistsError,
+    IDumpCommandEngine,
+    IEmptyingEngine,
+    IServerIdentityEngine,
+    client_user,
+    undo_on_failure,
+)
+from ood.databases.dumps.output import DumpOutput, IDumpStreamingEngine
+from ood.databases.logins import new_login, unused_database_name
+from ood.databases.postgres.background_dump import BackgroundDump
+from ood.databases.postgres.core import sql
+from ood.databases.postgres.core.digest import differing_objects
+from ood.databases.postgres.core.properties import SCHEMAS, DumpMetadata
+from ood.databases.postgres.dumps import DUMP, PostgresDump, write_metadata
+from ood.databases.postgres.server import (
+    ADMINISTRATOR,
+    PACKAGES,
+    PROGRAMS,
+    QUERY,
+    USUAL_PORT,
+    ManagedPostgres,
+    SuperuserSession,
+    SystemPostgres,
+    pg_dump_path,
+    program_path,
+)
+from ood.databases.postgres.staged_load import StagedLoad
+from ood.databases.shared_server import SharedServerEngine
+from ood.errors import OodError
+from ood.interfaces.data import (
+    ICountingEngine,
+    IDescribingEngine,
+    ILimitingEngine,
+    IMeasuringEngine,
+    IPasswordRotationEngine,
+    IRetainingEngine,
+)
+from ood.model.logins import SECRET_FILE, ClientProgram, LayoutQuery, Login
+from ood.text.jsontext import parse_json
+
+__all__ = [
+    "ADMINISTRATOR",
+    "PROGRAMS",
+    "ManagedPostgres",
+    "PostgresEngine",
+    "SystemPostgres",
+    "program_path",
+]
+
+SALT_BYTES = 16
+LOCK_TIMEOUT = f"--lock-wait-timeout={LOCK_SECONDS}s"
+ARCHIVE = ("--format=custom", "--compress=0", LOCK_TIMEOUT)
+"""Options of pg_dump. Its own compression is slow, and would keep backups from deduplicating."""
+DIFFERENCES_MAX = 5
+"""More objects than these don't make a message more useful."""
+
+
+@implementer(
+    ICountingEngine,
+    IDumpStreamingEngine,
+    IDescribingEngine,
+    IEmptyingEngine,
+    IDumpCommandEngine,
+    ILimitingEngine,
+    IPasswordRotationEngine,
+    IRetainingEngine,
+    IMeasuringEngine,
+    IServerIdentityEngine,
+)
+class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
+    name = "postgres"
+    title = "PostgreSQL"
+    packages = PACKAGES
+    schemes = ("postgres", "postgresql")
+    port = USUAL_PORT
+    file = DUMP
+    transactional = True
+    log = Logger()
+
+    def __init__(self, clients: ClientRunner, server: SystemPostgres | ManagedPostgres) -> None:
+        super().__init__(clients, server)
+        self._background = Background()
+        self._roles_lock = DeferredLock()
+        self._versions: dict[tuple[str, int], int] = {}
+        self._prepared: set[tuple[int, str]] = set()
+
+    def start(self, logins: Sequence[Login]) -> None:
+        super().start(logins)
+        self._background.run("limiting the connections of apps", self._prepare_all(logins))
+
+    async def leave(self) -> None:
+        await self._background.stop()
+        await super().leave()
+
+    async def end(self) -> None:
+        await self._background.stop()
+        await super().end()
+
+    async def _superuser(self, port: int = 0) -> SuperuserSession:
+        return SuperuserSession(self._clients, self._server, await self._server.reach(port))
+
+    async def _prepare_all(self, logins: Sequence[Login]) -> None:
+        for login in filter(self.can_stage, logins):
+            try:
+                await self._prepare(login)
+            except OodError as error:  # its next dump tries again
+                self.log.info(
+                    "can't limit the connections of {login} yet: {why}", login=login, why=str(error)
+                )
+
+    async def _prepare(self, login: Login, *, create: bool = False) -> SuperuserSession:
+        """Limit a site's connections, and set up the role for ood's own.
+
+        :param create: whether to create the site's role if it is missing.
+        """
+        superuser = await self._superuser(login.port)
+        verifier = sql.scram_verifier(login.password, secrets.token_bytes(SALT_BYTES))
+        text = sql.prepare_roles(login, verifier) + sql.VERSION
+        async with self._roles_lock:
+            (version,) = await superuser.run(
+                (sql.create_role(login, verifier) if create else "") + text
+            )
+        self._versions[login.host, login.port] = int(version)
+        self._prepared.add((login.port, login.user))
+        return superuser
+
+    def _for_ood(self, login: Login) -> Login:
+        """Return a login that works even if the site uses all of its connections."""
+        if login.external or (login.port, login.user) not in self._prepared:
+            return login
+        return replace(login, user=sql.maintenance_role(login))
+
+    async def login(self, name: str) -> Login:
+        superuser = await self._superuser()
+        taken = {*await superuser.run(sql.TAKEN), *sql.RESERVED_ROLES}
+        free = unused_database_name(name, taken, sql.NAME_BYTES_MAX)
+        if free.startswith(sql.RESERVED_PREFIX):
+            free = unused_database_name(f"db_{name}", taken, sql.NAME_BYTES_MAX)
+        return new_login(self.name, superuser.port, free, free)
+
+    async def create(self, login: Login) -> None:
+        superuser = await self._superuser(login.port)
+        if {login.database, login.user} & {*await superuser.run(sql.TAKEN)}:
+            raise DatabaseExistsError(f"PostgreSQL already has a database or user {login.database}")
+        async with undo_on_failure(lambda: self.drop(login), "can't clean up the new database"):
+            await self._prepare(login, create=True)
+            await superuser.run(
+                sql.create_database(login.database, await superuser.default_locale())
+            )
+            await superuser.run(sql.transfer_ownership(login), login.database)
+
+    async def drop(self, login: Login) -> None:
+        """Remove what exists of the database, its staged and old content, and its users."""
+        if not login.external:
+            superuser = await self._superuser(login.port)
+            await StagedLoad(superuser, login).drop_all()
+            async with self._roles_lock:
+                await superuser.run(sql.drop_roles(login))
+            self._prepared.discard((login.port, login.user))
+
+    async def set_password(self, login: Login) -> None:
+        superuser = await self._prepare(login)  # ood's own role has the same password
+        verifier = sql.scram_verifier(login.password, secrets.token_bytes(SALT_BYTES))
+        async with self._roles_lock:
+            await superuser.run(f"ALTER ROLE {sql.identifier(login.user)} PASSWORD '{verifier}';\n")
+
+    def shell(self, login: Login) -> ClientProgram:
+        return _as_app(login, program_path("psql"), "--set=ON_ERROR_STOP=1")
+
+    def dumping(self, login: Login) -> ClientProgram:
+        dumper = _as_app(login, self._pg_dump(login), *ARCHIVE)
+        return replace(dumper, layout=_layout_query(login, None))
+
+    def _pg_dump(self, login: Login) -> str:
+        return pg_dump_path(self._versions.get((login.host, login.port), 0))
+
+    async def check(self, login: Login) -> None:
+        (version,) = await self._query(login, sql.VERSION)
+        self._versions[login.host, login.port] = int(version)
+
+    async def connections(self, login: Login) -> tuple[int, int]:
+        if login.external:
+            return 0, 0
+        superuser = await self._prepare(login)
+        used, limit = await superuser.run(sql.CONNECTIONS.format(role=sql.literal(login.user)))
+        return int(used), int(limit)
+
+    async def _reader(
+        self, login: Login, *options: str
+    ) -> tuple[ClientProgram, SuperuserSession | None]:
+        """Return a pg_dump that reads everything, and the superuser if it has to run as that.
+
+        The site may be unable to read an administrator's tables, or rows that a policy hides.
+        pg_dump runs nothing that a site has defined.
+        """
+        if login.external:
+            await self.check(login)
+            client = _as_app(login, self._pg_dump(login), *options)
+            return replace(client, env={**client.env, "PGTZ": "UTC"}), None
+        superuser = await self._prepare(login)
+        return superuser.client(self._pg_dump(login), login.database, *options), superuser
+
+    async def dump(self, login: Login, directory: Path) -> Sequence[str]:
+        return await self.dump_into(login, DumpOutput(directory / self.file))
+
+    async def dump_into(self, login: Login, output: DumpOutput) -> Sequence[str]:
+        client, superuser = await self._reader(login, *ARCHIVE)
+        metadata, altered = await BackgroundDump(
+            self._clients,
+            replace(client, layout=_layout_query(login, superuser)),
+            _runner(login, superuser),
+            output,
+            lambda: self._metadata(login, superuser),
+        ).run()
+        write_metadata(output.file.parent, metadata)
+        doubts = (f"in the database {login.database}, {gap}" for gap in altered)
+        return (*_gaps(login, metadata), *doubts)
+
+    async def dump_command(self, login: Login) -> ClientProgram:
+        client, superuser = await self._reader(login, *ARCHIVE)
+        metadata = await self._metadata(login, superuser)
+        user, gaps = _runner(login, superuser), _gaps(login, metadata)
+        layout = _layout_query(login, superuser)
+        return replace(client, user=user.pw_name if user else "", gaps=gaps, layout=layout)
+
+    async def _metadata(self, login: Login, superuser: SuperuserSession | None) -> DumpMetadata:
+        if superuser is not None:
+            return await StagedLoad(superuser, login).describe()
+        (schemas,) = await self._query(login, SCHEMAS)
+        return DumpMetadata(role=login.user, schemas=tuple(parse_json(schemas.encode())))
+
+    async def load(self, login: Login, directory: Path) -> Sequence[str]:
+        if self.can_stage(login):
+            remarks = await self.stage(login, directory)
+            async with undo_on_failure(
+                lambda: self.unstage(login), "can't clean up the temporary database"
+            ):
+                await self.switch(login, keep_old=False)
+        else:
+            dump = PostgresDump(self._clients, login, directory)
+            remarks = await dump.load(await dump.summary(), login)
+        return remarks
+
+    async def empty(self, login: Login) -> None:
+        await self._query(login, sql.empty_database(LOCK_SECONDS))
+
+    def can_stage(self, login: Login) -> bool:
+        return not login.external
+
+    async def stage(self, login: Login, directory: Path) -> Sequence[str]:
+        staging = StagedLoad(await self._prepare(login, create=True), login)
+        return await staging.stage(PostgresDump(self._clients, login, directory))
+
+    async def switch(self, login: Login, *, keep_old: bool) -> str:
+        return await StagedLoad(await self._superuser(login.port), login).switch(keep_old=keep_old)
+
+    async def unstage(self, login: Login) -> None:
+        await StagedLoad(await self._superuser(login.port), login).discard()
+
+    async def staged_counts(self, login: Login) -> Mapping[str, int]:
+        return await self.counts(
+            replace(login, database=sql.auxiliary_name("staged", login.database))
+        )
+
+    async def retained_name(self, login: Login) -> str:
+        return await StagedLoad(await self._superuser(login.port), login).retained_name()
+
+    async def retained(self, login: Login, name: str) -> Login:
+        await self._prepare(login)
+        return replace(login, database=name)
+
+    async def drop_retained(self, login: Login, name: str) -> None:
+        await (await self._superuser(login.port)).run(sql.drop_database(name))
+
+    async def compare(self, login: Login, directory: Path) -> None:
+        dump = PostgresDump(self._clients, login, directory)
+        present = await dump.digest_of(*await self._reader(login, LOCK_TIMEOUT))
+        if different := differing_objects(await dump.digest(), present):
+            more = ", and more" if len(different) > DIFFERENCES_MAX else ""
+            listed = ", ".join(different[:DIFFERENCES_MAX])
+            raise DatabaseError(f"the database differs from the dump in {listed}{more}")
+
+    async def server(self, login: Login) -> str:
+        return " ".join(await self._query(self._for_ood(login), sql.IDENTITY))
+
+    async def size(self, login: Login) -> int:
+        (size,) = await self._query(self._for_ood(login), sql.SIZE)
+        return int(size)
+
+    async def counts(self, login: Login) -> Mapping[str, int]:
+        return await self.counts_up_to(login, None)
+
+    async def counts_up_to(self, login: Login, limit: int | None) -> Mapping[str, int]:
+        lines = await self._query(
+            self._for_ood(login), sql.count_rows(LOCK_SECONDS, limit), COUNT_SECONDS
+        )
+        return dict(parse_json(line.encode()) for line in lines)
+
+    async def column_types(self, login: Login) -> Mapping[tuple[str, str], str]:
+        lines = await self._query(self._for_ood(login), sql.COLUMN_TYPES)
+        rows = (parse_json(line.encode()) for line in lines)
+        return {(table, column): kind for table, column, kind in rows}
+
+    async def _query(
+        self, login: Login, text: str, seconds: float = QUERY_SECONDS
+    ) -> Sequence[str]:
+        """Run a query and return its lines. It runs with the site's rights, because a database may
+        contain malicious functions.
+        """
+        client = _as_app(login, program_path("psql"), *QUERY)
+        return await self._clients.query(client, text, client_user(login), seconds)
+
+
+def _runner(login: Login, superuser: SuperuserSession | None) -> struct_passwd | None:
+    return client_user(login) if superuser is None else superuser.user
+
+
+def _layout_query(login: Login, superuser: SuperuserSession | None) -> LayoutQuery:
+    if superuser is None:
+        client = _as_app(login, program_path("psql"), *QUERY)
+    else:
+        client = superuser.client(program_path("psql"), login.database, *QUERY)
+    return LayoutQuery(arguments=client.arguments, text=sql.LAYOUT)
+
+
+def _gaps(login: Login, metadata: DumpMetadata) -> tuple[str, ...]:
+    return tuple(
+        f"the replication slot {slot} of the database {login.database} can't be saved"
+        for slot in (metadata.properties.slots if metadata.properties else ())
+    )
+
+
+def _as_app(login: Login, path: str, *options: str) -> ClientProgram:
+    return ClientProgram(
+        arguments=(path, *options, "--no-password", f"--dbname={sql.connection_string(login)}"),
+        env={"PGPASSFILE": SECRET_FILE, "PGCONNECT_TIMEOUT": str(CONNECT_SECONDS)},
+        secret=sql.password_file(login),
+    )

@@ -1,0 +1,1 @@
+"""The Redis and Valkey engine, with one server for each app."""

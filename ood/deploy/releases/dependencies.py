@@ -1,0 +1,41 @@
+"""The parts of the service with which releases are made."""
+
+from __future__ import annotations
+
+from collections.abc import (
+    Mapping,
+)
+from dataclasses import dataclass
+
+from msgspec import structs
+
+from ood.common.background import InThread
+from ood.deploy.nodes.versions import NodeVersions
+from ood.deploy.releases.files import ReleaseFiles
+from ood.detect.analyzer.service import Analyzer
+from ood.interfaces.data import IDatabases
+from ood.model.deployment.public_url import PublicUrl, public_url
+from ood.model.deployment.release import resolve_app
+from ood.model.document import App
+from ood.model.values.placeholders import with_databases
+from ood.system.command import NodeRuntime
+
+
+@dataclass(frozen=True, kw_only=True)
+class BuildDependencies:
+    files: ReleaseFiles
+    analyzer: Analyzer
+    runtime: NodeRuntime
+    nodes: NodeVersions | None
+    databases: IDatabases | None
+    in_thread: InThread
+    url: PublicUrl = public_url
+
+    def resolve_env(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
+        """Replace the placeholders in ``env`` as for a worker, and leave removed variables out."""
+        filled = resolve_app(
+            str(self.files.apps), name, structs.replace(app, env=env), self.url
+        ).env
+        own = {key: filled[key] for key in env if not app.is_removed(f"env.{key}")}
+        databases = self.databases
+        return own if databases is None else with_databases(own, databases.placeholders(name))

@@ -1,0 +1,183 @@
+"""Starts the analysis, and keeps its facts beside each release."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from select import PIPE_BUF
+from typing import BinaryIO, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred, DeferredLock
+
+import ood
+from ood.common import userfiles
+from ood.common.atomic import replace_file
+from ood.common.background import Background, wait_shielded
+from ood.detect.analyzer.answer import PROGRAM, SECONDS_MAX, AnalysisError, as_release_errors
+from ood.detect.facts import Facts
+from ood.detect.request import RUNNING, AnalysisRequest, StartScript
+from ood.errors import OodError
+from ood.model.deployment.release import FACTS, release_directory
+from ood.model.document import App
+from ood.system.accounts import SystemUser, find_account
+from ood.system.runner import Runner
+
+OWN_DIRECTORY_SECONDS = 5.0
+"""Lifetime of the facts of an app without a release, whose files may change at any time."""
+OFTEN_EDITED = ("", "package.json", ".env")
+"""A change of these, or of the script, ends it at once."""
+STANDBY_SECONDS = 20.0
+"""Time that a process waits for its request; a longer build has more use for the memory."""
+
+
+class _Remembered(NamedTuple):
+    place: str
+    version: object
+    expires: float
+    facts: Facts
+
+
+class _Stored(msgspec.Struct, frozen=True):
+    version: str
+    start: StartScript
+    facts: Facts
+
+
+class Analyzer:
+    """:param apps: the directory with all apps' files."""
+
+    def __init__(self, runner: Runner, apps: Path) -> None:
+        self._runner, self._apps = runner, str(apps)
+        self._remembered: dict[str, _Remembered] = {}
+        self._turn = DeferredLock()  # after an upgrade of ood, every app needs new facts
+        self._standby: dict[str, tuple[BinaryIO, Deferred[Facts]]] = {}
+
+    @asynccontextmanager
+    async def prestart(self, root: str, account: SystemUser) -> AsyncIterator[None]:
+        """Start the block's analysis of ``root`` early: its imports take most of its time."""
+        tasks, (reading, writing) = Background(), os.pipe()
+        with open(writing, "wb", buffering=0) as pipe:
+            answer = tasks.start(self._answer(None, account, reading))
+            os.close(reading)
+            self._standby[root] = pipe, answer
+            expiry = self._runner.clock.callLater(STANDBY_SECONDS, pipe.close)
+            try:
+                yield
+            finally:
+                if expiry.active():
+                    expiry.cancel()
+                self._standby.pop(root, None)
+                _ = answer.addErrback(lambda _: None)  # it had no request, or was awaited
+                await wait_shielded(tasks.stop())
+
+    async def analyse(self, request: AnalysisRequest, account: SystemUser) -> Facts:
+        """Return the facts; if that fails, only those that the project declares.
+
+        :raises ReleaseError: not even those can be read.
+        """
+        try:
+            return await self._run(request, account)
+        except AnalysisError as error:
+            if not request.reads_code:
+                raise
+            declared = await self._run(replace(request, reads_code=False), account)
+            return replace(declared, failure=error.message)
+
+    async def _run(self, request: AnalysisRequest, account: SystemUser) -> Facts:
+        encoded = msgspec.json.encode(request)
+        if (standby := self._standby.pop(request.root, None)) and _sent(standby[0], encoded):
+            return await standby[1]
+        return await self._answer(request, account)
+
+    async def _answer(
+        self, request: AnalysisRequest | None, account: SystemUser, pipe: int | None = None
+    ) -> Facts:
+        with as_release_errors():
+            return await self._runner.call(
+                PROGRAM, request, account, seconds=SECONDS_MAX, stdin=pipe
+            )
+
+    async def of(self, name: str, app: App) -> Facts:
+        """Return the facts of an app as it runs; they are empty if its files can't be read."""
+        if facts := self._known(name, app):
+            return facts
+        async with self._turn:
+            return self._known(name, app) or await self._find(name, app)
+
+    def _known(self, name: str, app: App) -> Facts | None:
+        last = self._remembered.get(name)
+        if last and last.version == _version(app) and self._runner.clock.seconds() < last.expires:
+            return last.facts
+        return self._stored(name, app)
+
+    def latest(self, name: str, app: App) -> Facts | None:
+        """Return the facts that are available at once; without a release, they may be outdated."""
+        last = self._remembered.get(name)
+        remembered = last.facts if last and last.place == (app.release or app.cwd) else None
+        return self._stored(name, app) or remembered
+
+    def _stored(self, name: str, app: App) -> Facts | None:
+        if app.release is not None:
+            with suppress(OSError, msgspec.DecodeError):
+                text = Path(release_directory(self._apps, name, app.release) + FACTS).read_bytes()
+                stored = msgspec.json.decode(text, type=_Stored)  # noqa: TID251 - ood's own record
+                if (stored.version, stored.start) == (ood.__version__, _start(app)):
+                    return stored.facts
+        return None
+
+    async def _find(self, name: str, app: App) -> Facts:
+        root = release_directory(self._apps, name, app.release) if app.release else app.cwd
+        # A restore creates a release's directory before it fills it.
+        if not userfiles.is_directory(root) or (app.release and not any(Path(root).glob("*"))):
+            return Facts(failure="the app's files aren't on this server")
+        directory, version = app.directory if app.release else "", _version(app)
+        request = AnalysisRequest(
+            stage=RUNNING,
+            root=root,
+            app=name,
+            directory=directory,
+            base=directory,
+            reads_code=app.source_analysis is not False,
+            start=_start(app),
+        )
+        try:
+            facts = await self.analyse(request, find_account(app.user, app.group))
+        except OodError as error:
+            facts = Facts(failure=error.message)
+        else:
+            if app.release is not None and os.path.isdir(root):
+                self.store(name, app.release, _start(app), facts)
+        expires = self._runner.clock.seconds() + OWN_DIRECTORY_SECONDS
+        self._remembered[name] = _Remembered(app.release or app.cwd, version, expires, facts)
+        return facts
+
+    def store(self, name: str, release: str, start: StartScript, facts: Facts) -> None:
+        path = Path(release_directory(self._apps, name, release) + FACTS)
+        with suppress(OSError):  # they can be found again
+            replace_file(path, msgspec.json.encode(_Stored(ood.__version__, start, facts)))
+
+
+def _sent(pipe: BinaryIO, request: bytes) -> bool:
+    """Write a request, unless that could block or its process has expired or died."""
+    if pipe.closed or len(request) > PIPE_BUF:
+        return False
+    with suppress(BrokenPipeError), pipe:
+        pipe.write(request)
+        return True
+    return False
+
+
+def _start(app: App) -> StartScript:
+    return StartScript(app.script or "", app.interpreter)
+
+
+def _version(app: App) -> object:
+    times = []
+    for name in (*OFTEN_EDITED, app.script or "") if app.release is None else ():
+        with suppress(OSError):
+            times.append(userfiles.status(os.path.join(app.cwd, name)).st_mtime_ns)
+    return app.release or app.cwd, _start(app), app.source_analysis, times

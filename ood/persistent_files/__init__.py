@@ -1,0 +1,1 @@
+"""Keeps the files that an app writes, such as uploads, across its releases."""

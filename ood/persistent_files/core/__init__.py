@@ -1,0 +1,1 @@
+"""Tells an app's data from its code and caches, without I/O."""

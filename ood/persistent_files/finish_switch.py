@@ -1,0 +1,270 @@
+"""Completes a switch of releases, for as long as workers still run in the other one.
+
+A restart returns while old workers finish long requests, such as a slow upload.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from ood.common.background import Background, run_shielded
+from ood.common.clock import Condition
+from ood.common.userfiles import acting_as
+from ood.deploy.core.releases import build_start_ns
+from ood.errors import ReleaseError, WorkerError
+from ood.model.document import App
+from ood.persistent_files import offloading, own_directory, parking
+from ood.persistent_files.handover import file_handover, written_files
+from ood.persistent_files.release_tree import AppFiles, ReleaseTree, directories_in_use
+from ood.system import processes
+from ood.system.processes import Process
+from ood.system.processtree import KILLED_SECONDS
+
+PASS_SECONDS = 3.0
+"""Interval between passes while workers linger: each reads the names of a whole release."""
+POLL_SECONDS = 0.1
+"""Interval between checks whether they have ended."""
+SLOWDOWN_FACTOR = 20
+"""Factor for both intervals once the workers must have ended: a job's run may go on for hours."""
+
+
+@dataclass(frozen=True)
+class _Pass:
+    """:ivar lingering: the processes that may write more.
+    :ivar failed: whether some are in a release that never became current.
+    :ivar commanded: the earlier releases whose commands may write more, from any directory.
+    :ivar is_postponed: whether parked files wait for a snapshot to end.
+    """
+
+    notes: Sequence[str] = ()
+    lingering: Sequence[Process] = ()
+    failed: bool = False
+    commanded: frozenset[str] = frozenset()
+    is_postponed: bool = False
+
+    @property
+    def is_final(self) -> bool:
+        return not (self.lingering or self.commanded or self.is_postponed)
+
+
+class LateWriteCollector:
+    """:param in_thread: runs a blocking function, and raises its disk errors as ReleaseError.
+    :param commanded: returns an app's releases in which an administrator's commands run.
+    :param named: returns the paths in an app's data directory that settings name.
+    """
+
+    log = Logger()
+
+    def __init__(
+        self,
+        apps: Path,
+        clock: IReactorTime,
+        in_thread: Callable[[Callable[[], Any]], Awaitable[Any]],
+        commanded: Callable[[str], Sequence[str]],
+        named: Callable[[str, App], Collection[str]],
+    ) -> None:
+        self._apps = apps
+        self._clock = clock
+        self._in_thread = in_thread
+        self._commanded = commanded
+        self._named = named
+        self._followers: dict[str, Background] = {}
+
+    async def stop(self) -> None:
+        for name in list(self._followers):
+            await self.pause(name)
+
+    async def pause(self, name: str) -> None:
+        """Leave an app's files alone until :meth:`gather` is called again."""
+        await self._followers.setdefault(name, Background()).stop()
+
+    async def gather(self, name: str, app: App, before: App | None) -> Sequence[str]:
+        await self.pause(name)
+        deadline = self._deadline(app)
+        last = await self._pass(name, app, before, tell=True)
+        notes = [*last.notes]
+        while last.failed and self._clock.seconds() < deadline:  # its release is removed next
+            await self._wait(name, last)
+            last = await self._pass(name, app, before, tell=True)
+            notes += last.notes
+        if not last.is_final:
+            self._follow(name, app, before, last)
+        return list(dict.fromkeys(notes))
+
+    async def catch_up(self, name: str, app: App) -> None:
+        await self.pause(name)
+        last = await self._pass(name, app, None, tell=False)
+        if not last.is_final:
+            self._follow(name, app, None, last)
+
+    def _follow(self, name: str, app: App, before: App | None, last: _Pass) -> None:
+        async def follow(last: _Pass, deadline: float) -> None:
+            while not last.is_final:
+                await self._wait(
+                    name, last, 1 if self._clock.seconds() < deadline else SLOWDOWN_FACTOR
+                )
+                last = await run_shielded(self._pass(name, app, before, tell=False))
+
+        follower = self._followers.setdefault(name, Background())
+        follower.run(f"keeping the files of {name}", follow(last, self._deadline(app)))
+
+    def _deadline(self, app: App) -> float:
+        """Return the time by which all workers have drained and stopped."""
+        return self._clock.seconds() + 2 * app.kill_timeout / 1000 + KILLED_SECONDS
+
+    async def _wait(self, name: str, last: _Pass, factor: int = 1) -> None:
+        def ended() -> bool:
+            is_commanded = not last.commanded.isdisjoint(self._commanded(name))
+            is_running = is_commanded or any(map(processes.is_alive, last.lingering))
+            return not is_running and not last.is_postponed
+
+        deadline = self._clock.seconds() + factor * PASS_SECONDS
+        await Condition(self._clock).until(ended, deadline, factor * POLL_SECONDS)
+
+    async def _pass(self, name: str, app: App, before: App | None, *, tell: bool) -> _Pass:
+        """:param tell: whether the admin gets the notes; otherwise they wait for a later pass."""
+        done: _Pass
+        home, commanded = self._apps / name, frozenset(self._commanded(name)) - {app.release}
+        work = partial(_gather, home, app, before, commanded, self._named(name, app), tell=tell)
+        trees = directories_in_use(
+            home, [before] if before and before.release != app.release else []
+        )
+        try:
+            done = await self._in_thread(lambda: offloading.run_in_child_if_large(work, trees))
+        except (ReleaseError, WorkerError) as error:
+            done = _Pass([f"{error.message}; the files stay there until the next deployment"])
+        for note in done.notes:
+            self.log.warn("{app}: {note}", app=name, note=note)
+        return done
+
+
+def _gather(
+    home: Path,
+    app: App,
+    before: App | None,
+    commanded: Collection[str],
+    named: Collection[str],
+    *,
+    tell: bool,
+) -> _Pass:
+    if not home.is_dir():
+        return _Pass()
+    with AppFiles.of(home, app, named) as app_files:
+        pending, earlier = app_files.pending, set(app_files.pending.notes)
+        if before is not None and before.release not in {None, app.release}:
+            app_files.note_replaced(before)
+        changed = bool(pending.releases or pending.is_switching or (tell and earlier))
+        is_postponed = False
+        copied: list[str] = []
+        if app.release is not None or (before is not None and before.release is not None):
+            copied = own_directory.mark_copies_used(app_files, app.shared)
+        lingering: list[Process] = []
+        if app.release is not None and app_files.has_release(app.release):
+            current = app_files.current(app)
+            parking.update_shortcuts(current)
+            if before is not None and before.release != app.release and before.cwd:
+                lingering += _leave_directory(before, current, copied)
+            if pending.releases:
+                lingering += _gather_into(current, app, commanded)
+            if pending.is_switching and app.is_program and not (pending.releases or lingering):
+                is_postponed = not file_handover.complete_handover(app_files.current(app))
+        elif app.release is None and app.is_program and before is not None and before.release:
+            lingering += _leave_releases(app_files)
+        others = pending.releases.keys() - {pending.replaced}
+        stayed = before is not None and before.release == app.release
+        failed = bool(lingering and others and app.release is not None and stayed)
+        notes = app_files.take_notes()
+        if not tell:
+            pending.notes, notes = notes, [note for note in notes if note not in earlier]
+        if changed or (notes and not tell):
+            app_files.save()
+        commanded = frozenset(commanded).intersection(pending.releases)
+        return _Pass(notes, lingering, failed, commanded, is_postponed)
+
+
+def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> list[Process]:
+    app_files, pending, static = current.app_files, current.app_files.pending, not app.is_program
+    lingering: list[Process] = []
+    for name, directory in list(pending.releases.items()):
+        ended = True
+        if name != current.name and app_files.has_release(name):
+            replaced = name == pending.replaced
+            if static:
+                parking.park_all(app_files.release(name, directory))
+            else:
+                written_files.follow_renames(
+                    app_files.release(name, directory), has_failed=not replaced
+                )
+            source = app_files.release(name, directory)
+            running = _processes_in(
+                app_files, source.tree.path
+            )  # first: they may end during the scan
+            lingering += running
+            ended = not running and name not in commanded
+            source.adopt(current)
+            written_files.collect_late_writes(
+                source, current, replaced=replaced, static=static, ended=ended
+            )
+            if not static:
+                file_handover.link_parked_entries(source, current)
+            if replaced and not static:
+                own_directory.preserve_dropped_files(source, current, app.cwd)
+        if ended:
+            del pending.releases[name]
+            pending.gathered.append(name)
+    if pending.replaced not in pending.releases:
+        pending.replaced = None
+    handover = current.handover  # it has the copies that count
+    handover.carried, handover.inodes, handover.deleted = {}, {}, []
+    current.save()
+    app_files.forget_removed()
+    return lingering
+
+
+def _leave_releases(app_files: AppFiles) -> list[Process]:
+    """Keep what the last release has written, if the site has returned to its own directory."""
+    name = app_files.pending.replaced
+    if name is None or not app_files.has_release(name):
+        return []
+    directory = app_files.pending.releases[name]
+    running = _processes_in(app_files, app_files.home / "releases" / name)
+    written_files.follow_renames(app_files.release(name, directory))
+    file_handover.move_to_data_directory(app_files.release(name, directory))
+    return running
+
+
+def _leave_directory(before: App, current: ReleaseTree, copied: Collection[str]) -> list[Process]:
+    """Look for files that stay behind in ``cwd``, if the site ran there, or a copy of it."""
+    app_files = current.app_files
+    if before.release is None:
+        running = _processes_in(app_files, Path(before.cwd))
+        own_directory.copy_late_writes(current, before.cwd, build_start_ns(current.name), copied)
+        return running
+    if app_files.has_release(before.release):
+        old, new = app_files.release(before.release).record, current.record
+        if old is not None and new is not None and old.source == before.cwd != new.source:
+            own_directory.copy_late_writes(current, before.cwd, None)
+    return []
+
+
+def _processes_in(app_files: AppFiles, directory: Path) -> list[Process]:
+    """Return the processes of the site's user whose working directory is in ``directory``."""
+    found = []
+    with acting_as(
+        app_files.account.identity
+    ):  # the service may not inspect other users' processes
+        top = os.path.realpath(directory)
+        for process in processes.read_table().values():
+            with suppress(OSError):
+                if Path(f"/proc/{process.pid}/cwd").readlink().is_relative_to(top):
+                    found.append(process)
+    return found

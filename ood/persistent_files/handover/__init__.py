@@ -1,0 +1,1 @@
+"""Passes an app's written and deleted files from one release to the next."""

@@ -1,0 +1,132 @@
+"""Repeats an app's deletions in its other releases, so that no deleted file comes back."""
+
+from __future__ import annotations
+
+from ood.persistent_files.core.file_changes import (
+    belongs_to_release,
+    is_link,
+    is_same_version,
+    parents,
+)
+from ood.persistent_files.release_tree import ReleaseTree
+
+DELETED = "because the app deleted them"
+ABANDONED = "because the app's data has changed since they were written"
+RETURNED = "warning: the app deleted these files, but they are back because a commit changed them"
+
+
+def set_aside_deleted(release: ReleaseTree) -> list[str]:
+    """Set aside the parked paths whose links the app has deleted; return the paths of the links."""
+    app_files, linked = release.app_files, release.handover.linked
+    missing = [path for path in linked if release.tree.status(path) is None]
+    if not missing:
+        return []
+    links = (path for path, version in release.files.items() if is_link(version))
+    renamed = set(map(release.link_target, links))
+    deleted = []
+    for path in missing:
+        key = release.key(path)
+        del linked[path]
+        is_used = key in renamed or (
+            app_files.data.is_directory(key) and key in release.links.values()
+        )
+        if app_files.data.is_real(key) and not is_used and release.resolve(path)[0] is release.tree:
+            app_files.set_aside(app_files.data, key, DELETED, move=True)
+            deleted.append(path)
+    return deleted
+
+
+def delete_shipped(source: ReleaseTree, target: ReleaseTree) -> None:
+    """Delete the shipped files that the app has deleted, unless a commit has changed them."""
+    for path in sorted(source.deleted - {*source.handover.deleted}):
+        place = target.counterpart(path, source)
+        source.handover.deleted.append(path)
+        if not is_same_version(place, target.shipped.get(place), target.tree.version(place)):
+            continue
+        if target.has_newer(place, source):
+            source.app_files.add_note(RETURNED, place)
+        else:
+            _remove(target, place, source)
+
+
+def repeat_late_deletions(source: ReleaseTree, target: ReleaseTree) -> None:
+    """Take out of ``target`` what the app has deleted in ``source`` since it was passed on."""
+    for path in set_aside_deleted(source):
+        for place in target.places(source.key(path)):
+            if target.linked_key(place):
+                target.tree.remove(place)
+    for path in source.handover.carried.keys() - source.files.keys():
+        place = target.counterpart(path, source)
+        if source.tree.status(path) is not None:  # it was being replaced
+            continue
+        if source.resolve(path)[0] is source.tree and source.has_passed_on(path, target, place):
+            source.app_files.set_aside(target.tree, place, DELETED, move=True)
+            _remove_parents(target, place, source)
+        del source.handover.carried[path]
+    delete_shipped(source, target)
+
+
+def is_unlinked(path: str, source: ReleaseTree, place: str, target: ReleaseTree) -> bool:
+    """Whether ``target`` has deleted or renamed its hard link to a file after the last write."""
+    status = source.tree.status(path) if source.has_passed_on(path, source, path) else None
+    if status is None or status.st_ctime_ns <= status.st_mtime_ns:
+        return False
+    tree, inner = target.resolve(place)
+    return tree.status(inner) is None
+
+
+def drop_outdated_files(release: ReleaseTree, current: ReleaseTree, *, is_idle: bool) -> None:
+    """Take out of a release that has had the app's files those that have changed since.
+
+    :param is_idle: whether its workers have ended, and all that they wrote was gathered. Any other
+        data in it was left behind by a restore.
+    """
+    for path in sorted({*release.changes.data, *release.handover.carried, *release.deleted}):
+        place = current.counterpart(path, release)
+        tree, inner = current.resolve(place)
+        if path.endswith("/"):
+            _remove_parents(release, path, current)
+            continue
+        version = release.tree.version(path)
+        if tree.is_same_file(inner, release.tree, path):
+            continue
+        is_shipped = path in release.shipped and not release.is_declared(path)
+        if is_shipped and (
+            belongs_to_release(path, release.shipped[path])
+            or version == release.shipped[path]
+            or (tree.version(inner) is None and place not in current.deleted)
+        ):
+            continue
+        is_written = version not in {None, release.shipped.get(path)}
+        if is_written and not release.has_passed_on(path, release, path):
+            if not is_idle:
+                continue
+            if not tree.has_same_content(inner, release.tree, path):
+                release.app_files.set_aside(release.tree, path, ABANDONED)
+        if is_shipped and tree.version(inner) is not None:  # its own version is gone
+            release.tree.hard_link(tree, inner, path, replace=True)
+        elif version is not None:
+            _remove(release, path, current)
+
+
+def unlink_handed_over_files(release: ReleaseTree) -> None:
+    """Unlink the app's files from an idle release, so that deleting them frees their space."""
+    carried = release.handover.carried
+    shipped = release.shipped_given({}) if carried else {}
+    for path in [path for path in carried if path not in shipped]:
+        if release.has_passed_on(path, release, path):
+            release.tree.remove(path)
+            del carried[path]
+    release.save()
+
+
+def _remove(release: ReleaseTree, path: str, model: ReleaseTree) -> None:
+    release.tree.remove(path)
+    _remove_parents(release, path, model)
+
+
+def _remove_parents(release: ReleaseTree, path: str, model: ReleaseTree) -> None:
+    """Remove the empty directories above ``path`` that the release ``model`` lacks."""
+    release.tree.remove_empty(
+        above for above in parents(path) if not model.tree.status(model.counterpart(above, release))
+    )

@@ -1,0 +1,539 @@
+"""An app's data directory and releases, opened in order to move written files between them."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Collection, Container, Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cached_property
+from pathlib import Path
+from time import time_ns
+
+from ood.detect.core.framework_caches import working_directory
+from ood.model.data.persistent_files import ASIDE, CODE, STAGING, FileVersion
+from ood.model.deployment.release import Release
+from ood.model.document import App
+from ood.persistent_files import records
+from ood.persistent_files.core.file_changes import (
+    LOCKS,
+    FileChanges,
+    Files,
+    belongs_to_release,
+    classify_changes,
+    deleted_files,
+    directories_with_files,
+    is_link,
+    is_same_version,
+    is_within,
+    outermost_paths,
+    parents,
+)
+from ood.persistent_files.core.load_paths import CodeLoadPaths
+from ood.persistent_files.records import (
+    INSTALLED,
+    HandoverRecord,
+    MigrationRecord,
+    is_installed_file,
+)
+from ood.system.accounts import SystemUser, find_account, owner_of
+from ood.system.executables import identify_executable
+from ood.system.mounts import missing_mounts, mounts_below
+from ood.system.usertree import DIRECTORY_MODE, MOVING, UserTree, change_owner
+
+BESIDE = ".beside"
+"""Directory in the data directory for what an app writes outside its own directory."""
+CACHE_TAG = "CACHEDIR.TAG"
+CACHE_SIGNATURE = b"Signature: 8a477f597d28d172789f06886806bc55"
+NAMED_MAX = 8
+"""Paths to name in one note; more would bury the rest of the output."""
+COMPARED_BYTES_MAX = 2 << 20
+"""Size of a shipped file to compare by content: more than pages, translations and settings have."""
+PASSAGE_MODE = 0o711
+"""Mode of the parent directories: the app's user can traverse but not list them."""
+
+_PROCESS_ID = re.compile(rb"\d{0,7}\s?")
+"""Content of a lock file that means nothing once its process has ended."""
+
+
+def create_data_directory(home: Path, account: SystemUser) -> None:
+    """Create the data directory of the app in ``home``."""
+    for passage in (home.parent, home):
+        passage.mkdir(exist_ok=True)
+        passage.chmod(PASSAGE_MODE)
+    with suppress(FileExistsError):
+        (home / "data").mkdir(mode=DIRECTORY_MODE)
+    if os.geteuid() == 0:
+        change_owner(home / "data", account.uid, account.gid)
+
+
+def directories_in_use(home: Path, apps: Iterable[App]) -> Iterator[Path]:
+    """Yield the directories in which ``apps`` run, and the releases that are yet to be gathered."""
+    for app in apps:
+        if app.release is not None:
+            yield home / "releases" / app.release
+        elif app.cwd:
+            yield Path(app.cwd)
+    yield from (home / "releases" / name for name in records.read_pending_switch(home).releases)
+
+
+def format_paths(paths: Iterable[str]) -> str:
+    """Return a short, printable list of paths."""
+    first = sorted(set(paths))
+    text = ", ".join(path if path.isprintable() else ascii(path) for path in first[:NAMED_MAX])
+    return text + (f" and {len(first) - NAMED_MAX} more" if len(first) > NAMED_MAX else "")
+
+
+class AppFiles:
+    """The files of one app.
+
+    :ivar home: the directory ``apps/APP``.
+    :ivar sandboxed: whether the app is kept from adding to the code of its releases.
+    :ivar named: the paths in its data directory that settings name.
+    :ivar unsaved: the keys that backups leave out, so that they may be missing after a restore.
+    """
+
+    def __init__(self, home: Path, account: SystemUser, stack: ExitStack) -> None:
+        self.home = home
+        self.account = account
+        self.sandboxed = False
+        self.named: Collection[str] = ()
+        self.unsaved: Collection[str] = ()
+        self.pending = records.read_pending_switch(home)
+        self._stack = stack
+        self._noted_paths: dict[str, list[str]] = defaultdict(list)
+
+    @classmethod
+    @contextmanager
+    def of(cls, home: Path, app: App, named: Collection[str] = ()) -> Iterator[AppFiles]:
+        """Like :meth:`opened`, with an app's settings."""
+        with cls.opened(home, find_account(app.user, app.group)) as app_files:
+            app_files.sandboxed, app_files.named = app.confine, named
+            app_files.unsaved = {path.rstrip("/") for path in app.backup_exclude}
+            yield app_files
+
+    @classmethod
+    @contextmanager
+    def opened(cls, home: Path, account: SystemUser) -> Iterator[AppFiles]:
+        """Yield the app's files; pending notes are saved even if the block fails."""
+        with ExitStack() as stack:
+            app_files = cls(home, account, stack)
+            try:
+                yield app_files
+            finally:
+                if app_files._noted_paths:
+                    app_files.save()
+
+    def save(self) -> None:
+        self.pending.notes = self.take_notes()
+        records.write(self.home / "pending.json", self.pending)
+
+    def take_notes(self) -> list[str]:
+        told = (f"{text}: {format_paths(paths)}" for text, paths in self._noted_paths.items())
+        notes = list(dict.fromkeys((*self.pending.notes, *told)))
+        self.pending.notes, self._noted_paths = [], defaultdict(list)
+        return notes
+
+    def add_note(self, text: str, path: str) -> None:
+        self._noted_paths[text].append(path)
+
+    @cached_property
+    def data(self) -> UserTree:
+        if not (self.home / "data").exists():
+            create_data_directory(self.home, self.account)
+        return self._stack.enter_context(UserTree(self.home / "data", self.account))
+
+    @cached_property
+    def mounted(self) -> set[str]:
+        """The mount points in the data directory, which is itself ``""``."""
+        top = os.path.realpath(self.data.path)
+        points = (*mounts_below(os.path.dirname(top)), *missing_mounts(top))
+        paths = (path_below(f"{point}/", top) for point in points)
+        return {path.rstrip("/") for path in paths if path is not None}
+
+    def as_linked(self, place: str, key: str) -> str:
+        """Return ``place``, with a slash if a link from there to ``key`` leads to a directory."""
+        return f"{place}/" if self.data.is_directory(key) else place
+
+    def has_release(self, release: str | None) -> bool:
+        """Whether the files of a release are on this machine; a new machine has none."""
+        return release is not None and (self.home / "releases" / release).is_dir()
+
+    def note_replaced(self, before: App) -> None:
+        """Remember that the release of ``before`` is being replaced."""
+        assert before.release is not None
+        directory = (
+            self.current(before).directory if self.has_release(before.release) else before.directory
+        )
+        self.pending.releases[before.release] = directory
+        self.pending.replaced = before.release
+
+    def forget_removed(self) -> None:
+        """Delete the records of releases that are gone."""
+        for record in self.home.glob("manifests/*"):
+            if not self.has_release(record.stem):
+                record.unlink()
+
+    def release(self, name: str, directory: str = "") -> ReleaseTree:
+        tree = self._stack.enter_context(UserTree(self.home / "releases" / name, self.account))
+        return ReleaseTree(self, tree, directory)
+
+    def current(self, app: App) -> ReleaseTree:
+        """Return an app's release, with the directory in which it has run.
+
+        The setting may be meant for the next release, as when the project has moved. Only a
+        directory inside the earlier one, which the release has too, is taken for a correction.
+        """
+        assert app.release is not None
+        release = self.release(app.release, app.directory)
+        earlier = release.prepared_directory
+        if earlier == app.directory or (
+            path_below(app.directory, earlier) and app.directory in release.shipped_directories
+        ):
+            return release
+        return ReleaseTree(self, release.tree, earlier)
+
+    def set_aside(self, tree: UserTree, path: str, why: str, *, move: bool = False) -> None:
+        """Keep a file where no release uses it, and tell the admin.
+
+        :param why: describes such files.
+        :param move: whether it disappears from ``tree``; a directory has to.
+        """
+        place = f"{ASIDE}/{tree.path.name}"
+        with suppress(FileNotFoundError):  # the app has deleted it
+            to = f"{place}/{path}"
+            if move or not self.data.has_same_content(to, tree, path):
+                (self.data.move_from if move else self.data.hard_link)(
+                    tree, path, self.data.unused_path(to)
+                )
+            self.add_note(f"set aside in {self.data.path / place}, {why}", path)
+
+
+class ReleaseTree:
+    """A release's files, as of the first scan.
+
+    A *key* is the path of a shared file in the data directory. Its *places* are the paths in the
+    release that lead to it.
+
+    :ivar directory: the app's directory in the release.
+    :ivar unlisted: directories, each with a slash, that the scan takes for empty.
+    """
+
+    def __init__(self, app_files: AppFiles, tree: UserTree, directory: str) -> None:
+        self.app_files = app_files
+        self.tree = tree
+        self.name = tree.path.name
+        self.directory = directory
+        self._record = tree.path.with_name(f"{self.name}.json")
+        self._manifest = app_files.home / "manifests" / f"{self.name}.json"
+        self._handover = self._manifest.with_suffix(".handover")
+        self.handover = records.read(self._handover, HandoverRecord) or HandoverRecord()
+        self.has_handover = self._handover.exists()
+        self.attachment_record = self._manifest.with_suffix(".attached")
+        self.created_record = self._manifest.with_suffix(".created")
+        self.unlisted: Collection[str] = ()
+        self._executables: set[str] = set()  # noted as its files are listed
+
+    def save(self) -> None:
+        records.write(self._handover, self.handover)
+
+    # -- what it shipped
+
+    @cached_property
+    def record(self) -> Release | None:
+        return records.read(self._record, Release)
+
+    @property
+    def is_complete(self) -> bool:
+        return self._record.exists() or self._manifest.exists()
+
+    @property
+    def was_a_directory(self) -> bool:
+        """Whether it is a site's own directory, code and data, that a restore made a release."""
+        record = self.record
+        if record is None or record.digest or record.found or record.notes:
+            return False
+        return INSTALLED not in (records.read(self._manifest, dict[str, FileVersion]) or {})
+
+    @property
+    def migration(self) -> MigrationRecord:
+        """Its release command, if that ran on files from ``cwd``; otherwise an empty one."""
+        last = self.app_files.pending.migration
+        return last if last is not None and last.release == self.name else MigrationRecord()
+
+    @property
+    def has_manifest(self) -> bool:
+        return self._manifest.exists()
+
+    def write_manifest(self, shipped: Files) -> None:
+        records.write(self._manifest, records.manifest_of(shipped, time_ns()))
+
+    def adopt(self, successor: ReleaseTree | None) -> None:
+        """Tell code from data in a former directory: data is what its ``successor`` lacks."""
+        if not self.was_a_directory:
+            return
+        shipped = {path: version for path, version in self.files.items() if is_installed_file(path)}
+        if successor is not None:
+            shipped |= self._shipped_like(successor, self.files.keys() - shipped)
+        self.write_manifest(shipped)
+
+    def _shipped_like(self, successor: ReleaseTree, paths: Iterable[str]) -> Files:
+        shipped = {}
+        for path in paths:
+            is_code = (
+                path.endswith(CODE) and posixpath.dirname(path) in successor.shipped_directories
+            )
+            if path.endswith("/") or not (is_code or path in successor.shipped):
+                continue
+            same = self.tree.has_same_content(path, successor.tree, path)
+            shipped[path] = self.files[path] if same else (0, 0)  # as if the site had changed it
+            if not same and not belongs_to_release(path, self.files[path]):
+                self.app_files.add_note(
+                    "kept instead of the new release's versions, as they may be data", path
+                )
+        return shipped
+
+    @cached_property
+    def shipped(self) -> Files:
+        return self.shipped_given(self.files) if self.is_complete else self.files
+
+    def shipped_given(self, now: Files) -> Files:
+        """Return what it shipped; only those of the installed files that are in ``now``."""
+        manifest: Files | None = records.read(self._manifest, dict[str, FileVersion])
+        if manifest is None or INSTALLED not in manifest:
+            complete = self._record if self._record.exists() else self._manifest
+            manifest = records.upgrade_manifest(manifest, now, complete.stat().st_mtime_ns)
+        return records.shipped_files(manifest, now)
+
+    @cached_property
+    def shipped_directories(self) -> set[str]:
+        """The directories in which it shipped files."""
+        return directories_with_files(self.shipped)
+
+    @cached_property
+    def code_paths(self) -> Container[str]:
+        """The paths at which it takes nothing that the app wrote, unless the admin shares them."""
+        return CodeLoadPaths(self.shipped) if self.app_files.sandboxed else ()
+
+    def digest(self, path: str) -> str:
+        return hashlib.sha256(self.tree.head(path, COMPARED_BYTES_MAX)).hexdigest()
+
+    def has_newer(self, path: str, other: ReleaseTree) -> bool:
+        """Whether a commit since the release ``other`` has added or changed a shipped file."""
+        if self.name < other.name:
+            return False
+        digests = {release.handover.committed.get(self.key(path)) for release in (self, other)}
+        if None not in digests:
+            return len(digests) > 1
+        before = other.shipped.get(other.counterpart(path, self))
+        return before is None or before[1] != self.shipped[path][1]
+
+    # -- what the app wrote
+
+    @cached_property
+    def _entries(self) -> Files:
+        files, staged = self.tree.files(self.unlisted, self._executables.add), f"{STAGING}/"
+        return {
+            path: version
+            for path, version in files.items()
+            if not path.startswith(staged) and not (MOVING in path and is_link(version))
+        }
+
+    @cached_property
+    def links(self) -> dict[str, str]:
+        """The keys of ood's links into the data directory, by place."""
+        places = (path for path, version in self._entries.items() if is_link(version))
+        return {place: key for place in places if (key := self.linked_key(place))}
+
+    @cached_property
+    def files(self) -> Files:
+        """All its files, except for those links."""
+        return {path: version for path, version in self._entries.items() if path not in self.links}
+
+    @cached_property
+    def caches(self) -> list[str]:
+        """The directories that are tagged as caches."""
+        tags = (path for path in self.files if path.endswith(f"/{CACHE_TAG}"))
+        tagged = (
+            tag for tag in tags if self.tree.head(tag, len(CACHE_SIGNATURE)) == CACHE_SIGNATURE
+        )
+        roots = {self.working_directory, self.directory, *parents(self.working_directory)}
+        return list(outermost_paths({posixpath.dirname(tag) for tag in tagged} - roots))
+
+    @cached_property
+    def changes(self) -> FileChanges:
+        tops = {"", self.directory, self.working_directory}
+        return classify_changes(
+            self._unchanged(),
+            self.files,
+            caches=self.caches,
+            tops=tops,
+            closed=self.code_paths,
+            declared={*self.handover.declared},
+        )
+
+    def _unchanged(self) -> Files:
+        """Return the versions at which shipped files count as unchanged; content decides."""
+        handover, versions = self.handover, dict(self.shipped)
+        for path, version in self.shipped.items():
+            now = self.files.get(path, version)
+            is_touched = now != version and now[1] == version[1]
+            is_handed_over = is_touched and (path in handover.carried or path in handover.linked)
+            if is_touched and not is_handed_over:
+                is_equal = handover.committed.get(self.key(path)) == self.digest(path)
+                versions[path] = now if is_equal else version
+        return versions | dict.fromkeys(handover.deleted, (0, 0))  # in case they are back
+
+    @cached_property
+    def deleted(self) -> set[str]:
+        """The shipped files that the app has deleted."""
+        hidden = {*self.links, *self.handover.displaced, *self.caches}
+        return {
+            path
+            for path in deleted_files(self.shipped, self.files)
+            if not (is_within(path, hidden) or is_installed_file(path) or path in self.code_paths)
+            if not is_within(self.key(path), self.app_files.unsaved)
+        }
+
+    @property
+    def displaced(self) -> list[str]:
+        """The places at which shared paths have replaced what it shipped."""
+        linked = self.handover.linked
+        held = directories_with_files(self.shipped_given({})) if linked else ()
+        return sorted({*self.handover.displaced, *(place for place in linked if place in held)})
+
+    def declare(self, keys: Iterable[str]) -> None:
+        """Count all files at these shared paths as the app's."""
+        places = sorted(place for key in keys for place in self.places(key))
+        if places != self.handover.declared:
+            self.handover.declared = places
+            vars(self).pop("changes", None)
+
+    def is_declared(self, path: str) -> bool:
+        return is_within(path, self.handover.declared)
+
+    def note_carried(self, path: str, version: FileVersion, status: os.stat_result | None) -> None:
+        """Record that another release has a file too, with that ``status``."""
+        self.handover.carried[path] = version
+        self.handover.inodes[path] = status.st_ino if status else 0
+
+    def has_passed_on(self, path: str, holder: ReleaseTree, place: str) -> bool:
+        """Whether ``place`` in ``holder`` is the very file that was carried from or to ``path``."""
+        if path not in self.handover.carried or (status := holder.tree.status(place)) is None:
+            return False
+        return status.st_ino == self.handover.inodes.get(path) or is_same_version(
+            path, self.handover.carried[path], holder.tree.version(place)
+        )
+
+    def is_settled(self, path: str) -> bool:
+        """Whether this version of a written file has been passed on or set aside."""
+        return self.files[path] in (self.handover.carried.get(path), self.handover.aside.get(path))
+
+    def report_executables(self, paths: Iterable[str]) -> None:
+        """Name the programs among written files that are about to be passed on."""
+        for path in self._executables.intersection(paths):
+            if identify_executable(self.tree, path):
+                self.app_files.add_note("kept executables written by the app", path)
+
+    def set_aside(self, path: str, why: str) -> None:
+        is_process_id = path.endswith(LOCKS) and _PROCESS_ID.fullmatch(self.tree.head(path, 32))
+        if not path.endswith("/") and not is_process_id:
+            self.app_files.set_aside(self.tree, path, why)
+            self.handover.aside[path] = self.files[path]
+
+    # -- keys and places
+
+    @property
+    def prepared_directory(self) -> str:
+        """The app's directory for which it was last linked, or else built."""
+        found = {} if self.record is None else self.record.found
+        built = found.get("directory", "") if found else None
+        for directory in (self.handover.directory, built):
+            if directory is not None and (
+                directory == self.directory or directory in self.shipped_directories
+            ):
+                return directory
+        return self.directory
+
+    @cached_property
+    def working_directory(self) -> str:
+        """The directory in which the server really runs."""
+        return working_directory(self.shipped, self.directory)
+
+    def key(self, path: str) -> str:
+        for top in (self.working_directory, self.directory):
+            if (inner := path_below(path, top)) is not None:
+                return inner
+        return f"{BESIDE}/{path}"
+
+    def places(self, key: str) -> tuple[str, ...]:
+        """Return the places of ``key``, the one that the server uses first."""
+        if (beside := path_below(key, BESIDE)) is not None:
+            return (beside,)
+        own = posixpath.join(self.directory, key)
+        if (
+            self.working_directory == self.directory
+            or path_below(own, self.working_directory) is not None
+        ):
+            return (own,)
+        return posixpath.join(self.working_directory, key), own
+
+    def counterpart(self, path: str, source: ReleaseTree) -> str:
+        """Return the path in this release for ``path`` in the release ``source``."""
+        if (self.working_directory, self.directory) == (source.working_directory, source.directory):
+            return path
+        return self.places(source.key(path))[0]
+
+    def link_target(self, path: str) -> str | None:
+        """Return the key that the link ``path`` leads to; None for any other file or link."""
+        text = self.tree.link_text(path)
+        if text is None:
+            return None
+        target = os.path.normpath(self.tree.path / posixpath.dirname(path) / text)
+        return path_below(target, os.path.normpath(self.app_files.home / "data"))
+
+    def linked_key(self, path: str) -> str | None:
+        """Like :meth:`link_target`, for ood's own links: they are named like their target."""
+        key = self.link_target(path)
+        return key if key and f"/{path}".endswith(f"/{key.removeprefix(f'{BESIDE}/')}") else None
+
+    def resolve(self, path: str) -> tuple[UserTree, str]:
+        """Return the tree and path where the app really finds ``path``."""
+        place = self.tree.first_link(path)
+        if place is not None and (key := self.linked_key(place)):
+            return self.app_files.data, key + path.removeprefix(place)
+        return self.tree, path
+
+
+def unchanged_shipped_files(
+    home: Path, account: SystemUser, name: str, paths: Iterable[str]
+) -> list[str]:
+    """Return the files that a release came with and that are unchanged, without listing it."""
+    with suppress(OSError), AppFiles.opened(home, account) as app_files:
+        release = app_files.release(name)
+        now = {path: version for path in paths if (version := release.tree.version(path))}
+        shipped = release.shipped_given(now)
+        return [path for path, version in now.items() if shipped.get(path) == version]
+    return []
+
+
+def ensure_manifest(home: Path, name: str) -> None:
+    """Write the manifest of a release that has none, such as a static one.
+
+    Until then, its record's modification time tells what it shipped, and a restore changes that.
+    """
+    if not (home / "releases" / name).is_dir():
+        return
+    with AppFiles.opened(home, owner_of((home / "releases" / name).stat())) as app_files:
+        release = app_files.release(name)
+        if release.is_complete and not release.has_manifest and not release.was_a_directory:
+            release.write_manifest(release.shipped)
+
+
+def path_below(path: str, directory: str) -> str | None:
+    """Return ``path`` relative to ``directory``; None if it is elsewhere."""
+    prefix = f"{directory}/" if directory else ""
+    return path.removeprefix(prefix) if path.startswith(prefix) else None

@@ -1,0 +1,144 @@
+"""The blocking steps of a switch of releases, which may run in a child process.
+
+Neither their arguments nor their results grow with the number of files.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from pathlib import Path
+
+from ood.deploy.core.releases import build_start_ns
+from ood.model.data.persistent_files import WrittenPaths
+from ood.model.document import App
+from ood.persistent_files import own_directory, parking, records
+from ood.persistent_files.core.file_changes import is_below, outermost_paths
+from ood.persistent_files.core.load_paths import CodeLoadPaths
+from ood.persistent_files.handover import abandoned_logs, written_files
+from ood.persistent_files.handover.committed_files import CommittedFiles
+from ood.persistent_files.handover.file_handover import FileHandover, complete_handover
+from ood.persistent_files.release_command import attachment, created_files
+from ood.persistent_files.release_tree import BESIDE, AppFiles, ReleaseTree, create_data_directory
+from ood.system.accounts import find_account
+
+
+def find_written_paths(home: Path, app: App) -> WrittenPaths:
+    with AppFiles.of(home, app) as app_files:
+        if app.release is None or not app_files.has_release(app.release):
+            return WrittenPaths()
+        release = app_files.current(app)
+        known = release.handover.shortcuts.values()
+        release.unlisted = {
+            f"{place}/" for place in known if parking.is_large_directory(release.tree, place)
+        }
+        keys = (release.key(path) for path in release.changes.persistent)
+        covered = {BESIDE, *(path.rstrip("/") for path in app.shared)}
+        return WrittenPaths(tuple(sorted({key for key in keys if not is_below(key, covered)})))
+
+
+def find_changing_files(home: Path, app: App, release: str) -> Sequence[str]:
+    with AppFiles.of(home, app) as app_files:
+        found = own_directory.find_rewritten_files(
+            app_files.release(release, app.directory), app.cwd
+        )
+    persistent = [path.rstrip("/") for path in app.shared]
+    return [path for path in found if path not in persistent and not is_below(path, persistent)]
+
+
+def copy_late_files(home: Path, app: App, before: App) -> None:
+    with AppFiles.of(home, app) as app_files:
+        new = app_files.release(str(app.release), app.directory)
+        copied = [key for key in app.shared if own_directory.is_unused_copy(app_files, key)]
+        own_directory.copy_late_writes(
+            new, before.cwd, build_start_ns(new.name), copied, started=False
+        )
+
+
+def attach_app_files(home: Path, app: App, before: App, release: str, directory: str) -> None:
+    with AppFiles.of(home, app) as app_files:
+        new = app_files.release(release, directory)
+        if app.release is None and app.cwd:
+            keys = attachment.copy_from_own_directory(new, app)
+        else:
+            keys = attachment.park_current_paths(new, app, before.shared)
+        attachment.link_app_files(new, keys, app)
+
+
+def detach_app_files(home: Path, app: App, release: str, directory: str) -> None:
+    with AppFiles.of(home, app) as app_files:
+        attachment.unlink_app_files(app_files.release(release, directory), app)
+
+
+def apply_replacements(home: Path, app: App, release: str, directory: str) -> None:
+    with AppFiles.of(home, app) as app_files:
+        attachment.apply_replacements(app_files.release(release, directory), app)
+
+
+def hand_over_files(
+    home: Path, app: App, before: App | None, named: Collection[str], overlaps: bool
+) -> None:
+    assert app.release is not None, "only releases share data"
+    create_data_directory(home, find_account(app.user, app.group))
+    with AppFiles.of(home, app, named) as app_files:
+        if (
+            before is not None
+            and app_files.has_release(before.release)
+            and not app_files.pending.releases
+        ):
+            complete_handover(
+                app_files.current(before)
+            )  # earlier versions left all shared paths parked
+        new = app_files.release(app.release, app.directory)
+        if not new.has_manifest or new.created_record.exists():
+            new.handover.created = _created_files(new, before)
+        if not new.has_manifest and not new.was_a_directory:
+            new.write_manifest(new.files)
+        old = None if before is None else _predecessor(app_files, before, new)
+        is_idle = new.name not in app_files.pending.releases
+        if before is not None:
+            if before.release is None and before.cwd and before.is_program:
+                own_directory.copy_persistent_paths(new, before.cwd, outermost_paths(app.shared))
+            app_files.pending.releases[new.name] = new.directory
+            app_files.pending.is_switching = True
+            app_files.save()
+        handover = FileHandover(old, new, app.shared, () if before is None else before.shared)
+        committed = CommittedFiles(new)
+        if not new.has_handover:
+            committed.compare(old)
+            if old is not None:
+                created_files.set_aside_replaced_keys(old, new)
+        handover.run(is_idle=is_idle, overlaps=overlaps)
+        if before is None:
+            parking.update_shortcuts(new)
+            if not app_files.pending.releases:
+                complete_handover(app_files.current(app))
+        new.created_record.unlink(missing_ok=True)
+        committed.report()
+        if old is not None:
+            abandoned_logs.report_abandoned_logs(old)
+
+
+def _created_files(new: ReleaseTree, before: App | None) -> list[str]:
+    """Return what release commands have created; a release without one gets its copies now."""
+    app_files, paths = new.app_files, records.read(new.created_record, list[str])
+    if paths is None and before is not None and app_files.has_release(before.release):
+        old = app_files.current(before)
+        closed = (
+            CodeLoadPaths(new.tree.files()) if app_files.sandboxed and old.handover.created else ()
+        )
+        paths = [*created_files.inherit_created_files(old, new, closed)]
+    return paths or []
+
+
+def _predecessor(app_files: AppFiles, before: App, new: ReleaseTree) -> ReleaseTree | None:
+    """Return the release that has the app's latest data, even if it runs in ``cwd`` now."""
+    if before.release is not None:
+        app_files.note_replaced(before)
+    name = app_files.pending.replaced
+    if name is None or name == new.name or not app_files.has_release(name):
+        return None
+    written_files.follow_renames(app_files.release(name, app_files.pending.releases[name]))
+    old = app_files.release(name, app_files.pending.releases[name])
+    parking.park_all(old, only_large=True)
+    old.adopt(new)
+    return old

@@ -1,0 +1,98 @@
+"""Explains the redirect loops that edges report."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from ipaddress import ip_address
+from shlex import quote
+
+from ood.interfaces import IStore
+from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.model.values.networks import CLOUDFLARE, is_in_networks
+from ood.problems.service import ProblemService
+from ood.problems.sources.checks import previous_troubles
+from ood.problems.sources.errors import count_responses
+from ood.traffic.traffic import Traffic
+
+KIND = "redirect-loop"
+CALM_SECONDS = 60.0
+"""A site that has served visitors, and had no loop for this long, was fixed at its proxy."""
+
+
+@dataclass(frozen=True)
+class _Loop:
+    """:ivar proxy: the address to trust; empty if trusting it wouldn't help.
+    :ivar served: the site's successful responses until then.
+    :ivar earlier: how an earlier run of ood has described it.
+    """
+
+    proxy: str
+    at: float
+    served: int = 0
+    earlier: Trouble | None = None
+
+
+class RedirectLoopSource:
+    def __init__(self, store: IStore, traffic: Traffic, problems: ProblemService) -> None:
+        self._store, self._traffic = store, traffic
+        self._now = problems.clock.seconds
+        self._loops = {
+            name: _Loop("", self._now(), earlier=trouble)
+            for name, trouble in previous_troubles(
+                problems.unresolved(), KIND, TroubleRelation.NONE
+            ).items()
+        }
+
+    def add(self, name: str, proxy: str) -> None:
+        """Record a loop of a site; see :class:`ood.proxy.ipc.messages.RedirectLoop`."""
+        try:
+            address = str(ip_address(proxy.partition("%")[0]))
+        except ValueError:
+            address = ""
+        self._loops[name] = _Loop(address, self._now(), self._served(name))
+
+    def __call__(self) -> Iterator[Trouble]:
+        self._loops = {name: loop for name, loop in self._loops.items() if self._lasts(name, loop)}
+        for name, loop in self._loops.items():
+            yield loop.earlier or _trouble(name, loop.proxy, self._trusted)
+
+    @property
+    def _trusted(self) -> Sequence[str]:
+        return self._store.document.settings.trusted_proxies
+
+    def _served(self, name: str) -> int:
+        app = self._store.document.apps.get(name)
+        return 0 if app is None else count_responses(self._traffic.of(name), app).served
+
+    def _lasts(self, name: str, loop: _Loop) -> bool:
+        app = self._store.document.apps.get(name)
+        if app is None or not app.running:
+            return False
+        if app.https == "off" or is_in_networks(loop.proxy, self._trusted):
+            return False
+        return self._now() - loop.at < CALM_SECONDS or self._served(name) <= loop.served
+
+
+def _trouble(name: str, proxy: str, trusted: Sequence[str]) -> Trouble:
+    if not proxy:
+        who, fix = (
+            "A proxy in front of ood",
+            "Configure it to connect over HTTPS, or turn off the redirect.",
+        )
+        command = f"ood config -a {quote(name)} -s https off"
+    else:
+        is_known = is_in_networks(proxy, CLOUDFLARE)
+        who = "Cloudflare" if is_known else f"A proxy or CDN at {proxy}"
+        trust = "trust it" if is_known else "trust its addresses, but only if it is yours"
+        fix = f"Configure it to connect over HTTPS (Cloudflare: SSL mode Full), or {trust}."
+        networks = ",".join((*trusted, "cloudflare" if is_known else proxy))
+        command = f"ood config -s trustedProxies {quote(networks)}"
+    return Trouble(
+        kind=KIND,
+        subject=name,
+        cause=f"Visitors of {name} are caught in a redirect loop. {who} passes their HTTPS "
+        f"requests on as plain HTTP, so ood redirects them to HTTPS again. {fix}",
+        command=command,
+        apps=(name,),
+    )

@@ -1,0 +1,294 @@
+"""Tells the edges about the apps' processes."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import socket
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+
+from twisted.internet.interfaces import IDelayedCall, IReactorFDSet, IReactorTime
+
+from ood.common.clock import PeriodicCall
+from ood.net.accept import Acceptor
+from ood.net.connect import LOOPBACK
+from ood.procmon.endpoints.base import Endpoint, HandoffEndpoint
+from ood.procmon.endpoints.joined import JoinedEndpoint
+from ood.procmon.endpoints.pool import EndpointPool
+from ood.procmon.endpoints.port import PortEndpoint
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.state import Availability, Key, ProxyState, Update, WorkerState
+from ood.proxysupervisor.sync import ProxyStateSync, StateReceiver
+
+LOADS_SECONDS = 1.0
+"""Interval at which edges get the connection counts; processes report them just as often."""
+BACKLOG = 511
+"""Listen backlog for a process on Node's cluster channel."""
+
+
+class NodeClusterPort:
+    """A loopback port for a process on Node's cluster channel, whose own ports edges can't use."""
+
+    def __init__(
+        self, reactor: IReactorFDSet, clock: IReactorTime, endpoint: HandoffEndpoint
+    ) -> None:
+        self._endpoint = endpoint
+        sock = socket.socket()
+        sock.setblocking(False)
+        sock.bind((LOOPBACK, 0))
+        sock.listen(BACKLOG)
+        self.number: int = sock.getsockname()[1]
+        self._acceptor = Acceptor(reactor, clock, sock, self._accepted)
+
+    def _accepted(self, sock: socket.socket) -> None:
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if not self._endpoint.give(sock):
+            sock.close()
+
+    def close(self) -> None:
+        self._acceptor.close()
+
+
+class AnnouncedWorker:
+    """A process known to the edges, and their load on it."""
+
+    def __init__(self, endpoint: Endpoint, port: NodeClusterPort | None) -> None:
+        self.endpoint = endpoint
+        self.worker = endpoint.backend
+        self.port = port
+        self._users: dict[int, m.Use] = {}
+        self._senders: set[int] = set()
+
+    def add_sender(self, proxy: int) -> None:
+        """Record that ``proxy`` may give the process connections."""
+        self._senders.add(proxy)
+        self.worker.givers = len(self._senders)
+
+    def remove_sender(self, proxy: int) -> None:
+        """Record that ``proxy`` gives the process no more connections, and none is in transit."""
+        self._senders.discard(proxy)
+        self.worker.givers = len(self._senders)
+
+    def set_use(self, proxy: int, use: m.Use | None) -> None:
+        """Record how an edge uses the process; None means that the edge has exited."""
+        if use is None:
+            self._users.pop(proxy, None)
+        else:
+            self._users[proxy] = use
+            self.worker.visited = max(self.worker.visited, use.visited)
+        self.worker.pipes = sum(one.pipes for one in self._users.values())
+        self.worker.busy = sum(one.busy for one in self._users.values())
+        self.worker.waiting = sum(one.waiting for one in self._users.values())
+
+
+class WorkerSync:
+    """Keeps the edges' data about apps' processes up to date.
+
+    :param endpoints: returns the endpoints of an app's workers; None if it has no program.
+    :ivar available_changed: called when :meth:`available` may be different.
+    """
+
+    def __init__(
+        self,
+        reactor: IReactorFDSet,
+        clock: IReactorTime,
+        endpoints: Callable[[str], EndpointPool | None],
+        sync: ProxyStateSync,
+    ) -> None:
+        self._reactor = reactor
+        self._clock = clock
+        self._endpoints = endpoints
+        self._sync = sync
+        self._sent: dict[int, AnnouncedWorker] = {}
+        self._by_app: dict[str, list[int]] = {}
+        self._changed: dict[str, None] = {}
+        self._soon: IDelayedCall | None = None
+        self._timer = PeriodicCall(clock, LOADS_SECONDS, self._send_loads)
+        self._channels = itertools.count(1)
+        self.available_changed: Callable[[], None] = lambda: None
+
+    def start(self) -> None:
+        self._timer.start()
+
+    def stop(self) -> None:
+        self._timer.stop()
+        if self._soon is not None and self._soon.active():
+            self._soon.cancel()
+        for sent in self._sent.values():
+            if sent.port is not None:
+                sent.port.close()
+
+    # -- changes
+
+    def changed(self, app: str) -> None:
+        """Report an app's workers, once this turn is over."""
+        self._changed[app] = None
+        if self._soon is None:
+            self._soon = self._clock.callLater(0, self.send)
+
+    def send(self) -> None:
+        if self._soon is not None and self._soon.active():
+            self._soon.cancel()
+        self._soon = None
+        changed, self._changed = self._changed, {}
+        for app in changed:
+            self._send_app(app)
+        self.available_changed()
+
+    def available(self) -> dict[str, int]:
+        """Return the apps that can take requests, each with the number of its worker slots."""
+        found: dict[str, int] = {}
+        for app, numbers in self._by_app.items():
+            states = [self._sync.state.workers[number] for number in numbers]
+            if any(state.accepting for state in states):
+                found[app] = max(state.instance for state in states) + 1
+        return found
+
+    def _send_app(self, app: str) -> None:
+        pool, known = self._endpoints(app), self._sync.state
+        endpoints = [] if pool is None else pool.all
+        new = [one for one in endpoints if one.backend.number not in self._sent]
+        for endpoint in new:
+            self._sent[endpoint.backend.number] = AnnouncedWorker(
+                endpoint, self._port_for(endpoint)
+            )
+        states = {one.backend.number: self._state(app, one.backend.number) for one in endpoints}
+        gone = tuple(number for number in self._by_app.get(app, ()) if number not in states)
+        self._by_app[app] = [*states]
+        changed = ProxyState(
+            workers={one: state for one, state in states.items() if state != known.workers.get(one)}
+        )
+        removed: dict[str, tuple[Key, ...]] = {"workers": gone, "loads": gone}
+        if pool is not None and app in known.sites:
+            availability = _availability(pool)
+            if availability != known.availability.get(app):
+                changed.availability = {app: availability}
+        elif app in known.availability:
+            removed["availability"] = (app,)
+        if not states:
+            del self._by_app[app]
+        for proxy in self._sync.receivers():
+            self._add_sender(proxy, changed.workers)
+        self._sync.send(Update(changed, removed))
+        for endpoint in new:
+            for proxy in self._sync.receivers():
+                self._open_channel(proxy, endpoint)
+        for number in gone:
+            port = self._sent.pop(number).port
+            if port is not None:
+                port.close()
+
+    def _port_for(self, endpoint: Endpoint) -> NodeClusterPort | None:
+        if isinstance(endpoint, HandoffEndpoint) and not isinstance(endpoint, JoinedEndpoint):
+            return NodeClusterPort(self._reactor, self._clock, endpoint)
+        return None
+
+    def _state(self, app: str, number: int) -> WorkerState:
+        endpoint, cluster = self._sent[number].endpoint, self._sent[number].port
+        worker = endpoint.backend
+        port, server = 0 if cluster is None else cluster.number, None
+        owner: int | None = os.geteuid()
+        if isinstance(endpoint, PortEndpoint):
+            port, owner = endpoint.port, endpoint.owner
+        elif isinstance(endpoint, JoinedEndpoint) and endpoint.servers.main is not None:
+            server = int(endpoint.servers.main.name)
+        return WorkerState(
+            app,
+            worker.instance,
+            worker.accepting,
+            worker.lingers,
+            port,
+            server,
+            worker.http2,
+            worker.head_bytes,
+            owner,
+            _own_ports(endpoint),
+        )
+
+    def _add_sender(self, proxy: StateReceiver, states: Mapping[int, WorkerState]) -> None:
+        """Record which of these processes an edge may give connections to."""
+        for number, state in states.items():
+            if state.accepting or state.lingers:
+                self._sent[number].add_sender(proxy.number)
+
+    def _open_channel(self, proxy: StateReceiver, endpoint: Endpoint) -> None:
+        """Open a socket channel between a process and an edge, if the process uses channels."""
+        if isinstance(endpoint, JoinedEndpoint):
+            opened = partial(self._opened, proxy, endpoint.backend.number)
+            endpoint.request_channel(next(self._channels), opened)
+
+    def _opened(self, proxy: StateReceiver, number: int, sock: socket.socket) -> None:
+        state = self._sync.state.workers.get(number)
+        if state is not None:
+            proxy.send(Update(ProxyState(workers={number: state})), sock.fileno())
+        sock.close()
+
+    def greet(self, proxy: StateReceiver) -> None:
+        """Open channels to all processes for an edge that already knows of them."""
+        self._add_sender(proxy, self._sync.state.workers)
+        for sent in self._sent.values():
+            self._open_channel(proxy, sent.endpoint)
+
+    def _send_loads(self) -> None:
+        """Send the counts of all workers of an app if any has changed.
+
+        Edges add the connections that they give. A worker whose count stays the same would seem
+        ever busier than the others, and get no more.
+        """
+        loads: dict[int, int] = {}
+        for numbers in self._by_app.values():
+            if len(numbers) > 1:  # else there is no choice
+                counts = dict(self._counted(numbers))
+                if not counts.items() <= self._sync.state.loads.items():
+                    loads |= counts
+        self._sync.send(Update(ProxyState(loads=loads)))
+
+    def _counted(self, numbers: list[int]) -> Iterator[tuple[int, int]]:
+        for number in numbers:
+            endpoint = self._sent[number].endpoint
+            if isinstance(endpoint, JoinedEndpoint):
+                yield number, endpoint.stats.connections
+
+    # -- messages from edges
+
+    def record(
+        self, proxy: int, message: m.Use | m.Drained | m.OutOfDescriptors | m.Misbehaved
+    ) -> None:
+        """Process an edge's message about a process."""
+        sent, state = self._sent.get(message.number), self._sync.state.workers.get(message.number)
+        if sent is None or state is None:
+            return
+        match message:
+            case m.Use():
+                sent.set_use(proxy, message)
+            case m.Drained():
+                if not (state.accepting or state.lingers):
+                    sent.remove_sender(proxy)
+            case m.OutOfDescriptors():
+                if isinstance(sent.endpoint, HandoffEndpoint):
+                    sent.endpoint.descriptor_dropped()
+            case m.Misbehaved(why=why):
+                if isinstance(sent.endpoint, HandoffEndpoint):
+                    sent.endpoint.owner.misbehaved(why)
+
+    def gone(self, proxy: int) -> None:
+        for sent in self._sent.values():
+            sent.remove_sender(proxy)
+            sent.set_use(proxy, None)
+
+
+def _own_ports(endpoint: Endpoint) -> tuple[int, ...]:
+    """Return the app's own port, and the one on which the process listens."""
+    ports = [] if endpoint.settings is None else [endpoint.settings.port]
+    if isinstance(endpoint, PortEndpoint):
+        ports.append(endpoint.port)
+    elif isinstance(endpoint, HandoffEndpoint) and endpoint.servers.main is not None:
+        ports.append(endpoint.servers.main.port)
+    return tuple(ports)
+
+
+def _availability(pool: EndpointPool) -> Availability:
+    reason, retry_seconds = pool.obstacle() or ("", 0)
+    seconds = max(pool.wait_seconds, pool.waking_seconds)
+    return Availability(reason, seconds, retry_seconds, pool.asleep)

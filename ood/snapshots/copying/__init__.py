@@ -1,0 +1,1 @@
+"""Copies directory trees and SQLite databases while an app writes to them."""

@@ -1,0 +1,101 @@
+"""Reads directories whose entries an app may rename or replace at any moment."""
+
+from __future__ import annotations
+
+import os
+import stat
+from contextlib import nullcontext
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from ood.common import userfiles
+from ood.snapshots.copying import sqlite
+
+
+class DirectoryListing(NamedTuple):
+    """A directory that is being copied.
+
+    :ivar source: the open directory; ``target`` is the path of its copy.
+    :ivar prefix: what precedes a name in its path relative to the top of the copy.
+    :ivar grouped: the names of databases that have sidecar files, and of these files.
+    :ivar done: the names that need no more work.
+    """
+
+    source: int
+    target: str
+    prefix: str
+    names: frozenset[str]
+    grouped: frozenset[str]
+    done: set[str]
+
+    @classmethod
+    def read(cls, source: int, target: str, prefix: str, done: set[str]) -> DirectoryListing:
+        names = frozenset(os.listdir(source))
+        sidecars = [name for name in names if name.endswith(sqlite.SIDECAR_SUFFIXES)]
+        grouped = frozenset((*sidecars, *(name.rpartition("-")[0] for name in sidecars)))
+        return cls(source, target, prefix, names, grouped, done)
+
+    def reread(self) -> DirectoryListing:
+        return self.read(self.source, self.target, self.prefix, self.done)
+
+
+@dataclass(slots=True)
+class OpenEntry:
+    """An entry of a directory, with its status when it was found.
+
+    :ivar fd: an O_PATH descriptor for the entry.
+    :ivar directory: the open directory.
+    :ivar path: path relative to the top of the copy.
+    :ivar present: the names of the directory's sidecar files, and of their databases.
+    """
+
+    fd: int
+    status: os.stat_result
+    directory: int
+    name: str
+    path: str
+    present: frozenset[str]
+
+    def __enter__(self) -> OpenEntry:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        os.close(self.fd)
+
+
+def open_entry(
+    directory: int, name: str, path: str, present: frozenset[str] = frozenset()
+) -> OpenEntry | nullcontext[None]:
+    """Hold on to an entry for a block, whatever happens to its name; None if it is missing."""
+    try:
+        fd = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
+    except FileNotFoundError:
+        return nullcontext()
+    try:
+        return OpenEntry(fd, os.fstat(fd), directory, name, path, present)
+    except OSError:
+        os.close(fd)
+        raise
+
+
+def lstat_or_none(directory: int, name: str) -> os.stat_result | None:
+    try:
+        return os.lstat(name, dir_fd=directory)
+    except FileNotFoundError:
+        return None
+
+
+def inode_and_ctime(directory: int, name: str) -> tuple[int, int] | None:
+    """Return inode and ctime of an entry; None if it is missing."""
+    status = lstat_or_none(directory, name)
+    return None if status is None else (status.st_ino, status.st_ctime_ns)
+
+
+def printable_path(path: str) -> str:
+    """Escape the bytes of a path that aren't UTF-8."""
+    return path.encode(errors="surrogateescape").decode(errors="backslashreplace")
+
+
+def is_other_than_file(directory: int, name: str) -> bool:
+    status = lstat_or_none(directory, name)
+    return status is not None and not stat.S_ISREG(status.st_mode)

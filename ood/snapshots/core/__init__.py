@@ -1,0 +1,1 @@
+"""Decides which snapshots to keep and what counts as lost data, without I/O."""

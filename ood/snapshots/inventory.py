@@ -1,0 +1,416 @@
+"""Lists everything needed to restore an app, including data that ood can't save.
+
+Copies, backups, moves and ``ood doctor`` all go by it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from collections import deque
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import islice
+from pathlib import Path
+from shlex import quote
+
+from ood.common import userfiles
+from ood.databases.core.env_references import (
+    database_references,
+    is_system_path,
+    is_within,
+    path_in_value,
+    unsaved_database_references,
+    uses_database,
+    with_addresses,
+)
+from ood.databases.logins import includes_database
+from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.core.scripts import start_command
+from ood.detect.databases.diagnosis import diagnose_mongodb_name
+from ood.detect.databases.drivers import DRIVERS
+from ood.detect.databases.facts import DatabaseFacts
+from ood.detect.directory import DiskFiles
+from ood.detect.variables.facts import ENV_FILES
+from ood.model.data.engines import MONGODB, SQL, TITLES
+from ood.model.data.persistent_files import PACKAGES, UNWATCHED
+from ood.model.data.snapshots import DataGap
+from ood.model.deployment.release import data_directory, release_directory, resolve_app
+from ood.model.document import App, Settings
+from ood.model.logins import Login
+from ood.model.project_config import escapes_release
+from ood.snapshots import backup_exclude
+from ood.system.mounts import missing_mounts
+from ood.text.dotenv import parse_dotenv
+
+TREES = RELEASE, CWD, DATA = "release", "cwd", "data"
+"""Names of a site's directory trees. A deployment moves files from the first to the last, so they
+are copied in this order.
+"""
+TOP_DIRECTORIES = ("/boot", "/etc", "/home", "/media", "/opt", "/root", "/usr", "/var")
+"""Directories that every system has. A variable that names one holds the path of a URL."""
+LINK_SEARCH_ENTRIES_MAX = 500
+"""Entries of a tree to search for links to other apps: a restore searches those of all apps."""
+WORKSPACE_PACKAGES_MAX = 50
+"""Packages of a workspace to search for drivers; an app rarely depends on more than ten."""
+
+_ENV_FILE = re.compile(r"""(?:^|[\s="'])((?:[\w./-]*[/\w])?\.env(?:\.[\w.-]+)?)(?=$|[\s"'])""")
+"""A file of variables in a command, as after ``--env-file`` or ``dotenv -e``."""
+_NOT_FOR_PRODUCTION = re.compile(r"test|dev|example|sample|staging")
+_LISTED_PATH = re.compile(r"""(?:^|[,;="'] ?)(/[^,;&"']+)""")
+"""A path in a list, in JSON or in a connection string."""
+_WORD = re.compile(r"""[^\s=;&|<>"'()]+""")
+STARTED_BY_SHELL = ("npm", "sh", "bash", "dash")
+"""Interpreters whose script is a shell command."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Inventory:
+    """:ivar trees: paths of its directory trees, by name.
+    :ivar files: files elsewhere that its settings name.
+    :ivar gaps: what can't be saved, as far as settings and sources show it.
+    :ivar borrowed: the databases that only its variables name, and the apps they are saved with.
+    :ivar lenders: the apps whose login, which ood has made, is in its variables.
+    :ivar sharers: the other apps that use a database which is being removed.
+    :ivar excluded: the paths to leave out, by tree; ``exclusions`` has the entries they come from.
+    """
+
+    trees: Mapping[str, str]
+    databases: Sequence[Login]
+    files: Sequence[str] = ()
+    gaps: Sequence[DataGap] = ()
+    borrowed: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    lenders: tuple[str, ...] = ()
+    sharers: tuple[str, ...] = ()
+    excluded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    exclusions: tuple[str, ...] = ()
+
+
+def app_trees(apps: Path, name: str, app: App) -> dict[str, str]:
+    """Return the paths of a site's directory trees by name."""
+    found = {}
+    if app.release is not None:
+        found[RELEASE] = release_directory(str(apps), name, app.release)
+    elif app.cwd:
+        found[CWD] = app.cwd
+    return {**found, DATA: data_directory(str(apps), name)}
+
+
+def excluded_paths(
+    apps: Path, name: str, app: App, entries: Iterable[str]
+) -> dict[str, tuple[str, ...]]:
+    """Return where entries of ``backupExclude`` lead, by tree and relative to it; blocks."""
+    trees = app_trees(apps, name, app)
+    home = f"{trees[RELEASE]}/{app.directory}" if RELEASE in trees else trees.get(CWD, "")
+    return backup_exclude.resolve_excluded_paths(
+        entries, trees, home, trees[DATA], is_release=RELEASE in trees
+    )
+
+
+def take_inventory(
+    apps: Path,
+    name: str,
+    app: App,
+    databases: Sequence[Login],
+    known: Sequence[Login],
+    *,
+    facts: DatabaseFacts,
+    others: Sequence[tuple[str, Login]] = (),
+) -> Inventory:
+    """Return a site's inventory; blocks on the disk.
+
+    :param apps: directory with all apps' files.
+    :param databases: its databases on this machine.
+    :param known: the databases that are saved with it, its site and parts, or on another machine.
+    :param others: the databases of all other apps, each with its app.
+    """
+    trees, running = app_trees(apps, name, app), resolve_app(str(apps), name, app)
+    inside = [os.path.realpath(path) for path in trees.values()]
+
+    def is_outside(path: str) -> bool:
+        real = os.path.realpath(path)
+        return not any(is_within(real, tree) for tree in inside)
+
+    named = (os.path.normpath(os.path.join(running.cwd or "/", path)) for path in _named(app))
+    files = [path for path in named if is_outside(path)]
+    gaps: list[DataGap] = []
+    borrowed: dict[str, tuple[str, ...]] = {}
+    lenders: list[str] = []
+    if CWD in trees and not userfiles.is_directory(app.cwd):
+        gaps.append(DataGap(app=name, text=f"its directory {app.cwd} is missing or can't be read"))
+    gaps += [
+        DataGap(app=name, text=f"the disk at {point} isn't mounted", hint=f"mount {quote(point)}")
+        for tree in inside
+        for point in missing_mounts(tree)
+    ]
+    if app.is_program:
+        loaded = _loaded_env_files(_project(running), facts)
+        env = _variables(running, loaded)
+        gaps += _database_gaps(
+            name, running.cwd, facts, env, known, others=[login for _, login in others]
+        )
+        for other, login in others:
+            if uses_database(env, login) and not any(
+                includes_database(login, own) for own in databases
+            ):
+                title = f"{login.database} in {TITLES.get(login.engine, login.engine)}"
+                borrowed[title] = (*borrowed.get(title, ()), other)
+                lenders += [other] if has_login(env, login) else []
+        gaps += [
+            outside_path_gap(name, f"{where} points to", path, trees[DATA])
+            for path, where in reversed(_named_paths(running, env, loaded).items())
+            if path not in files and is_outside(path) and _may_be_data(path)
+        ]
+    return Inventory(
+        trees=trees,
+        databases=databases,
+        files=files,
+        gaps=gaps,
+        borrowed=borrowed,
+        lenders=tuple(lenders),
+    )
+
+
+def _named_paths(
+    running: App, env: Mapping[str, str], loaded: Sequence[str] = ()
+) -> dict[str, str]:
+    """Return the paths in a program's variables, settings and command, with where they are."""
+    words = [(f"the environment variable {variable}", value) for variable, value in env.items()]
+    words += [(where, path) for where, value in words for path in _LISTED_PATH.findall(value)]
+    words += ((f"argument {number}", word) for number, word in enumerate(running.args, 1))
+    words.append(("the setting script", running.script or ""))
+    for key, entries in (("allowWrite", running.allow_write), ("allowRead", running.allow_read)):
+        words += ((f"entry {number} of {key}", path) for number, path in enumerate(entries, 1))
+    words += (("the setting nodeArgs", word) for word in running.node_args)
+    options, project = env.get("NODE_OPTIONS", ""), _project(running)
+    words += (("the environment variable NODE_OPTIONS", word) for word in _WORD.findall(options))
+    command = _WORD.findall(_start(project, running))
+    words += (("its start command", word) for word in command if "/bin/" not in word)
+    words += (("its code", file) for file in loaded)
+    cwd = os.path.realpath(running.cwd)
+    return {path: where for where, word in reversed(words) if (path := path_in_value(word, cwd))}
+
+
+def _project(running: App) -> Project:
+    return Project(DiskFiles(Path(running.cwd)))  # a shared file is a link out of it
+
+
+def _start(project: Project, running: App) -> str:
+    """Return the shell command that starts a program; empty if Node runs it directly."""
+    with suppress(BrokenPackageError):
+        if os.path.basename(running.interpreter) in STARTED_BY_SHELL:
+            return start_command(project, running.interpreter, running.script or "")
+    return ""
+
+
+def _outer_env_file(project: Project) -> list[str]:
+    """Return the ``.env`` above a project that has none."""
+    above = () if project.has(".env") else ("../.env", "../../.env")
+    return [path for path in above if project.text(path)][:1]
+
+
+def _loaded_env_files(project: Project, facts: DatabaseFacts) -> list[str]:
+    """Return the env files that an app's code loads, in its directory or above it."""
+    named = [path for path in facts.env_files if _ENV_FILE.fullmatch(path)]
+    inside = (path for path in named if not path.startswith("/") and ".." not in path)
+    outer = _outer_env_file(project) if any(path.endswith("../.env") for path in named) else []
+    return [*outer, *(path for path in inside if not _NOT_FOR_PRODUCTION.search(path))]
+
+
+def used_paths(apps: Path, name: str, app: App) -> set[str]:
+    """Return the real paths that a program's variables, settings and links lead to.
+
+    Blocks on the disk.
+    """
+    running = resolve_app(str(apps), name, app)
+    named = _named_paths(running, read_app_variables(apps, name, app))
+    links = (*_links(running.cwd), *_links(data_directory(str(apps), name)))
+    return {os.path.realpath(path) for path in (*named, *links) if os.path.exists(path)}
+
+
+def outside_data_paths(apps: Path, name: str, app: App) -> list[str]:
+    """Return what a program uses outside its directories, which ood never copies; blocks."""
+    trees = (str(apps / name), *app_trees(apps, name, app).values())
+    own = [os.path.realpath(path) for path in trees]
+    used = (path for path in used_paths(apps, name, app) if _may_be_data(path))
+    return sorted(path for path in used if not any(is_within(path, tree) for tree in own))
+
+
+def _links(top: str) -> Iterator[str]:
+    """Yield the links among a directory's uppermost entries."""
+    directories, left = deque([top]), LINK_SEARCH_ENTRIES_MAX
+    while directories and left:
+        with suppress(OSError), os.scandir(directories.popleft()) as entries:
+            for entry in islice(entries, left):
+                left -= 1
+                if entry.is_symlink():
+                    yield entry.path
+                elif entry.is_dir() and entry.name not in UNWATCHED:
+                    directories.append(entry.path)
+
+
+def has_login(env: Mapping[str, str], login: Login) -> bool:
+    """Whether variables have the password that ood has made for a database, and lead there."""
+    has_password = any(login.password in value for value in env.values())
+    return not login.external and has_password and uses_database(env, login)
+
+
+def read_app_variables(apps: Path, name: str, app: App) -> dict[str, str]:
+    """Return the variables in a program's settings and any env file that it may load; blocks."""
+    running = resolve_app(str(apps), name, app)
+    project = _project(running)
+    paths = (*project.names(), *(f"config/{file}" for file in project.names("config")))
+    own = (path for path in paths if not _NOT_FOR_PRODUCTION.search(path))
+    return _variables(running, [*_outer_env_file(project), *filter(_ENV_FILE.fullmatch, own)])
+
+
+def _variables(running: App, loaded: Sequence[str]) -> dict[str, str]:
+    """:param loaded: env files besides the usual ones, and those that its command names."""
+    project, commands = _project(running), [*running.node_args, *running.args]
+    with suppress(BrokenPackageError):
+        commands += (project.scripts.get(key, "") for key in ("start", *running.args))
+    found: dict[str, str] = {}
+    named = _ENV_FILE.findall(" ".join(commands))
+    if running.access_id:  # its developers must not choose what root reads
+        named = [
+            file for file in named if not escapes_release(os.path.join(running.directory, file))
+        ]
+    for file in (*loaded, *ENV_FILES, *named):
+        found |= parse_dotenv(project.text(file))
+    return {**found, **running.env}
+
+
+def borrowed_database_gaps(
+    name: str, borrowed: Mapping[str, Sequence[str]], included: Collection[str]
+) -> list[DataGap]:
+    """Describe a site's databases that are saved only with apps other than the ``included``."""
+    return [
+        DataGap(
+            app=name,
+            text=f"its environment variables point to the database {database}, which is saved "
+            "only with " + ", ".join(owners),
+        )
+        for database, owners in borrowed.items()
+        if {*owners}.isdisjoint(included)
+    ]
+
+
+def outside_path_gap(name: str, source: str, path: str, data: str) -> DataGap:
+    """Describe files of a site that are outside its directories.
+
+    :param source: what leads there, with a verb.
+    :param data: the site's data directory.
+    """
+    hint = f"move it into {data}, or keep a copy of it yourself"
+    return DataGap(app=name, text=f"{source} {path}, which is outside its directories", hint=hint)
+
+
+def service_files(settings: Settings) -> list[str]:
+    """Return the files that the service's own settings name, except those of packages."""
+    programs = (*(target.command for target in settings.notify), settings.acme_dns_hook)
+    paths = (
+        *settings.error_pages.values(),
+        settings.acme_eab_key_file or "",
+        settings.acme_ca_file or "",
+        *(command[0] for command in programs if command),
+        *(word for command in programs for word in command[1:2] if userfiles.is_file(word)),
+    )
+    absolute = (os.path.normpath(path) for path in paths if path.startswith("/"))
+    return [path for path in absolute if not is_system_path(path) or path.startswith("/tmp/")]  # noqa: S108
+
+
+def _named(app: App) -> Iterator[str]:
+    """Yield the files that ood itself reads for a site."""
+    yield from filter(None, (app.redirects_file, app.client_ca, *app.error_pages.values()))
+    for upstream in app.upstreams:
+        yield from filter(None, (upstream.ca_file, upstream.cert_file, upstream.key_file))
+
+
+def _may_be_data(path: str) -> bool:
+    """Whether a path has content that may matter."""
+    try:
+        status = userfiles.status(path)
+    except OSError:
+        return False
+    is_content = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
+    return is_content and path not in TOP_DIRECTORIES and not is_system_path(os.path.realpath(path))
+
+
+def _database_gaps(
+    name: str,
+    cwd: str,
+    facts: DatabaseFacts,
+    env: Mapping[str, str],
+    known: Iterable[Login],
+    *,
+    others: Sequence[Login],
+) -> list[DataGap]:
+    """Describe the databases that a site uses and ood doesn't know.
+
+    :param others: those of other apps, which count only if a variable leads to them.
+    """
+    logins = list(known)
+    found = list(database_references(with_addresses(env, logins)))
+    unknown = {
+        reference.name or reference[1:]: reference
+        for reference in reversed(found)
+        if not any(map(reference.may_be, logins)) and not any(map(reference.identifies, others))
+    }
+    saved = {login.database for login in (*logins, *others)}
+    for login in logins:
+        given = facts.access(login.engine).possible_env
+        unknown |= {
+            reference.name: reference
+            for reference in unsaved_database_references(env, given, login, saved)
+        }
+    taken = {login.engine for login in logins}
+    gaps = [
+        _database_gap(
+            name,
+            reference.engine,
+            f"the environment variable {reference.variable} points to",
+            taken,
+        )
+        for reference in reversed(unknown.values())
+    ]
+    named = filter(None, (diagnose_mongodb_name(facts, login) for login in logins))
+    gaps += [DataGap(app=name, text=cause, hint=remedy) for cause, remedy in named]
+    engines = {*taken, *(reference.engine for reference in found)}
+    if engines.isdisjoint({*SQL, MONGODB, ""}):
+        gaps += [
+            _database_gap(name, engine, "its packages show that it uses")
+            for engine in [need.engine for need in facts.needs]
+            or dict.fromkeys(_linked_engines(cwd))
+            if engine in {*SQL, MONGODB}
+        ]
+    return gaps
+
+
+def _linked_engines(cwd: str) -> Iterator[str]:
+    """Yield the engines whose drivers are in packages that are linked into a project.
+
+    The analysis doesn't see these if the app runs in a directory of a workspace.
+    """
+    directories = [Path(os.path.realpath(cwd))]
+    for directory in islice(directories, WORKSPACE_PACKAGES_MAX):  # it grows meanwhile
+        project = Project(DiskFiles(directory))
+        with suppress(BrokenPackageError):
+            linked = project.dependencies if directory != directories[0] else ()
+            yield from (engine for engine in DRIVERS if not DRIVERS[engine].isdisjoint(linked))
+            for package in (*project.dependencies, *project.development):
+                links = (top / PACKAGES / package for top in (directory, *directory.parents))
+                real = next((os.path.realpath(link) for link in links if os.path.islink(link)), "")
+                if real and PACKAGES not in Path(real).parts and Path(real) not in directories:
+                    directories.append(Path(real))
+
+
+def _database_gap(name: str, engine: str, source: str, taken: Collection[str] = ()) -> DataGap:
+    """:param taken: the engines in which the site has a database; it can have one in each."""
+    title = TITLES.get(engine, engine)
+    text = f"{source} a database{f' in {title}' if title else ''} that ood doesn't save"
+    hint = f"put its URL into a file, and run: ood database add {quote(name)} --url-file FILE"
+    if engine in taken or (engine and engine not in TITLES):
+        hint = "back it up with its own tools"
+    return DataGap(app=name, text=text, hint=hint)

@@ -1,0 +1,1 @@
+"""Detects rows and columns that a build, migration or start has deleted."""

@@ -1,0 +1,69 @@
+"""Checks whether an app's startup has deleted the data that was just restored."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from shlex import quote
+
+from twisted.internet.task import deferLater
+
+from ood.detect.schema.facts import StartupFacts
+from ood.model.data.snapshots import DataGap
+from ood.model.document import App
+from ood.snapshots.core.losses import A_TENTH
+from ood.snapshots.loss_detection.detector import LossDetector, LossWatch
+from ood.snapshots.saving.app_saver import AppSaver
+
+SEEDING_SECONDS = 2.0
+"""Time for a server that listens before it runs its seeds."""
+
+
+class StartupLossWatch:
+    """Compares a site's rows before and after its start, if it has the means to empty tables."""
+
+    def __init__(self, saver: AppSaver, name: str) -> None:
+        self._saver, self._name = saver, name
+        self._causes: list[str] = []
+        self._watch = LossWatch()
+
+    async def begin(self, app: App, counted: Mapping[str, Mapping[str, int]] | None = None) -> None:
+        """:param counted: the rows by engine that are known, because visitors wait meanwhile."""
+        saver = self._saver
+        if app.running and app.is_program:
+            startup = (await saver.facts(self._name, app)).startup
+            self._causes = [describe_erasing_start(startup)] if startup.erases else []
+            if may_erase_at_start(app, startup):
+                detector = LossDetector(saver.apps, saver.databases, saver.clock, saver.in_thread)
+                self._watch = await detector.watch_servers(self._name, counted or {})
+
+    async def result(self) -> tuple[list[str], list[DataGap]]:
+        """Return notes, and a gap for a loss that was seen."""
+        hint = recovery_hint(self._name)
+        if self._watch.has_rows:
+            await deferLater(self._saver.clock, SEEDING_SECONDS)
+            if losses := [*(await self._watch.changes(A_TENTH)).losses("the app's startup")]:
+                text = "; ".join((*self._causes, *losses))
+                return [], [DataGap(app=self._name, text=text, hint=hint)]
+        warnings = [f"warning: {cause}; {hint}" for cause in self._causes]
+        return [*warnings, *self._watch.faults.values()], []
+
+
+def may_erase_at_start(app: App, startup: StartupFacts) -> bool:
+    """Whether an app may empty tables as it starts; its setting overrules the analysis."""
+    return startup.may_erase if app.snapshot_at_start is None else app.snapshot_at_start
+
+
+def describe_erasing_start(startup: StartupFacts) -> str:
+    return f"the app seems to drop or empty tables each time it starts ({startup.erases})"
+
+
+def recovery_hint(app: str, restore: str = "") -> str:
+    """Explain how to restore the data of an app whose release erases it at startup.
+
+    :param restore: the command that restores the data; by default the user's last one.
+    """
+    stop, rest = f"ood stop {quote(app)}", f"ood update {quote(app)} && ood start {quote(app)}"
+    lead = "if that isn't intended, first fix its source code or environment variables"
+    if restore:
+        return f"{lead}. Then, to restore the earlier data: {stop} && {restore} && {rest}"
+    return f"{lead}. Then run {stop}, repeat this command, and run: {rest}"

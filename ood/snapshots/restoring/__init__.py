@@ -1,0 +1,1 @@
+"""Replaces an app's data with saved data, and keeps a snapshot to undo that."""

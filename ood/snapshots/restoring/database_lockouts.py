@@ -1,0 +1,54 @@
+"""Finds the apps that lost access to a shared database when it was recreated.
+
+A new database has a new password, which only its own site gets through placeholders.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from shlex import quote
+
+from ood.databases.core.env_references import uses_database
+from ood.model.data.snapshots import DataGap
+from ood.snapshots.inventory import has_login, read_app_variables
+from ood.snapshots.restoring.database_loads import DatabaseLoads
+from ood.snapshots.saved_app import SavedAppInfo
+from ood.snapshots.saving.app_saver import AppSaver
+
+
+async def find_locked_out_apps(
+    saver: AppSaver,
+    loads: DatabaseLoads,
+    saved: SavedAppInfo,
+    restored: Collection[str],
+    *,
+    is_new: bool,
+) -> list[DataGap]:
+    """Name the apps that can't reach a restored site's databases, and those that it can't reach.
+
+    :param restored: the apps of the same command; some may come back only later.
+    :param is_new: whether the site has its saved variables; others may lead elsewhere on purpose.
+    """
+    name, apps = loads.name, saver.store.document.apps
+    locked_out: set[tuple[str, str]] = set()
+    for load in loads.loads:
+        if load.is_new and load.login is not None and not load.login.external:
+            sharers = (*saved.sharers, *await saver.apps_using(name, load.login))
+            locked_out |= {(app, name) for app in sharers if app in apps}
+    lenders = [app for app in saved.lenders if app in restored or app in apps]
+    if lenders and name in apps:
+        env = await saver.in_thread(read_app_variables, saver.apps, name, apps[name])
+        locked_out |= {
+            (name, lender)
+            for lender in lenders
+            if not any(has_login(env, login) for login in saver.databases.of(lender))
+            if is_new or any(uses_database(env, login) for login in saver.databases.of(lender))
+        }
+    return [
+        DataGap(
+            app=app,
+            text=f"its access to the database of {owner}, which has a new password",
+            hint=f"give the app the new URL; to show it: ood run {quote(owner)} -- env",
+        )
+        for app, owner in sorted(locked_out)
+    ]

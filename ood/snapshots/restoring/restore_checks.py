@@ -1,0 +1,98 @@
+"""Checks that a saved site can be restored, by restoring it into temporary locations."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from pathlib import Path
+from threading import Event
+
+from ood.errors import OodError
+from ood.interfaces.data import IDatabases, IStagingEngine
+from ood.model.logins import Login
+from ood.snapshots.copying import sqlite, tree_jobs
+from ood.snapshots.copying.tree_copier import check_sqlite_copies
+from ood.snapshots.inventory import CWD, DATA, RELEASE
+from ood.snapshots.saved_app import SavedAppDirectory, SavedDatabase
+
+TEMPORARY = ".check-"
+"""Prefix of temporary directories, which the next ood removes if this one is stopped."""
+
+
+class DamagedSavedAppError(OodError):
+    """A saved site can't be restored."""
+
+    code = "damaged"
+
+
+def check_saved_files(saved: SavedAppDirectory, scratch: Path, interrupt: Event) -> None:
+    """Copy a saved site's directories, and open its SQLite databases; blocks on the disk.
+
+    :param scratch: temporary directory for the copy, which is made of hard links if possible.
+    """
+    saved.read_settings(saved.read_info().name)
+    scratch.mkdir(exist_ok=True, mode=0o700)
+    for tree in (RELEASE, CWD, DATA):
+        if not saved.tree(tree).is_dir():
+            continue
+        directory = tempfile.mkdtemp(prefix=TEMPORARY, dir=scratch)
+        try:
+            _check_tree(saved, tree, directory, interrupt)
+        finally:
+            tree_jobs.remove(directory, interrupt)
+
+
+def _check_tree(saved: SavedAppDirectory, tree: str, directory: str, interrupt: Event) -> None:
+    recorded = saved.tree_summary(tree)
+    found = tree_jobs.copy_saved_tree(saved.tree(tree), directory, interrupt, spent=True)
+    if found.files != recorded.files:
+        raise DamagedSavedAppError(
+            f"the saved {tree} has {found.files} files instead of {recorded.files}"
+        )
+    try:
+        check_sqlite_copies(directory, recorded)
+    except sqlite.DamagedDatabaseError as error:
+        raise DamagedSavedAppError(error.message) from None
+
+
+def check_row_counts(
+    database: str, recorded: Mapping[str, tuple[int, int]], found: Mapping[str, int]
+) -> None:
+    """Compare a database's row counts at the time of saving with those after loading.
+
+    :param recorded: numbers by table before and after saving, because visitors may have written
+        meanwhile.
+    :raises DamagedSavedAppError: they differ.
+    """
+    for table, span in recorded.items():
+        rows = found.get(table)
+        if rows is None:
+            raise DamagedSavedAppError(f"{database} has no table {table}")
+        if not min(span) <= rows <= max(span):
+            raise DamagedSavedAppError(
+                f"{database} has {rows} rows in {table} instead of {span[0]}"
+            )
+
+
+async def check_saved_database(databases: IDatabases, database: SavedDatabase, dump: Path) -> None:
+    """Load a dump into a temporary database, by the steps of a restore, and compare the result."""
+    engine = databases.engine(database.engine)
+    async with scratch_database(databases, database.engine) as login:
+        await engine.load(login, dump)
+        if IStagingEngine.providedBy(engine):
+            await IStagingEngine(engine).compare(login, dump)
+        if database.rows:
+            check_row_counts(
+                f"the database {database.name}", database.rows, await engine.counts(login)
+            )
+
+
+@asynccontextmanager
+async def scratch_database(databases: IDatabases, engine: str) -> AsyncIterator[Login]:
+    """Yield an empty database that is removed after the block."""
+    login = await databases.scratch(engine)
+    try:
+        yield login
+    finally:
+        await databases.discard(login)

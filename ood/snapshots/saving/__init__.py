@@ -1,0 +1,1 @@
+"""Writes an app's files, dumps and settings into a directory."""

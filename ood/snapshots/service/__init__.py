@@ -1,0 +1,1 @@
+"""The service that provides ``IAppSnapshots`` and ``IAppArchives``."""

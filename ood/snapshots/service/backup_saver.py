@@ -1,0 +1,190 @@
+"""Saves apps for backups.
+
+1. The backup reads an app's ordinary files in place. That may take hours, and locks nothing.
+2. The app is saved as for a snapshot, except for those of these files that are still the same.
+
+So a backup shows the app as it was during the second step, and is incomplete without it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Sequence
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+from shlex import quote
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from ood.common import userfiles
+from ood.common.background import wait_shielded
+from ood.common.progress import track_progress
+from ood.deploy.releases.tarball import platform
+from ood.errors import ConflictError, OodError, PartlySavedError
+from ood.interfaces.backups import IPieceUploader
+from ood.model.data.backups import BackupInterruptedError
+from ood.model.data.dumps import DumpOptions
+from ood.model.data.snapshots import DataGap
+from ood.model.document import App
+from ood.snapshots.copying import tree_jobs
+from ood.snapshots.interruption import Interruption
+from ood.snapshots.inventory import CWD, Inventory
+from ood.snapshots.replaceable_directory import open_app_directory
+from ood.snapshots.saved_app import FORMAT, SavedAppDirectory, SavedAppInfo
+from ood.snapshots.saving import in_place
+from ood.snapshots.saving.in_place import InPlaceFiles, SourceTree
+from ood.snapshots.service.app_snapshots import AppSnapshots
+from ood.snapshots.service.base import shielded
+from ood.snapshots.store import is_disk_full
+from ood.system.accounts import find_account
+from ood.system.programs.child import Work, run_in_child
+
+COPIED_FILES_MAX, COPIED_BYTES_MAX = 1000, 16 << 20
+"""Up to this size, copying an app takes less time than another start of restic."""
+
+T = TypeVar("T")
+
+
+class BackupSaver(AppSnapshots):
+    async def save(
+        self, name: str, directory: Path, pieces: IPieceUploader | None = None
+    ) -> Sequence[DataGap]:
+        version, listing = self._version(name), None
+        if pieces is not None:
+            listing = await self._snapshots.with_room(partial(self._store_files, name, pieces))
+        return await self._save(name, SavedAppDirectory(directory), version, pieces, listing)
+
+    def _version(self, name: str) -> object:
+        """Return a value that changes when a command moves or replaces an app's files."""
+        work = self._deps.loaded.read(name)
+        return self._store.document.app(name).release, work and work.occasion
+
+    async def _store_files(self, name: str, pieces: IPieceUploader) -> InPlaceFiles | None:
+        """Have ordinary files read in place, unless there are few; leave lists of them."""
+        lists, report = pieces.directory, pieces.directory / "report"
+        _empty(lists)
+        listing = await self._list_files(name, lists)
+        if listing.files <= COPIED_FILES_MAX and listing.size <= COPIED_BYTES_MAX:
+            _empty(lists)
+            return None
+        if not pieces.reuse_files(listing.digest):
+            targets = list(listing.targets.values())
+            await pieces.store_files(targets, listing.skipped, report, listing.files, listing.size)
+            work = partial(in_place.drop_unsaved_files, listing, lists, report)
+            if await self._in_child("comparing files", work) == listing.files:
+                pieces.identify_files(listing.digest)
+        return listing
+
+    async def _list_files(self, name: str, lists: Path) -> InPlaceFiles:
+        app = self._store.document.app(name)
+        files = await self._saver.files(name, app, excluding=app.backup_exclude)
+        with ExitStack() as stack:
+            sources = await self._in_thread(_open_trees, stack, app, files)
+            if not sources:
+                return InPlaceFiles()
+            work = partial(in_place.list_files, sources, lists)
+            fds = [source.directory for source in sources.values()]
+            return await self._in_child("listing files", work, fds)
+
+    async def _in_child(self, task: str, work: Work[T], fds: Collection[int] = ()) -> T:
+        with track_progress(task) as meter:
+            running = self._in_thread(run_in_child, work, self._interrupt, meter, fds)
+            result: T = await wait_shielded(running)
+        return result
+
+    @shielded
+    async def _save(
+        self,
+        name: str,
+        target: SavedAppDirectory,
+        version: object,
+        pieces: IPieceUploader | None,
+        listing: InPlaceFiles | None,
+    ) -> Sequence[DataGap]:
+        async with self._locked(name):
+            for fault in self.trouble(name) if self._recovery.is_pending(name) else ():
+                raise ConflictError(fault)
+            if listing is not None and self._version(name) != version:
+                raise BackupInterruptedError  # or all of its files might have to be copied
+            app = self._store.document.app(name)
+            interrupt = self._saving[name] = Interruption()
+            try:
+                inventory = await self._saver.inventory(name, app, excluding=app.backup_exclude)
+                write = partial(self._write, name, app, inventory, target, pieces)
+                saved_app = await self._snapshots.with_room(write)
+            except OodError:
+                if interrupt.is_set() and not self._interrupt.is_set():
+                    raise BackupInterruptedError from None
+                raise
+            finally:
+                del self._saving[name]
+            if self._store.document.app(name).release != app.release:
+                raise BackupInterruptedError
+            if listing is not None:
+                saved_app = _with_stored(saved_app, listing)
+            target.write(
+                replace(saved_app, format=FORMAT) if pieces and pieces.is_used else saved_app, app
+            )
+        if CWD in inventory.trees and not saved_app.directory:
+            raise PartlySavedError(
+                f"its directory {app.cwd} is missing or can't be read, so only its databases "
+                "and its data directory are saved",
+                f"put the directory back, or run: ood restore {quote(name)}",
+            )
+        return saved_app.gaps
+
+    async def _write(
+        self,
+        name: str,
+        app: App,
+        inventory: Inventory,
+        target: SavedAppDirectory,
+        pieces: IPieceUploader | None,
+    ) -> SavedAppInfo:
+        try:
+            return await self._saver.write(
+                name,
+                app,
+                inventory,
+                target,
+                earlier=self._snapshots.newest_files(name),
+                interrupt=self._saving[name],
+                stored=pieces.directory if pieces else None,
+                options=DumpOptions(sink=pieces.store_dump if pieces else None),
+            )
+        except (OodError, OSError) as error:
+            if is_disk_full(error):
+                await self._in_thread(tree_jobs.remove, target.path, self._interrupt)
+            raise
+
+    @shielded
+    async def add_stored(self, directory: Path, fetched: Path, only: Sequence[str] = ()) -> None:
+        work = partial(in_place.merge_fetched_files, directory, fetched, only)
+        await self._in_child("arranging files", work)
+
+
+def _open_trees(stack: ExitStack, app: App, files: Inventory) -> dict[str, SourceTree]:
+    sources, uid = {}, find_account(app.user, app.group).uid
+    for tree, path in files.trees.items():
+        with suppress(OSError):  # the second step reports that
+            owners, excluded = {uid, userfiles.owner_of(path)}, files.excluded.get(tree, ())
+            sources[tree] = SourceTree(
+                stack.enter_context(open_app_directory(path)), owners, frozenset(excluded)
+            )
+    return sources
+
+
+def _empty(lists: Path) -> None:
+    for name in os.listdir(lists):
+        (lists / name).unlink()
+
+
+def _with_stored(saved_app: SavedAppInfo, listing: InPlaceFiles) -> SavedAppInfo:
+    return replace(
+        saved_app,
+        files=saved_app.files + listing.files,
+        size=saved_app.size + listing.size,
+        platform=platform() if listing.has_programs else saved_app.platform,
+    )

@@ -1,0 +1,1 @@
+"""Runs modules of ood as helper programs, with typed requests and results."""

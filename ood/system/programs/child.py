@@ -1,0 +1,99 @@
+"""Runs work on many files in a child process, so that the service stays small and responsive.
+
+The child has the service's own rights, so the two trust each other's pickles. It kills itself and
+its programs when its standard input closes. Unlike a parent-death signal, that survives a change of
+the file-system user, and also works when the service is replaced by ``execve``.
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+import pickle
+import select
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from threading import Event, Lock, Thread
+from typing import NoReturn, TypeVar, cast
+
+from ood.common.progress import ProgressMeter
+from ood.common.system import SYSTEM_ENVIRONMENT
+from ood.errors import OodError, UnavailableError
+from ood.system.programs.calling import module_argv
+
+REPORT_SECONDS = 0.1
+"""Interval between the child's progress reports, at which an interruption is noticed, too."""
+
+T = TypeVar("T")
+
+Work = Callable[[Event, ProgressMeter], T]
+"""Blocks on the disk until it is done or the event is set, and keeps the meter up to date."""
+
+
+def check_interrupted(interrupt: Event) -> None:
+    """:raises UnavailableError: a copy was interrupted."""
+    if interrupt.is_set():
+        raise interruption_error()
+
+
+def interruption_error() -> UnavailableError:
+    return UnavailableError("copying was interrupted", "try again")
+
+
+def run_in_child(
+    work: Work[T], interrupt: Event, meter: ProgressMeter, fds: Collection[int] = ()
+) -> T:
+    """Return the result of ``work``, or raise its error; blocks until the child has ended.
+
+    :param fds: the descriptors that ``work`` uses.
+    """
+    with (
+        suppress(EOFError, BrokenPipeError, pickle.UnpicklingError),
+        subprocess.Popen(  # noqa: S603 - our own program
+            module_argv(__name__),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            cwd="/",
+            env=SYSTEM_ENVIRONMENT,
+            pass_fds=tuple(fds),
+            start_new_session=True,
+        ) as child,
+    ):
+        assert child.stdin is not None and child.stdout is not None
+        pickle.dump((work, meter), child.stdin)
+        child.stdin.flush()
+        while isinstance(message := pickle.load(child.stdout), ProgressMeter):  # noqa: S301
+            vars(meter).update(vars(message))
+            check_interrupted(interrupt)
+        if isinstance(message, Exception):
+            raise message
+        return cast("T", message)
+    raise UnavailableError("the process that copies files exited unexpectedly", "try again")
+
+
+def main() -> NoReturn:
+    gc.disable()  # indexes have many objects, and no cycles
+    work, meter = pickle.load(sys.stdin.buffer)  # noqa: S301
+    sending = Lock()
+
+    def send(message: object) -> None:
+        with sending, suppress(BrokenPipeError):
+            sys.stdout.buffer.write(pickle.dumps(message))
+            sys.stdout.buffer.flush()
+
+    def report() -> None:
+        while not select.select([sys.stdin], [], [], REPORT_SECONDS)[0]:
+            send(meter)
+        os.killpg(os.getpid(), signal.SIGKILL)
+
+    Thread(target=report, daemon=True).start()
+    try:
+        result = work(Event(), meter)
+    except (OodError, OSError) as error:
+        result = error
+    send(meter)
+    send(result)
+    os._exit(0)

@@ -1,0 +1,319 @@
+"""Takes a release's code out of its site's hands, and gives it back. All of this blocks.
+
+=========================================  ===============  ====================================
+What                                       Owner            The site can
+=========================================  ===============  ====================================
+code, packages and programs                root             read them
+directories with such files                root, sticky     add files, and change its own
+directories of packages                    root             read them
+anything else                              the site         do what it likes
+=========================================  ===============  ====================================
+
+A file is never sealed by a change of its owner: somebody may have it open, or have another link to
+it. It is replaced by root's own copy, or by a hard link to an equal one. Nobody changes sealed
+files, so releases, builds and copies share them.
+"""
+
+from __future__ import annotations
+
+import errno
+import grp
+import os
+import stat
+import tempfile
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from itertools import count
+from pathlib import Path
+
+from ood.common import userfiles
+from ood.common.atomic import replace_file, unreserved_bytes
+from ood.model.data.persistent_files import PACKAGES, STAGING
+from ood.system import processes
+from ood.system.accounts import SystemUser
+from ood.system.filecopy import copy_content, have_same_content, link_open_file, sync_disk
+from ood.system.usertree import DIRECTORY_MODE, Owner, TreeEntry, UserTree
+
+PROGRAM_HEADS = (b"\x7fELF", b"#!")
+STAGING_PREFIX = ".sealing-"
+"""Prefix of the directories in which new files wait, beside an app's ``releases``."""
+ROOT = Owner(0, 0)
+SPACE_CHECK_BYTES = 1 << 20
+"""Size of a file from which the free space is checked before it is copied."""
+_CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+_OTHERS = stat.S_IROTH | stat.S_IXOTH
+
+
+class HeldOpenError(Exception):
+    """The site has the file at a path open for writing, so replacing it would lose its writes."""
+
+
+def can_make_read_only(account: SystemUser) -> bool:
+    """Whether ood is root, and the site has a group of its own, by which it gets to write."""
+    if os.geteuid() != 0 or account.uid == 0 or userfiles.user_of_group(account.gid) != account.uid:
+        return False
+    with suppress(KeyError):
+        return set(grp.getgrgid(account.gid).gr_mem) <= {account.name}
+    return False
+
+
+def has_read_only_files(top: os.stat_result) -> bool:
+    """Whether a release is sealed, at least in part."""
+    return bool(top.st_mode & stat.S_ISVTX)
+
+
+def is_read_only_file(status: os.stat_result, gid: int = -1) -> bool:
+    """Whether only root can change a file, and everybody or the group ``gid`` can read it."""
+    mode = status.st_mode
+    is_readable = mode & stat.S_IROTH or (mode & stat.S_IRGRP and status.st_gid == gid)
+    return stat.S_ISREG(mode) and status.st_uid == 0 and not mode & 0o7022 and bool(is_readable)
+
+
+def check_free_space(directory: str | Path, size: int) -> None:
+    """:raises OSError: a file of ``size`` bytes would take space that sites need."""
+    if size >= SPACE_CHECK_BYTES and unreserved_bytes(os.statvfs(directory)) < size:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+
+def copy_open_file(
+    source: int, status: os.stat_result, target: str, owner: Owner, mode: int
+) -> None:
+    """Copy an open file, with its times, to a new one in a directory that only ood can enter."""
+    copy = os.open(target, _CREATE, 0o600)
+    try:
+        copy_content(source, copy, status.st_size)
+        if os.geteuid() == 0:
+            os.fchown(copy, *owner)
+        os.fchmod(copy, mode)
+        os.utime(copy, ns=(status.st_atime_ns, status.st_mtime_ns))
+    finally:
+        os.close(copy)
+
+
+class ReadOnlyCopier:
+    """Makes copies that only ood's user can change.
+
+    :param like: trees whose sealed files are linked instead, if they are equal at the same path.
+    :param gid: the group that may read the files that aren't readable by everybody.
+    :param keep_times: whether files are equal only if their times are, too.
+    """
+
+    def __init__(self, like: Sequence[UserTree], gid: int, *, keep_times: bool) -> None:
+        self._like = like
+        self._gid = gid
+        self._keep_times = keep_times
+
+    def copy(self, source: int, path: str, target: str) -> None:
+        """Create ``target`` with the content of the open file that is at ``path`` in its tree."""
+        status = os.fstat(source)
+        is_public = status.st_mode & stat.S_IROTH
+        owner = ROOT if is_public else Owner(0, self._gid)
+        mode = (0o755 if is_public else 0o750) & (0o777 if status.st_mode & 0o100 else 0o666)
+        for tree in self._like:
+            with tree.opened(path) as other:
+                if other is not None and self._is_twin(other, source, status, owner, mode):
+                    with suppress(OSError):  # too many links
+                        link_open_file(other, target)
+                        return
+        copy_open_file(source, status, target, owner, mode)
+
+    def _is_twin(
+        self, other: int, source: int, status: os.stat_result, owner: Owner, mode: int
+    ) -> bool:
+        twin = os.fstat(other)
+        return (
+            (twin.st_uid, twin.st_gid, stat.S_IMODE(twin.st_mode)) == (*owner, mode)
+            and twin.st_size == status.st_size
+            and (twin.st_mtime_ns == status.st_mtime_ns or not self._keep_times)
+            and have_same_content(source, other)
+        )
+
+
+class _Replacements:
+    """New files for a release, which wait beside it until they are put in place."""
+
+    def __init__(self, directory: str) -> None:
+        self._directory = directory
+        self._numbers = count()
+        self._waiting: dict[str, tuple[str, os.stat_result]] = {}
+
+    @classmethod
+    @contextmanager
+    def beside(cls, release: Path) -> Iterator[_Replacements]:
+        with tempfile.TemporaryDirectory(prefix=STAGING_PREFIX, dir=release.parents[1]) as path:
+            yield cls(path)
+
+    def name_for(self, entry: TreeEntry) -> str:
+        """Return the path at which to create the replacement of a file."""
+        if self._waiting:  # a single one takes the space that its original frees
+            check_free_space(self._directory, entry.status.st_size)
+        name = f"{self._directory}/{next(self._numbers)}"
+        self._waiting[entry.path] = name, entry.status
+        return name
+
+    def flush(self) -> None:
+        if self._waiting:
+            with userfiles.open_directory(self._directory) as handle:
+                sync_disk(handle)
+
+    def check_closed(self, account: SystemUser) -> None:
+        """:raises HeldOpenError: a process of ``account`` can write to a file to be replaced."""
+        held = files_open_for_writing(account) if self._waiting else set()
+        for path, (_, status) in self._waiting.items():
+            if (status.st_dev, status.st_ino) in held:
+                raise HeldOpenError(path)
+
+    def put(self, entry: TreeEntry) -> None:
+        """Replace a file, unless the site has written or replaced it meanwhile."""
+        name, then = self._waiting.pop(entry.path, ("", None))
+        if then is not None and _version(then) == _version(entry.status):
+            os.rename(name, entry.name, dst_dir_fd=entry.directory)
+
+
+def files_open_for_writing(account: SystemUser) -> set[tuple[int, int]]:
+    """Return device and inode of the files that a user's processes have open for writing."""
+    held = set()
+    with userfiles.acting_as(account.identity):  # root may lack the capability to inspect them
+        for process in processes.read_table().values():
+            descriptors = Path(f"/proc/{process.pid}/fd")
+            with suppress(OSError):  # it has ended
+                for link in (
+                    descriptors.iterdir() if descriptors.stat().st_uid == account.uid else ()
+                ):
+                    with suppress(OSError):  # it was closed
+                        if link.lstat().st_mode & stat.S_IWUSR:
+                            status = link.stat()
+                            held.add((status.st_dev, status.st_ino))
+    return held
+
+
+def _version(status: os.stat_result) -> tuple[int, int, int]:
+    return status.st_ino, status.st_mtime_ns, status.st_size
+
+
+def make_read_only(
+    release: UserTree,
+    code: Collection[str],
+    others: Collection[str],
+    like: Sequence[UserTree],
+    *,
+    is_new: bool,
+) -> None:
+    """Seal a release. Its workers may be running; then a full disk changes nothing.
+
+    :param code: paths to seal, as :meth:`UserTree.files` names them.
+    :param others: paths to seal if they are programs.
+    :param like: trees with sealed files to share.
+    :param is_new: whether nothing relies on its files yet: they may get the times of those that
+        they are shared with, and the caller writes them to the disk.
+    :raises HeldOpenError: nothing was changed.
+    """
+    owner, copier = release.owner, ReadOnlyCopier(like, release.owner.gid, keep_times=not is_new)
+    read_only, changing = {path.rstrip("/") for path in code}, set()
+    executables = []
+    with _Replacements.beside(release.path) as replacements:
+        for entry in _entries(release):
+            if _is_executable(entry.status):
+                executables.append(entry.path)
+            is_wanted = entry.path in read_only
+            if entry.status.st_uid == owner.uid and (is_wanted or entry.path in others):
+                with entry.opened() as file:
+                    if file is not None and (is_wanted or _is_program(file)):
+                        copier.copy(file, entry.path, replacements.name_for(entry))
+                        read_only.add(entry.path)
+                        if is_new:
+                            replacements.put(entry)
+            elif is_read_only_file(entry.status, owner.gid):
+                read_only.add(entry.path)
+            if entry.path in read_only:
+                read_only.add(entry.path.rpartition("/")[0])
+                if entry.status.st_uid == owner.uid:
+                    changing.add(entry.path)
+        replacements.flush()
+        replacements.check_closed(owner)
+        release.set_top(Owner(owner.uid, owner.gid), DIRECTORY_MODE | stat.S_ISVTX)
+        for entry in release.entries(only=changing):
+            if stat.S_ISREG(entry.status.st_mode):
+                replacements.put(entry)
+            else:
+                mode = 0o750 if PACKAGES in entry.path.split("/") else 0o1770
+                entry.give(owner.uid, Owner(0, owner.gid), mode | entry.status.st_mode & _OTHERS)
+    record_programs(release, executables)
+    release.set_top(Owner(0, owner.gid), userfiles.READ_ONLY_MODE)
+
+
+def record_programs(release: UserTree, executables: Collection[str] | None = None) -> None:
+    """Record the programs of a sealed release, so that starting a worker needn't look for them.
+
+    :param executables: its files with an execute bit, if they are known.
+    """
+    if executables is None:
+        executables = [entry.path for entry in _entries(release) if _is_executable(entry.status)]
+    found = []
+    for path in executables:
+        with release.opened(path) as file:
+            if file is None or not _is_executable(status := os.fstat(file)):
+                continue
+            if is_read_only_file(status, release.owner.gid) and _is_program(file):
+                found.append(os.fsencode(path) + b"\0")
+    record = _programs_record(release.path)
+    record.parent.mkdir(exist_ok=True, mode=0o700)
+    replace_file(record, b"".join(found))
+
+
+def recorded_programs(release: Path) -> list[str] | None:
+    """Return the paths of a release's own programs; None if it isn't sealed."""
+    try:
+        if not has_read_only_files(release.stat()):
+            return None
+        paths = _programs_record(release).read_bytes().split(b"\0")
+    except FileNotFoundError:
+        return None
+    return [f"{release}/{os.fsdecode(path)}" for path in paths if path]
+
+
+def _programs_record(release: Path) -> Path:
+    return release.parents[1] / "manifests" / f"{release.name}.programs"
+
+
+def _entries(release: UserTree, path: str = "") -> Iterator[TreeEntry]:
+    return (entry for entry in release.entries(path) if entry.path.partition("/")[0] != STAGING)
+
+
+def _is_executable(status: os.stat_result) -> bool:
+    return stat.S_ISREG(status.st_mode) and bool(status.st_mode & stat.S_IXUSR)
+
+
+def _is_program(file: int) -> bool:
+    return os.pread(file, 4, 0).startswith(PROGRAM_HEADS)
+
+
+def make_writable(release: UserTree, path: str = "", *, public: bool = True) -> None:
+    """Give a release, or ``path`` in it, back to its site; a full disk changes nothing.
+
+    :param public: whether to include the files that everybody can read. They take long, and are
+        the same for any user.
+    """
+    top, owner = release.top_status(), Owner(release.owner.uid, release.owner.gid)
+    if not has_read_only_files(top):
+        return
+    status = release.status(path) if path and userfiles.is_read_only_release(top) else None
+    if status is not None and status.st_uid != 0:  # any directory with sealed files is root's
+        return
+    with _Replacements.beside(release.path) as replacements:
+        for entry in _entries(release, path):
+            mode = stat.S_IMODE(entry.status.st_mode)
+            if is_read_only_file(entry.status, top.st_gid) and (public or not mode & stat.S_IROTH):
+                with entry.opened() as file:
+                    if file is not None:
+                        copy_open_file(
+                            file, entry.status, replacements.name_for(entry), owner, mode
+                        )
+        replacements.flush()
+        for entry in _entries(release, path):
+            if stat.S_ISREG(entry.status.st_mode):
+                replacements.put(entry)
+            elif (entry.status.st_uid, entry.status.st_gid) == (0, top.st_gid):
+                entry.give(0, owner, DIRECTORY_MODE | entry.status.st_mode & _OTHERS)
+    if not path:
+        release.set_top(owner, DIRECTORY_MODE | (0 if public else stat.S_ISVTX))

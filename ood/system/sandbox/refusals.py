@@ -1,0 +1,163 @@
+"""Decides whether the sandbox caused an error, and which setting would prevent it."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+
+from ood.common import userfiles
+from ood.common.clock import to_rfc3339, wall_time
+from ood.model.death import SandboxDenial
+from ood.model.deployment.clones import PRODUCTION_IS_CLOSED
+from ood.model.document import App
+from ood.model.security.sandbox import SHARED_TEMPORARY
+from ood.model.values.placeholders import DATA
+from ood.system.accounts import SystemUser
+from ood.system.sandbox import messages
+from ood.system.sandbox.messages import FailedAttempt
+from ood.system.sandbox.policy import Sandbox, host_path, is_within
+
+
+@dataclass(frozen=True)
+class RefusalExaminer:
+    """Compares what has failed with a process's rights. The site has chosen all its input.
+
+    :ivar app: the settings; ``cwd`` is the process's working directory.
+    :ivar data: the site's data directory.
+    :ivar code: the directory of its release.
+    :ivar neighbour_at: returns the app whose port is closed to it.
+    :ivar is_production_port: whether a port is that of a database which is closed to a clone.
+    :ivar then: the command after which a setting takes effect.
+    """
+
+    name: str
+    app: App
+    account: SystemUser
+    sandbox: Sandbox
+    data: str
+    code: str
+    neighbour_at: Callable[[int], str | None]
+    then: str = "restart"
+    is_production_port: Callable[[str, int], bool] = lambda *_: False
+
+    def refusal(self, attempt: FailedAttempt) -> SandboxDenial | None:
+        """Return the refusal behind a failed attempt; None if it has another cause."""
+        if attempt.action == messages.CONNECT:
+            return self._of_port(int(attempt.target))
+        if attempt.action == messages.FORK:
+            return self._of_limit()
+        if not attempt.target.isprintable():
+            return None
+        with userfiles.acting_as(self.account.identity):
+            path, private = os.path.join(self.app.cwd, attempt.target), self.sandbox.private
+            if attempt.action == messages.SOCKET:
+                return self._of_socket(os.path.normpath(path))
+            path = host_path(os.path.realpath(host_path(path, private)), private)
+            return self._of_path(attempt.action, path, _status(path))
+
+    def _of_socket(self, path: str) -> SandboxDenial | None:
+        """Explain that a private directory covers a socket of the host."""
+        if self.sandbox.own_sockets:  # it may be production's, so don't suggest opening it
+            return None
+        status = _status(path) if is_within(path, self.sandbox.private) else None
+        if status is None or not stat.S_ISSOCK(status.st_mode):
+            return None
+        return self._with_setting(messages.READ, path, "allowRead", self.app.allow_read, path)
+
+    def _of_port(self, port: int) -> SandboxDenial | None:
+        if self.app.clone_of and self.is_production_port(self.name, port):
+            target = f"production's database on port {port}"
+            return _refusal(messages.CONNECT, target, PRODUCTION_IS_CLOSED)
+        other = self.neighbour_at(port)
+        if other is None:
+            return None
+        then = "" if self.then == "restart" else self.then  # it takes effect at once
+        advice = messages.setting_advice(
+            self.name, "allowConnect", (*self.app.allow_connect, other), then
+        )
+        return _refusal(messages.CONNECT, f"port {port} of {other}", advice)
+
+    def _of_limit(self) -> SandboxDenial | None:
+        if self.sandbox.tasks is None:
+            return None
+        advice = messages.setting_advice(
+            self.name, "processLimit", [str(2 * self.sandbox.tasks)], self.then
+        )
+        return _refusal(messages.FORK, str(self.sandbox.tasks), advice)
+
+    def _of_path(
+        self, action: str, path: str, status: os.stat_result | None
+    ) -> SandboxDenial | None:
+        sandbox, app = self.sandbox, self.app
+        if action == messages.RUN:
+            is_program = status and stat.S_ISREG(status.st_mode) and status.st_mode & 0o111
+            if sandbox.may_run(path) or not is_program:
+                return None
+            return self._with_setting(
+                messages.RUN, path, "allowRun", app.allow_run, os.path.dirname(path)
+            )
+        if action != messages.WRITE and status is not None and not sandbox.may_read(path):
+            return self._with_setting(messages.READ, path, "allowRead", app.allow_read, path)
+        if action == messages.READ:
+            return None
+        if not sandbox.may_write(path):
+            is_device = status is not None and stat.S_ISCHR(status.st_mode)
+            place = path if is_device else _existing_parent(path)
+            return self._with_setting(messages.WRITE, path, "allowWrite", app.allow_write, place)
+        return self._of_code(path, status)
+
+    def _of_code(self, path: str, status: os.stat_result | None) -> SandboxDenial | None:
+        """Explain a refusal by the owner of a release's files."""
+        owned = status or _status(_existing_parent(path))
+        if self.app.release is None or not is_within(path, (self.code,)) or not owned:
+            return None
+        if owned.st_uid != 0 or not is_within(path, (self.app.cwd,)):
+            return None
+        persistent = (*self.app.shared, os.path.relpath(path, self.app.cwd))
+        return _refusal(
+            messages.CHANGE,
+            path,
+            messages.setting_advice(self.name, "shared", persistent, "deploy"),
+        )
+
+    def _with_setting(
+        self, action: str, path: str, key: str, values: tuple[str, ...], place: str
+    ) -> SandboxDenial:
+        """:param place: the path to add to the setting's ``values``."""
+        if is_within(place, (self.data,)):
+            place = DATA + place.removeprefix(self.data)
+        elif is_within(place, (self.code,)):
+            place = os.path.relpath(place, self.app.cwd)
+        advice = messages.setting_advice(
+            self.name, key, (*dict.fromkeys((*values, place)),), self.then
+        )
+        if action == messages.WRITE and is_within(path, SHARED_TEMPORARY):
+            advice = f"the app ignores TMPDIR (see: ood help sandbox); {advice}"
+        return _refusal(action, path, advice)
+
+
+def _refusal(action: str, target: str, advice: str) -> SandboxDenial:
+    return SandboxDenial(
+        time=to_rfc3339(wall_time()),
+        action=action,
+        target=target,
+        explanation=messages.describe_refusal(action, target),
+        advice=advice,
+    )
+
+
+def _status(path: str) -> os.stat_result | None:
+    with suppress(OSError):
+        return os.stat(path)
+    return None
+
+
+def _existing_parent(path: str) -> str:
+    """Return the nearest directory above ``path`` that exists, but never the root directory."""
+    parent = os.path.dirname(path)
+    while parent != "/" and not os.path.isdir(parent):
+        path, parent = parent, os.path.dirname(parent)
+    return path if parent == "/" else parent

@@ -1,0 +1,1 @@
+"""Creates and removes the system users of apps."""

@@ -1,1 +1,0 @@
-"""Tests of site data: databases and full copies of a site."""

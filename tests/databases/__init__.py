@@ -1,0 +1,1 @@
+"""Tests of the database engines and their dumps."""

@@ -1,0 +1,52 @@
+"""Switches of releases for an app with many uploads."""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+
+from ood.persistent_files import offloading
+from ood.persistent_files.handover import file_handover
+from ood.system.usertree import UserTree
+from tests.persistent_files.test_handover import MANY, HandoverCase, put, save
+
+UPLOADS = [f"uploads/{number % 4}/{number}" for number in range(200)]
+
+
+class ManyFilesTests(HandoverCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.patch(offloading, "ENTRIES_MAX", 100)
+
+    def test_uploads_move_untouched_and_are_never_listed_in_the_service(self) -> None:
+        self.update()
+        put(self.update(), "db.json", *UPLOADS)
+        before = (self.current / UPLOADS[0]).stat()
+        listed, files = set[str](), UserTree.files
+
+        def recording(*arguments, **options):
+            listed.update(found := files(*arguments, **options))
+            return found
+
+        self.patch(UserTree, "files", recording)
+        save(self.update() / "db.json", "saved over its link")
+        self.update()
+        self.assertEqual(listed & {"db.json", *UPLOADS}, {"db.json"})
+        after = (self.current / UPLOADS[0]).stat()
+        self.assertEqual((after.st_ino, after.st_ctime_ns), (before.st_ino, before.st_ctime_ns))
+        self.assert_has("db.json", text="saved over its link")
+
+    def test_errors_and_death_of_the_child_are_raised(self) -> None:
+        put(self.update(), *UPLOADS)
+        missing, dying = partial(os.stat, self.current / "missing"), partial(os._exit, 9)
+        self.assertRaises(
+            FileNotFoundError, offloading.run_in_child_if_large, missing, [self.current]
+        )
+        error = self.assertRaises(OSError, offloading.run_in_child_if_large, dying, [self.current])
+        self.assertIn("exited unexpectedly", str(error))
+
+    def test_directory_that_cannot_move_as_a_whole_is_named(self) -> None:
+        self.patch(file_handover, "SLOW_FILES", len(MANY) - 1)
+        put(self.update("img/logo.png"), *MANY)
+        self.update("img/logo.png")
+        self.assertIn("add them to the setting shared: img", self.notes)
