@@ -112,7 +112,7 @@ class Draft:
         app, order = _with_project_config(app, _in_same_package(inherited), project)
         current = inherited.current or next((one for one in situation.records if one.current), None)
         self._situation = replace(
-            situation, app=app, order=order, site=project, current=current, engines=engines
+            situation, app=app, order=order, project=project, current=current, engines=engines
         )
 
     async def _redact(self, passwords: Collection[str]) -> None:

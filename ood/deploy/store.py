@@ -320,7 +320,7 @@ class ReleaseStore(TaskService):
             return context
         stages = self._sandboxer.for_build(name, app, account, target=str(target), cache=str(cache))
         names = frozenset(app.install_env)
-        return replace(context.with_variables(stages.env), confinement=stages, install_names=names)
+        return replace(context.with_variables(stages.env), sandbox=stages, install_names=names)
 
     def _environment(self, name: str, app: App, account: SystemUser, cache: Path) -> dict[str, str]:
         env = environment.default_variables(

@@ -72,7 +72,7 @@ class TwoProblems:
         return shared, replace(shared, id="2", apps=(OTHER,))
 
     def refresh(self) -> ProblemList:
-        return ProblemList(problems=self.lasting(), ended=self.lasting())
+        return ProblemList(problems=self.unresolved(), ended=self.unresolved())
 
 
 class AccessCase(BrowserCase):

@@ -35,7 +35,7 @@ class PlaceTests(SynchronousTestCase):
 
     def test_operation_that_is_passed_on_names_its_site(self) -> None:
         for found in (found for found in OPERATIONS if found.place not in STAYING):
-            is_named = "{app}" in found.path or found.sites or found.place is RunsOn.NEW_APP
+            is_named = "{app}" in found.path or found.apps or found.place is RunsOn.NEW_APP
             self.assertTrue(is_named, found.name)
             self.assertEqual("{engine}" in found.path, found.place is RunsOn.DATABASE, found.name)
 

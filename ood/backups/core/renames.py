@@ -35,13 +35,13 @@ def with_present_names(
 
     def piece(found: BackupPiece) -> BackupPiece:
         since = latest.get(found.machine, ())[len(found.renames) :]
-        return found._replace(site=present_name(found.app, since))
+        return found._replace(app=present_name(found.app, since))
 
     def snapshot(found: ResticSnapshot) -> ResticSnapshot:
         since = tuple(latest[found.origin.id or found.origin.name][len(found.renames) :])
         return found._replace(
-            site=present_name(found.app, since),
-            sites=tuple(present_name(app, since) for app in found.apps),
+            app=present_name(found.app, since),
+            apps=tuple(present_name(app, since) for app in found.apps),
             part_of=present_name(found.part_of, since),
             later_renames=since,
         )

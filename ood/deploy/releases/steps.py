@@ -139,7 +139,7 @@ class StepRunner:
         stages = self.context.sandbox
         if stages is not None and stages.examiner.app.access_id:
             sandbox = replace(stages.installing, read=(*stages.installing.read, *paths))
-            self.context = replace(self.context, confinement=replace(stages, fetching=sandbox))
+            self.context = replace(self.context, sandbox=replace(stages, fetching=sandbox))
         self._fetching = True
         try:
             yield

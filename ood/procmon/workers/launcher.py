@@ -329,7 +329,7 @@ class Launcher:
         sandbox = dataclasses.replace(sandbox, write=(*sandbox.write, str(reports)))
         if _uses_permission_model(settings):
             sandbox = dataclasses.replace(sandbox, preloads=())
-        return dataclasses.replace(resolved, confinement=sandbox)
+        return dataclasses.replace(resolved, sandbox=sandbox)
 
     def _make_group(self, record: SavedWorker) -> WorkerCgroup | None:
         """Return a worker's control group, with its limits, if ood can use control groups."""
