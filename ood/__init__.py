@@ -1,4 +1,4 @@
-"""Run Node.js sites on Linux, safely and without downtime.
+"""Run Node.js apps on Linux, safely and without downtime.
 
 ``twistd ood`` is the service (:mod:`ood.service`), ``ood`` its command line
 (:mod:`ood.cli`).  ``docs/internals/architecture.md`` shows how the parts fit.

@@ -15,7 +15,7 @@ from typing import TypeAlias, TypeVar
 _Error = TypeVar("_Error", bound="OodError")
 
 _LOGIN = re.compile(r"""([a-zA-Z][\w+.-]{,30}://)([^\s/:"<>?#]*)(:[^\s/"<>?#]*)?@""")
-"""Takes linear time, because it also reads what sites write."""
+"""Takes linear time, because it also reads what apps write."""
 _APP = re.compile(r"^(ood (?:[a-z-]+ ){1,2})APP\b")
 """The placeholder as a command's first argument, so never within a value from a user or an app."""
 _WEB_URL = re.compile(r"""https?://[^\s"<>]*""", re.IGNORECASE)
@@ -255,7 +255,7 @@ class SnapshotFailedError(ConflictError):
 
 
 class PartlySavedError(OodError):
-    """A site's own directory can't be read; its other data is saved."""
+    """An app's own directory can't be read; its other data is saved."""
 
 
 class MissingPackagesError(OodError):
@@ -287,7 +287,7 @@ class Choice:
 
 @dataclass(frozen=True)
 class FrontendWithApi:
-    """Two programs in one repository that form one site.
+    """Two programs in one repository that form one app.
 
     :ivar frontend: the directory of the server with the pages.
     :ivar api: the directory of its API.
@@ -308,7 +308,7 @@ class QuestionError(OodError):
 
     :ivar option: the command line's option for the answer, without its dashes.
     :ivar choices: suggested answers, the best one first; empty for free text.
-    :ivar site: a site that can be created without an answer.
+    :ivar site: an app that can be created without an answer.
     """
 
     code = "question"

@@ -61,7 +61,7 @@ def makeService(options: Options) -> OodService:
     before = read_inheritance(os.environ)
     cgroups.enter_service_cgroup()
     launch, fdstore = start_helper()
-    # The following imports aren't needed in the helper and the edges forked from it.
+    # The following imports aren't needed in the helper and the proxy processes forked from it.
     from twisted.internet import reactor  # noqa: PLC0415 - the one place that chooses it
 
     from ood.composition import Subsystems, make_service  # noqa: PLC0415

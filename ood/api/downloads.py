@@ -105,7 +105,7 @@ class Downloads(LeafResource):
     async def offer(self, write: WriteDump) -> dict[str, object]:
         """Have a file written; return its link, name, size and gaps.
 
-        :raises OodError: it failed, or it would take the disk space that sites need.
+        :raises OodError: it failed, or it would take the disk space that apps need.
         """
         directory = self._directory
         if directory is None:

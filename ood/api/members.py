@@ -32,8 +32,8 @@ class MemberRoutes(BranchResource):
         await cluster.members.ask("server2", "GET", "/cluster/releases/shop.example")
 
     A handler can read its body with :func:`~ood.api.requests.json_body`. Long or endless responses
-    are written with a :class:`~ood.api.streams.ResponseStream`, after which the handler returns ``b""``;
-    the other machine receives them with ``cluster.members.receive``.
+    are written with a :class:`~ood.api.streams.ResponseStream`, after which the handler returns
+    ``b""``; the other machine receives them with ``cluster.members.receive``.
     """
 
     def __init__(self) -> None:

@@ -55,15 +55,15 @@ class RunsOn(Enum):
     ALL = auto()
     """The one that is asked, which involves the others."""
     NEW_APP = auto()
-    """One that the new site's setting ``machines`` names; by default the one that is asked."""
+    """One that the new app's setting ``machines`` names; by default the one that is asked."""
     APP = auto()
-    """One that runs the site."""
+    """One that runs the app."""
     DATA = auto()
-    """One that runs the site, and has its parts and databases, if there is such a machine."""
+    """One that runs the app, and has its parts and databases, if there is such a machine."""
     DATA_OR_ANY = auto()
     """Like :attr:`DATA` while that responds, otherwise the one that is asked."""
     DATABASE = auto()
-    """The one with the site's database in the path's ``{engine}``."""
+    """The one with the app's database in the path's ``{engine}``."""
 
 
 STEPS = QueryParameter(
@@ -75,7 +75,7 @@ STEPS = QueryParameter(
 """Makes a stream of a response that is a single object by default."""
 
 SelectApps = Callable[[str, Mapping[str, Any]], Sequence[object]]
-"""``apps(app, body)`` returns the sites that a request concerns; the body is unchecked."""
+"""``apps(app, body)`` returns the apps that a request concerns; the body is unchecked."""
 
 
 @dataclass(frozen=True)
@@ -185,7 +185,8 @@ class Dispatcher(Protocol):
 
 
 def operation(route: str, answer: str = "", *, place: RunsOn, **fields: Any) -> Callable[[F], F]:
-    """Declare a method of :class:`OperationGroup` an :class:`Operation`; its docstring is the summary.
+    """Declare a method of :class:`OperationGroup` an :class:`Operation`; its docstring is the
+    summary.
 
     The method takes the request and the parameters in the path. It returns the value to respond
     with, or ``b""`` after it has streamed the response.

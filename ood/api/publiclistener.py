@@ -1,4 +1,4 @@
-"""The socket on which edges pass on requests for the public domain, and their site for it."""
+"""The socket on which proxy processes pass on requests for the public domain, and their app for it."""
 
 from __future__ import annotations
 
@@ -97,7 +97,8 @@ def public_site(api: Api, clock: IReactorTime) -> ApiSite:
 class PublicListener(MultiService):
     """Listens once ``webDomain`` is set.
 
-    :param path: the socket. Its directory is private, so edges connect through the opener.
+    :param path: the socket. Its directory is private, so proxy processes connect through the
+        opener.
     """
 
     log = Logger(namespace="ood.api")
@@ -116,14 +117,16 @@ class PublicListener(MultiService):
             self._listen()
 
     def with_web_interface(self, document: Document) -> Document:
-        """Return the document for edges and certificates, with a site named after the domain."""
+        """Return the document for proxy processes and certificates, with an app named after the
+        domain.
+        """
         domain = document.settings.web_domain
         if domain is None:
             return document
         app = replace(
             WEB_INTERFACE_APP, upstreams=self._upstreams, allow=document.settings.web_allow
         )
-        # Of two sites with the same host, the first gets its requests.
+        # Of two apps with the same host, the first gets its requests.
         return replace(document, apps={domain: app, **document.without_app(domain).apps})
 
     def _listen(self) -> None:

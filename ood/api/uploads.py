@@ -90,7 +90,7 @@ class Uploads:
         """Create a file; return its id and path.
 
         :raises InvalidError: with all errors.
-        :raises ConflictError: it would take the disk space that sites need.
+        :raises ConflictError: it would take the disk space that apps need.
         """
         faults = []
         if not NAME.fullmatch(name) or name in {".", ".."}:

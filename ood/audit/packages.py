@@ -1,4 +1,4 @@
-"""Finds the packages that a site has on disk, as Node would. Every call blocks."""
+"""Finds the packages that an app has on disk, as Node would. Every call blocks."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from ood.model.values import semver
 from ood.system.command import read_manifest as manifest_of
 
 PACKAGES_MAX = 20_000
-"""Most packages of a site: the largest known apps have 4,000."""
+"""Most packages of an app: the largest known apps have 4,000."""
 MODULES = "node_modules"
 OUTPUTS = (".next/standalone", ".output/server")
 """Directories into which builds copy the packages that their server needs."""
@@ -33,7 +33,7 @@ _WORD = re.compile(r"[\w@./-]+")
 
 
 def installed_packages(order: ScanRequest) -> dict[Package, bool]:
-    """Return a site's public packages, each with whether only development tools use it.
+    """Return an app's public packages, each with whether only development tools use it.
 
     A package that nothing declares counts as used.
 
@@ -87,7 +87,7 @@ def locked_packages(order: ScanRequest) -> set[Package]:
 
 
 def _start_words(project: Project, order: ScanRequest) -> list[str]:
-    """Return the words of the command that starts a site, and of the scripts that it runs."""
+    """Return the words of the command that starts an app, and of the scripts that it runs."""
     script = order.script or "start"
     text = " ".join((script, *order.arguments, expand_scripts(project, f"pre{script}", script)))
     if (content := project.text(script)).startswith("#!/bin/"):
@@ -97,7 +97,7 @@ def _start_words(project: Project, order: ScanRequest) -> list[str]:
 
 
 def _outputs(directory: str, words: Iterable[str]) -> set[str]:
-    """Return the directories below the site's own from which its server may load packages."""
+    """Return the directories below the app's own from which its server may load packages."""
     files = (word for word in words if not word.startswith("/") and MODULES not in word)
     paths = {str(parent) for file in files for parent in Path(file).parents if parent.name}
     return {os.path.join(directory, path) for path in (*paths, *OUTPUTS) if ".." not in path}
@@ -127,7 +127,7 @@ def _visible(directory: str) -> list[str]:
 
 
 def _needs(manifest: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a package's dependencies; its optional peers are used only if the site has them."""
+    """Yield a package's dependencies; its optional peers are used only if the app has them."""
     yield from string_entries(manifest.get("dependencies"))
     yield from string_entries(manifest.get("optionalDependencies"))
     optional = manifest.get("peerDependenciesMeta")
@@ -188,7 +188,7 @@ class _Tree:
                 raise ScanError(f"the app has more than {PACKAGES_MAX} packages")
             manifest = manifest_of(path)
             name, version = str(manifest.get("name")), str(manifest.get("version"))
-            from_registry = f"/{MODULES}/" in path  # and not a member of the site's workspace
+            from_registry = f"/{MODULES}/" in path  # and not a member of the app's workspace
             if from_registry and PACKAGE_NAME.fullmatch(name) and semver.is_version(version):
                 known = self.packages.get((name, version), True)
                 self.packages[name, version] = known and development

@@ -30,7 +30,7 @@ def main(request: ScanRequest) -> ScanResult:
 
 
 def scan(order: ScanRequest) -> ScanResult:
-    """Check a site's packages; each registry learns only of those that come from it.
+    """Check an app's packages; each registry learns only of those that come from it.
 
     :raises ScanError: its packages or registries are unknown.
     """

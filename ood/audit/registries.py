@@ -1,4 +1,4 @@
-"""Asks registries for advisories and versions, with the site's settings. Every call blocks."""
+"""Asks registries for advisories and versions, with the app's settings. Every call blocks."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class _Versions(msgspec.Struct):
 
 
 def npm_settings(order: ScanRequest) -> dict[str, str]:
-    """Return the settings with which a site's packages are installed, as npm's.
+    """Return the settings with which an app's packages are installed, as npm's.
 
     :raises ScanError: a file can't be read.
     """
@@ -80,7 +80,7 @@ class _NoRedirects(urllib.request.HTTPRedirectHandler):
 
 
 class RegistryClient:
-    """Sends requests through the site's proxy, trusting its certificate authorities."""
+    """Sends requests through the app's proxy, trusting its certificate authorities."""
 
     def __init__(self, settings: Mapping[str, str], env: Mapping[str, str]) -> None:
         context = ssl.create_default_context()

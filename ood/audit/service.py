@@ -232,7 +232,7 @@ class VulnerabilityScanner(TaskService):
             self._sweeping = False
 
     async def _follow_up(self, name: str) -> None:
-        async with self._updating:  # one hole in ten sites must not start ten builds at once
+        async with self._updating:  # one hole in ten apps must not start ten builds at once
             await self._checked(name)
 
     def _next_due(self) -> str | None:
@@ -282,7 +282,7 @@ class VulnerabilityScanner(TaskService):
             if app.allow_outgoing:
                 account = outgoing.with_marker_group(account, outgoing.DOWNLOADS)
             home = account.home
-            if app.confine and app.release:  # what the site leaves in its own isn't installed with
+            if app.confine and app.release:  # what the app leaves in its own isn't installed with
                 home = build_home(cache_directory(str(self._apps), name, account.uid))
             env = environment.default_variables(
                 self._inherited, account.name, home, instance=0, port=0

@@ -1,4 +1,4 @@
-"""Backups of all sites: created each night, tested each week, and restored.
+"""Backups of all apps: created each night, tested each week, and restored.
 
 The directory ``backups`` in ood's home contains:
 

@@ -50,7 +50,7 @@ DEPLOYMENT_SECONDS_MAX = 900
 
 
 async def create_backup(context: BackupContext, progress: StepReporter) -> None:
-    """Save all sites and the settings, and remove old backups.
+    """Save all apps and the settings, and remove old backups.
 
     :raises OodError: the backup is incomplete.
     """
@@ -101,7 +101,7 @@ async def _open(context: BackupContext) -> Restic:
 
 
 class _Backup:
-    """Saves sites one at a time, so that only one temporary copy exists."""
+    """Saves apps one at a time, so that only one temporary copy exists."""
 
     def __init__(
         self, context: BackupContext, restic: Restic, time: datetime, failures: FailureCollector
@@ -155,7 +155,7 @@ class _Backup:
         return (await self._restic.contents()).of(self._context.origin.id)
 
     def _note_saved(self, snapshots: Sequence[ResticSnapshot], apps: Iterable[str]) -> None:
-        """Record the last good backups of some sites, as the repository has them."""
+        """Record the last good backups of some apps, as the repository has them."""
         record = self._context.record
         usable = [found for found in snapshots if found.has_all_pieces]
         last = {app: newest_complete_backup(usable, app) for app in apps}
@@ -165,7 +165,7 @@ class _Backup:
     def _confirm(self, apps: Sequence[str], present: Sequence[ResticSnapshot]) -> OodError | None:
         """Look for everything in the place, and record what the new snapshots lack.
 
-        :return: an error if a site or the settings aren't there.
+        :return: an error if an app or the settings aren't there.
         """
         record, known = self._context.record, self._failures.errors
         listed = {
@@ -185,7 +185,7 @@ class _Backup:
         return _incomplete(errors, len(listed - {"", *errors})) if errors else None
 
     async def _save_undisturbed(self, name: str, earlier: RepositoryContents) -> None:
-        """Save a site; again after any command to which that has given way."""
+        """Save an app; again after any command to which that has given way."""
         context = self._context
         for _ in range(ATTEMPTS_MAX):
             with suppress(BackupInterruptedError):
@@ -201,7 +201,7 @@ class _Backup:
             try:
                 await save()
             except BackupSpaceError:
-                await self._tidy()  # the next site needs the space that this one has taken
+                await self._tidy()  # the next app needs the space that this one has taken
                 raise
 
         await self._context.with_room(attempt)
@@ -244,9 +244,9 @@ class _Backup:
             record.change(saved={**(record.record.saved or {}), name: self._time})
 
     async def _save_settings(self, app_names: Sequence[str]) -> None:
-        """Save data that belongs to no site, and the names of all sites.
+        """Save data that belongs to no app, and the names of all apps.
 
-        Sites with routes are listed last, because their targets must be restored first.
+        Apps with routes are listed last, because their targets must be restored first.
         """
         document, users = self._context.store.document, self._context.home / USERS_FILE
         apps = document.apps
@@ -275,7 +275,7 @@ class _Backup:
     async def _expire(self, earlier: Sequence[ResticSnapshot]) -> None:
         """Remove old backups, even after a failure, which may recur each night.
 
-        A site that isn't saved loses none: restic counts only days that have a snapshot of it.
+        An app that isn't saved loses none: restic counts only days that have a snapshot of it.
         """
         context = self._context
         own = (await self._own_contents()).snapshots if self._failures.errors else earlier
@@ -309,7 +309,7 @@ class _Backup:
 
 
 def _incomplete(errors: Mapping[str, OodError], saved: int) -> OodError:
-    """Return the error of a backup in which ``saved`` sites succeeded."""
+    """Return the error of a backup in which ``saved`` apps succeeded."""
     text = "; ".join(f"{name}: {error.message}" for name, error in errors.items())
     if saved:
         text += (
@@ -323,7 +323,7 @@ def _incomplete(errors: Mapping[str, OodError], saved: int) -> OodError:
 
 
 def _smallest_first(names: Sequence[str], earlier: Sequence[ResticSnapshot]) -> list[str]:
-    """Order sites so that a large or new one doesn't take the others' space and time."""
+    """Order apps so that a large or new one doesn't take the others' space and time."""
     sizes = {found.app: found.bytes for found in sorted(earlier, key=lambda found: found.time)}
     return sorted(names, key=lambda name: (name not in sizes, sizes.get(name, 0), name))
 

@@ -29,9 +29,9 @@ class _UnrestorableError(BackupError):
 
 
 async def check_backups(context: BackupContext, progress: StepReporter) -> None:
-    """Restore the newest backup of each site into a temporary directory, and test it there.
+    """Restore the newest backup of each app into a temporary directory, and test it there.
 
-    :raises OodError: a site can't be restored; the others were tested. The error may quote data.
+    :raises OodError: an app can't be restored; the others were tested. The error may quote data.
         The record, which read-only users see, doesn't.
     """
     if context.repository == OFF:

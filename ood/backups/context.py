@@ -38,20 +38,20 @@ Configure = Callable[[str | None, Mapping[str, Any]], Awaitable[object]]
 """Applies changes to the settings or to an app's configuration."""
 
 AppLock = Callable[[str], AbstractAsyncContextManager[object]]
-"""Excludes deployments of a site; raises ConflictError if one is in progress."""
+"""Excludes deployments of an app; raises ConflictError if one is in progress."""
 
 SETTINGS_FILE = "config.json"
 """The document without its apps, in the snapshot of the settings."""
 APP_FILE = "site.json"
-"""The description of a site, in its snapshot."""
+"""The description of an app, in its snapshot."""
 GAPS_FILE = "backup-gaps.json"
 """What a snapshot lacks; earlier versions of ood didn't write it."""
 ELSEWHERE_FILE = "databases-elsewhere.json"
-"""The other machines of a cluster that had a site's databases, by engine; absent if none had."""
+"""The other machines of a cluster that had an app's databases, by engine; absent if none had."""
 
 
 class _Links(msgspec.Struct):
-    """The link targets that a site's description lists as left out."""
+    """The link targets that an app's description lists as left out."""
 
     outside: tuple[str, ...] = ()
 
@@ -61,7 +61,7 @@ class _Dump(msgspec.Struct):
 
 
 class _Dumps(msgspec.Struct):
-    """The databases that a site's description lists."""
+    """The databases that an app's description lists."""
 
     databases: tuple[_Dump, ...] = ()
 
@@ -91,16 +91,16 @@ class StepReporter:
 @dataclass(frozen=True)
 class BackupContext:
     """:ivar runs_here: returns whether an app runs on this machine of a cluster.
-    :ivar check_here: raises an error if a site has to be restored on another machine.
-    :ivar elsewhere: returns the other machines that have a site's databases, by engine.
-    :ivar files_elsewhere: returns a site's files on other machines.
-    :ivar hosted: returns the engines of a site's databases on this machine.
+    :ivar check_here: raises an error if an app has to be restored on another machine.
+    :ivar elsewhere: returns the other machines that have an app's databases, by engine.
+    :ivar files_elsewhere: returns an app's files on other machines.
+    :ivar hosted: returns the engines of an app's databases on this machine.
     :ivar is_out: returns whether this machine was removed from its cluster.
     :ivar member: this machine's name in its cluster; empty if it is standalone.
     :ivar is_locked: returns whether an app is being deployed, restored or moved.
     :ivar stopping: set when ood stops.
     :ivar users_changed: called after the web page's users were restored.
-    :ivar find_unresponsive: waits for sites to answer; returns the state of those that don't.
+    :ivar find_unresponsive: waits for apps to answer; returns the state of those that don't.
     """
 
     home: Path
@@ -170,7 +170,7 @@ class BackupContext:
         return (*await self.data.gaps(snapshot.app), *links)
 
     def stranded_databases(self) -> list[DataGap]:
-        """Return this machine's databases whose sites don't run here, which no backup has."""
+        """Return this machine's databases whose apps don't run here, which no backup has."""
         return [
             DataGap(
                 app=name,

@@ -21,7 +21,7 @@ from ood.common.clock import run_with_checks
 CHECK_SECONDS = 0.25
 """Interval between free-space checks: a fast disk writes a few GB/s; the reserve is several GB."""
 APPS_SHARE, APPS_BYTES_MAX = 0.2, 5 << 30
-"""Free space that backups leave on a disk with sites, which may grow."""
+"""Free space that backups leave on a disk with apps, which may grow."""
 RECORDS_BYTES = 4 << 20
 """Part of the reserve that a snapshot may take: one of unchanged data still lists the files."""
 
@@ -56,9 +56,9 @@ class TimedDiskAccess:
 
 
 class DiskReserve:
-    """Reserves disk space for the sites during a backup.
+    """Reserves disk space for the apps during a backup.
 
-    :param scratch: directory for temporary copies of sites.
+    :param scratch: directory for temporary copies of apps.
     :param repository: directory of the backups; None if they are remote, or aren't written.
     """
 

@@ -14,11 +14,11 @@ class BackupError(OodError):
 
 
 class IncompleteBackupError(BackupError):
-    """The place can be reached, but some sites couldn't be saved."""
+    """The place can be reached, but some apps couldn't be saved."""
 
 
 class RepositoryTimeoutError(BackupError):
-    """The place has stopped responding, so there is no point in trying the next site."""
+    """The place has stopped responding, so there is no point in trying the next app."""
 
 
 class NoRepositoryError(BackupError):
@@ -47,7 +47,7 @@ class RepositoryLockedError(BackupError):
 
 
 class BackupSpaceError(IncompleteBackupError):
-    """There isn't enough space for a backup; sites aren't affected.
+    """There isn't enough space for a backup; apps aren't affected.
 
     :ivar directory: where space is lacking, if that is on this machine.
     """

@@ -1,4 +1,4 @@
-"""Keeps the failure of one site from stopping the others."""
+"""Keeps the failure of one app from stopping the others."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ood.common.atomic import write_error_remedy
 from ood.errors import OodError
 
 SETTINGS = "the settings"
-"""Stands for the service's settings among the names of sites."""
+"""Stands for the service's settings among the names of apps."""
 
 
 @contextmanager
@@ -27,7 +27,7 @@ def translate_disk_errors() -> Iterator[None]:
 
 
 class FailureCollector:
-    """:ivar errors: by the name of the site."""
+    """:ivar errors: by the name of the app."""
 
     log = Logger()
 
@@ -36,7 +36,7 @@ class FailureCollector:
 
     @contextmanager
     def catch(self, name: str) -> Iterator[None]:
-        """Record the error of a block, unless it concerns all sites."""
+        """Record the error of a block, unless it concerns all apps."""
         self.errors.pop(name, None)
         try:
             with translate_disk_errors():

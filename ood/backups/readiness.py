@@ -1,4 +1,4 @@
-"""Looks whether restored sites answer."""
+"""Looks whether restored apps answer."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ood.model.apps.types import JOB, PROXY
 from ood.model.status import AppStatus
 
 START_SECONDS = 60.0
-"""Time for sites to answer after their first attempt to start; a database may still be starting."""
+"""Time for apps to answer after their first attempt to start; a database may still be starting."""
 STEADY_SECONDS = 1.0
 """Time for which workers must stay up: many listen first, and then fail to reach a database."""
 SERVING = frozenset({"online", "asleep"})
@@ -23,7 +23,7 @@ GIVEN_UP = "errored"
 async def find_unresponsive_apps(
     clock: IReactorTime, status_of: Callable[[str], AppStatus], apps: Sequence[str]
 ) -> dict[str, str]:
-    """Wait until the sites that should run do; return the state of those that don't."""
+    """Wait until the apps that should run do; return the state of those that don't."""
     deadline = clock.seconds() + START_SECONDS
     before: dict[str, set[int | None]] = {}
     while True:

@@ -1,4 +1,4 @@
-"""Restores sites from a backup, and keeps a snapshot of the replaced data."""
+"""Restores apps from a backup, and keeps a snapshot of the replaced data."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ async def plan_restore(order: RestoreOrder, context: BackupContext) -> RestorePl
 async def restore(
     order: RestoreOrder, context: BackupContext, progress: StepReporter
 ) -> RestoreResult:
-    """Restore the requested sites and settings, and wait until the sites answer.
+    """Restore the requested apps and settings, and wait until the apps answer.
 
-    :raises OodError: there is no such backup, or the only requested site failed.
+    :raises OodError: there is no such backup, or the only requested app failed.
     """
     progress("reading the backups")
     with translate_disk_errors():
@@ -71,7 +71,7 @@ async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
     if earlier is None or not earlier.is_continued_by(repository, order.sites, context.wall()):
         earlier = None
     elif order.place and not order.machine and not order.at:
-        # Meanwhile, this machine may have saved the sites that did come back.
+        # Meanwhile, this machine may have saved the apps that did come back.
         order = msgspec.structs.replace(order, machine=earlier.machine)
     found = context.select(await restic.snapshots(), order)
     return _Restore(context, restic, order, found, earlier)
@@ -133,7 +133,7 @@ class _Restore:
         )
 
     async def _missing_servers(self) -> tuple[tuple[str, ...], ...]:
-        """Return the packages that new sites need; other errors are left to the restore."""
+        """Return the packages that new apps need; other errors are left to the restore."""
         failures = FailureCollector()
         for saved in self._apps:
             if saved.app not in self._existing:
@@ -155,7 +155,7 @@ class _Restore:
         return {app: components for app, components in others.items() if components}
 
     async def unpack(self, progress: StepReporter) -> RestoreResult:
-        """Write a site's files and dumps into a directory."""
+        """Write an app's files and dumps into a directory."""
         (saved,), directory = self._found.apps, Path(self._order.directory)
         _make_directory(directory)
         progress(f"restoring the files of {saved.app}")
@@ -165,7 +165,7 @@ class _Restore:
         return RestoreResult(time=time, sites=(saved.app,), times={saved.app: time}, gaps=gaps)
 
     async def put_path(self, progress: StepReporter) -> RestoreResult:
-        """Restore one file or directory of a site."""
+        """Restore one file or directory of an app."""
         context, (saved,), path = self._context, self._found.apps, self._order.path
         name, time = saved.app, to_rfc3339(saved.time)
 
@@ -232,15 +232,15 @@ class _Restore:
                 progress(f"restoring {saved.app}, {len(self._results) + 1} of {len(self._apps)}")
                 with self._failures.catch(saved.app):
                     await self._restore_app(saved, occasion)
-            # These may route to a site that came later.
+            # These may route to an app that came later.
             early = [saved for saved in waiting if isinstance(errors.get(saved.app), InvalidError)]
             waiting = early if len(early) < len(waiting) else []
 
     async def _ordered(self) -> list[ResticSnapshot]:
-        """Order the sites for the case that their directories overlap.
+        """Order the apps for the case that their directories overlap.
 
         New ones come first, from the inside, so that outer ones leave their directories alone. The
-        others follow from the outside, so that copies have the inner sites as they are now. Sites
+        others follow from the outside, so that copies have the inner apps as they are now. Apps
         with the same directory get its newest files.
         """
         ranks = {name: len(app.cwd) for name, app in self._context.apps.items()}
@@ -277,7 +277,9 @@ class _Restore:
             self._note_done(saved, (*await context.gaps_in(saved, directory), *missing))
 
     def _refuse_partial(self, saved: ResticSnapshot) -> None:
-        """:raises DataLossRiskError: a snapshot lacks its site's directory, which an earlier one has."""
+        """:raises DataLossRiskError: a snapshot lacks its app's directory, which an earlier one
+        has.
+        """
         earlier = [found for found in self._found.machine.snapshots if found.time < saved.time]
         if saved.is_partial and (whole := newest_complete_backup(earlier, saved.app)):
             raise DataLossRiskError(
@@ -376,7 +378,7 @@ def _packages(errors: Mapping[str, OodError]) -> tuple[tuple[str, ...], ...]:
 
 
 def _make_directory(directory: Path) -> None:
-    """Create the directory into which a site's files and dumps are unpacked.
+    """Create the directory into which an app's files and dumps are unpacked.
 
     :raises BackupError: it exists, or can't be written safely.
     """

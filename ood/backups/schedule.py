@@ -106,7 +106,7 @@ class BackupSchedule:
         except OodError as error:
             self.log.warn("the backup failed: {error}", error=str(error))
             self._retry_later()
-            # The other sites are saved, and are tested once a night.
+            # The other apps are saved, and are tested once a night.
             if not isinstance(error, IncompleteBackupError) or self._file.record.failures > 1:
                 return
         if plan.needs_check(self._file.record, self._wall()):

@@ -55,16 +55,16 @@ T = TypeVar("T")
 @implementer(IBackups)
 class Backups(TaskService):
     """:param home: ood's home.
-    :param data: saves and loads sites.
+    :param data: saves and loads apps.
     :param configure: changes settings.
     :param status_of: returns an app's state.
     :param seed: determines the time of the nightly backups.
     :param runs_here: returns whether an app runs on this machine of a cluster.
     :param ready: waits until this machine's data is known to be current, for the nightly work.
-    :param check_here: raises an error if a site has to be restored on another machine.
-    :param elsewhere: returns the other machines that have a site's databases, by engine.
-    :param files_elsewhere: returns a site's files on other machines.
-    :param hosted: returns the engines of a site's databases on this machine.
+    :param check_here: raises an error if an app has to be restored on another machine.
+    :param elsewhere: returns the other machines that have an app's databases, by engine.
+    :param files_elsewhere: returns an app's files on other machines.
+    :param hosted: returns the engines of an app's databases on this machine.
     :param is_out: returns whether this machine was removed from its cluster.
     :param member: this machine's name in its cluster; empty if it is standalone.
     :param actions: the history, for the nightly work; the API records the rest.

@@ -106,7 +106,7 @@ class RelayedConnection:
         if self.connected:
             self._event(events, self._upstream, self._downstream)
         else:
-            self._early_events |= events  # an edge is reported once
+            self._early_events |= events  # a proxy process is reported once
 
     def _server_event(self, events: int) -> None:
         if self.connected:

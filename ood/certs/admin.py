@@ -192,7 +192,7 @@ class CertificateAdmin:
         text = f"the certificate for {status.name} was removed"
         self._manager.report(status.name, text, "removed")
 
-    # -- certificates in copies of sites
+    # -- certificates in copies of apps
 
     def export(self, names: Iterable[str]) -> Mapping[str, bytes]:
         """Return key and chain of the certificates for ``names``, by the first name each serves."""

@@ -137,7 +137,7 @@ def _certificates(data: bytes, password: bytes | None) -> list[x509.Certificate]
 
 def _bundle(data: bytes, *, pem: bool) -> list[x509.Certificate]:
     """Return the certificates in a PKCS#7 bundle; an empty list if ``data`` isn't one."""
-    # Imported late: it pulls in Python's email parser, a megabyte that edges don't need.
+    # Imported late: it pulls in Python's email parser, a megabyte that proxy processes don't need.
     from cryptography.hazmat.primitives.serialization import pkcs7  # noqa: PLC0415
 
     load = pkcs7.load_pem_pkcs7_certificates if pem else pkcs7.load_der_pkcs7_certificates

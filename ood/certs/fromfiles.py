@@ -269,9 +269,9 @@ class FileCertificates:
 def _restricted(
     paths: CertificatePaths, certificate: Certificate, leaf: LeafInfo
 ) -> tuple[Certificate, LeafInfo]:
-    """Limit a certificate to the names it was added for, if a site can modify its files.
+    """Limit a certificate to the names it was added for, if an app can modify its files.
 
-    Otherwise that site could take over its neighbours' names.
+    Otherwise that app could take over its neighbours' names.
     """
     if not paths.names or _only_root_can_write(paths):
         return certificate, leaf

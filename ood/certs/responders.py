@@ -28,7 +28,7 @@ from ood.interfaces import Certificate, RunCommand
 class HttpResponder:
     """http-01: answers requests for a token.
 
-    The host doesn't matter: a site may redirect the CA to another of its names, tokens can't be
+    The host doesn't matter: an app may redirect the CA to another of its names, tokens can't be
     guessed, and an answer is useless without the account's key.
 
     :param changed: called after a change.

@@ -160,7 +160,7 @@ class CertificateService(Service):
         for app in apps:
             self._publish("certificate", text, app, name=name, outcome=outcome)
 
-    # sent to the edges
+    # sent to the proxy processes
 
     def served(self) -> tuple[Mapping[str, Certificate], Iterable[str]]:
         """Return the certificates by name or wildcard, and the names that :meth:`sign` accepts."""
@@ -183,7 +183,7 @@ class CertificateService(Service):
         """
         self._subscribers.append((changed, validating))
 
-    # copies of sites
+    # copies of apps
 
     def export(self, names: Iterable[str]) -> Mapping[str, bytes]:
         return {} if self._manager is None else self._admin().export(names)

@@ -27,7 +27,7 @@ from ood.model.apps.types import NODE, PROGRAMS
 from ood.model.project_config import OWN_FILE
 
 HTTP_OPTIONS = ("domains", "port", "default")
-"""Options that only apply to sites."""
+"""Options that only apply to apps."""
 PROGRAM_OPTIONS = (
     *("script", "interpreter", "node", "instances", "user", "env", "worker", "schedule"),
     "database",

@@ -89,7 +89,7 @@ class CommandContext:
 
     @contextmanager
     def unstoppable(self, what: str, app: str) -> Iterator[None]:
-        """Say, if the user interrupts the block, that the service goes on with a site's data."""
+        """Say, if the user interrupts the block, that the service goes on with an app's data."""
         self.invocation.if_interrupted = (
             f"{what} continues in the background. To see whether it has replaced the data, and "
             f"which snapshot undoes that: ood snapshots {quote(app)}"

@@ -19,13 +19,13 @@ WRITTEN = '# Written by "ood install"; "ood install --uninstall" removes it.'
 PACKAGED = "# Belongs to the Debian package ood."
 HIDING_FILE = f"{UNIT_NAME}.d/ood-processes.conf"
 HIDING = f"{WRITTEN}\n# Apps see only their own processes.\n[Service]\nProtectProc=invisible\n"
-"""Only a new installation gets this: a site that runs already may list the machine's processes."""
+"""Only a new installation gets this: an app that runs already may list the machine's processes."""
 OPEN_FILES_MAX = 1_048_576
-"""Open files of ood and of each worker: a busy site has a socket for every visitor."""
+"""Open files of ood and of each worker: a busy app has a socket for every visitor."""
 SOCKETS_KEPT_MAX = 16
 """Maximum number of sockets that systemd stores for ood; two ports in two families need four."""
 
-# Needed to switch users, change owners, signal apps' processes, bind ports below 1024, read sites'
+# Needed to switch users, change owners, signal apps' processes, bind ports below 1024, read apps'
 # private files, raise limits, set up IPVS, claim and announce floating addresses, drop the
 # privileges of child processes, and mount apps' private /tmp (see: ood help sandbox).
 CAPABILITIES = (

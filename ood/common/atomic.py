@@ -17,9 +17,9 @@ PRIVATE_MODE = 0o600
 FULL_ERRORS = (errno.ENOSPC, errno.EDQUOT)
 """Errors of writes to a full disk."""
 RESERVED_SHARE = 0.05
-"""Share of a disk to keep free for sites."""
+"""Share of a disk to keep free for apps."""
 RESERVED_BYTES_MAX = 1 << 30
-"""Upper bound on the space kept free for sites."""
+"""Upper bound on the space kept free for apps."""
 
 
 def unreserved_bytes(disk: os.statvfs_result) -> float:

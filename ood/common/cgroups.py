@@ -17,13 +17,13 @@ UNIT = Path("/sys/fs/cgroup/system.slice/ood.service")
 SERVICE = "service"
 """Name of ood's own control group: a group with processes can't limit its subgroups."""
 CONTROLLERS = ("cpu", "memory")
-"""Controllers that limit processes; only enabled once an app has a limit, or is confined."""
+"""Controllers that limit processes; only enabled once an app has a limit, or is sandboxed."""
 APP_WEIGHT = 100
-"""A site's share of busy processors, which its workers divide; the kernel's default for a group."""
+"""An app's share of busy processors, which its workers divide; the kernel's default for a group."""
 BUILDS = "builds"
 """Name of the group of all builds."""
 BUILDS_WEIGHT = 10
-"""Their share: a tenth of a site's, as their niceness gives them without groups."""
+"""Their share: a tenth of an app's, as their niceness gives them without groups."""
 PERIOD_MICROSECONDS = 100_000
 """Accounting period for processor time; the kernel's default."""
 

@@ -4,7 +4,7 @@
 ``config.json``           0600    the document; ``versions/`` has the previous ones
 ``api-token``             0600    gives full control of ood
 ``users.json``            0600    users of the web page
-``databases.json``        0600    the sites' databases, with passwords
+``databases.json``        0600    the apps' databases, with passwords
 ``assets/``               0700    which hashed files of each release are public
 ``balancer.json``         0600    which of the kernel's L4 services are ood's
 ``history.sqlite``        0600    the apps' statistics over hours and days
@@ -15,7 +15,7 @@
 ``cluster/``              0700    data about this machine's cluster, and etcd's data
 ``apps/``                 0711    each app's releases, owned by its user; a link to a
                                   directory outside if the home is hidden
-``copies/``               0700    what sites had before an update or a replacement
+``copies/``               0700    what apps had before an update or a replacement
 ``backups/``              0700    keys to the backups, and how they went
 ``notify/``               0700    undelivered messages, the last sign of life
 ``nodes/``                0755    versions of Node, each with its npm, for all apps

@@ -65,7 +65,8 @@ def check_locks_held(locks: Sequence[ClusterLock] | None = None) -> None:
 
 @contextmanager
 def tie_to_locks(pid: int, lost: Callable[[], None]) -> Iterator[Sequence[ClusterLock]]:
-    """Tie a command to the rights of the calling work, and yield them; see :meth:`ClusterLock.guard`.
+    """Tie a command to the rights of the calling work, and yield them; see
+    :meth:`ClusterLock.guard`.
 
     A command that starts after a loss isn't tied: it cleans up.
     """

@@ -1,6 +1,6 @@
 """Runs programs synchronously.
 
-The user and the whole environment are explicit, because a site's developer may control root's
+The user and the whole environment are explicit, because an app's developer may control root's
 variables and directories.
 """
 

@@ -1,7 +1,7 @@
 """Lets long work report its progress to the command that waits for it, however deep it is.
 
-The work only keeps a :class:`ProgressMeter` up to date, which the command reads at its own pace. If no
-command waits, nothing here has an effect.
+The work only keeps a :class:`ProgressMeter` up to date, which the command reads at its own pace. If
+no command waits, nothing here has an effect.
 """
 
 from __future__ import annotations

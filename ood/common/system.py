@@ -1,6 +1,6 @@
 """Environment and users of programs that ood runs for itself.
 
-They may run as root, so they don't inherit anything that a site's developer controls, such as
+They may run as root, so they don't inherit anything that an app's developer controls, such as
 ``PATH`` or ``LD_PRELOAD``.
 """
 
@@ -11,9 +11,9 @@ SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 SYSTEM_ENVIRONMENT = {"PATH": SYSTEM_PATH, "LC_ALL": "C"}
 
 PROXY_USER = "ood-edge"
-"""User of the edges if ood runs as root; ``ood install`` creates it."""
+"""User of the proxy processes if ood runs as root; ``ood install`` creates it."""
 USER_PREFIX = "ood-"
-"""Makes the names of sites' users recognizable."""
+"""Makes the names of apps' users recognizable."""
 ETCD_USER = "ood-etcd"
 """User of etcd if ood runs as root; created with the first etcd."""
 OUTSIDE_UNIT = ("systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--")

@@ -32,8 +32,8 @@ LINKS_MAX = 40
 NOBODY = 65534
 """Id of a user and group that own nothing, on every Linux."""
 READ_ONLY_MODE = 0o1570
-"""Mode of a sealed release (``ood.system.readonly``). It is root's, but its site has chosen every
-name and link in it, so it counts as the site's here. Nobody uses this mode for anything else.
+"""Mode of a sealed release (``ood.system.readonly``). It is root's, but its app has chosen every
+name and link in it, so it counts as the app's here. Nobody uses this mode for anything else.
 """
 
 PATH_FLAGS = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -101,7 +101,7 @@ def is_read_only_release(status: os.stat_result) -> bool:
 
 
 def effective_owner(status: os.stat_result) -> int:
-    """Return the owner of a file, or the site's user if it is a sealed release."""
+    """Return the owner of a file, or the app's user if it is a sealed release."""
     return user_of_group(status.st_gid) if is_read_only_release(status) else status.st_uid
 
 
@@ -134,7 +134,7 @@ class _ThreadPrivileges:
 
 @cache
 def _can_switch_user() -> bool:
-    """Whether this process can act as other users, as it must to run sites as them."""
+    """Whether this process can act as other users, as it must to run apps as them."""
     with open("/proc/self/status", encoding="ascii", errors="replace") as file:
         lines = dict(line.split(":", 1) for line in file)
     return bool(int(lines["CapEff"], 16) >> _CAP_SETUID & 1)
@@ -169,7 +169,7 @@ def open_parent(
 
     :param follow: whether to follow ``path`` itself if it is a link.
     :param keys: whether to allow root's own files and links in users' directories, such as a key
-        that ``sudo`` has created in a site's directory. A user may have moved them there, so their
+        that ``sudo`` has created in an app's directory. A user may have moved them there, so their
         content must not be revealed.
     :raises OSError: the directory doesn't exist, or that user can't access it.
     """

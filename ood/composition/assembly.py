@@ -52,7 +52,7 @@ class Subsystems:
     :param overrides: command line options that replace settings, by their key.
     :param open_files: this process's limit of descriptors.
     :param systemd: the service manager's notification interface.
-    :param launch: starts edges.
+    :param launch: starts proxy processes.
     :param fdstore: keeps workers' descriptors open if this process is killed.
     :param inheritance: what the previous version of ood left behind.
     :ivar in_place: replaces the service; set when all parts are composed, as are ``api`` and

@@ -1,4 +1,4 @@
-"""Tells the watch for break-ins where each site's files are."""
+"""Tells the watch for break-ins where each app's files are."""
 
 from __future__ import annotations
 

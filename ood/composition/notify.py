@@ -46,7 +46,7 @@ class SecretMasker:
         app = self._store.document.apps[name]
         logins = self._databases.placeholders(name).items()
         passwords = [(key, value) for key, value in logins if key.endswith(".password}")]
-        query = parse_qsl((app.health_path or "").partition("?")[2])  # a site may log requests
+        query = parse_qsl((app.health_path or "").partition("?")[2])  # an app may log requests
         variables = [*app.env.items(), *self._former.of(name), *passwords, *query]
         return secrets_to_mask(variables, {name, *app.domains})
 

@@ -30,7 +30,8 @@ ANSWER_SECONDS = 0.2
 class InPlaceUpgrade:
     """:param others: the parts that the next version restarts.
     :param last: called when they have stopped.
-    :param retired: helpers of earlier versions, which run until their last edge has exited.
+    :param retired: helpers of earlier versions, which run until their last proxy process has
+        exited.
     """
 
     log = Logger(namespace="ood")

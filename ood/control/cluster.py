@@ -25,7 +25,7 @@ class RemoteRequest:
 
 
 class Placement(Protocol):
-    """Decides which machine of a cluster executes a command for a site."""
+    """Decides which machine of a cluster executes a command for an app."""
 
     def of_app(self, name: str) -> str | None:
         """Return a machine that runs an app; None if this one does.
@@ -34,7 +34,7 @@ class Placement(Protocol):
         """
 
     def of_data(self, name: str) -> str | None:
-        """Like :meth:`of_app`, for the machine on which a site has to be deployed."""
+        """Like :meth:`of_app`, for the machine on which an app has to be deployed."""
 
     def check_here(self, name: str) -> None:
         """:raises OodError: an app doesn't run on this machine; names those that run it."""

@@ -71,7 +71,7 @@ def bind_ports(settings: Settings, systemd: SystemdNotifier) -> ListeningSockets
 def _bind_api(port: int) -> socket.socket:
     """Bind the API's port, or a different port if another user has taken it.
 
-    Otherwise any user could prevent all sites from starting. Clients find the port in ood's home.
+    Otherwise any user could prevent all apps from starting. Clients find the port in ood's home.
     """
     try:
         return bind(LOOPBACK, port, what=API)

@@ -307,16 +307,16 @@ class Machines:
             self.cluster.placement.check_here(name)
 
     def deployment_machine(self, name: str) -> str | None:
-        """Return the machine on which a site has to be deployed; None for this one."""
+        """Return the machine on which an app has to be deployed; None for this one."""
         return None if self.cluster is None else self.cluster.placement.of_data(name)
 
     def check_restorable(self, name: str) -> None:
-        """Like :meth:`check_here`, but this machine may take over a site that has no other."""
+        """Like :meth:`check_here`, but this machine may take over an app that has no other."""
         if not self._is_orphan(name):
             self.check_here(name)
 
     async def prepare_restore(self, name: str) -> None:
-        """Check that a site is restored here; provide its user if this machine takes it over."""
+        """Check that an app is restored here; provide its user if this machine takes it over."""
         self.check_restorable(name)
         if self.cluster is not None and name not in self._store.document.apps:
             self.cluster.check_purged(name)

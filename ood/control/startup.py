@@ -1,6 +1,6 @@
 """Selects the document with which a service starts: the file's, or the last one that worked.
 
-An error in the file, or a port in use, must not take down every site at the next start, or leave
+An error in the file, or a port in use, must not take down every app at the next start, or leave
 visitors waiting on sockets that systemd holds while it restarts ood in a loop.
 """
 

@@ -40,9 +40,9 @@ STALLED_SECONDS = 600.0
 CONNECT_SECONDS = 30
 """Timeout for connecting, for clients that have one: a serverless database has to wake up."""
 LOCK_SECONDS = 60
-"""Timeout for a table's lock; the site's own queries may queue behind the attempt."""
+"""Timeout for a table's lock; the app's own queries may queue behind the attempt."""
 UNPRIVILEGED = "nobody"
-"""User for clients of a site that runs as root, and of temporary databases."""
+"""User for clients of an app that runs as root, and of temporary databases."""
 
 
 def unprivileged_user() -> struct_passwd | None:

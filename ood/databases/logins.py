@@ -14,7 +14,7 @@ from ood.model.data.engines import MONGODB_INTERNAL
 from ood.model.logins import Login
 
 LOOPBACK = "127.0.0.1"
-"""Address for sites' connections, because not every driver supports sockets."""
+"""Address for apps' connections, because not every driver supports sockets."""
 PASSWORD_BYTES = 24
 MONGODB = "mongodb"
 SRV = "+srv"

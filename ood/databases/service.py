@@ -1,4 +1,4 @@
-"""The databases of all sites, in ``databases.json`` in the state directory."""
+"""The databases of all apps, in ``databases.json`` in the state directory."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ DUMP_COMMANDS = {"postgres": "sudo -u postgres pg_dump", "mariadb": "sudo mariad
 
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """:ivar apps: each site's databases by engine.
-    :ivar unfinished: databases that are being created for sites, which the next ood drops.
+    """:ivar apps: each app's databases by engine.
+    :ivar unfinished: databases that are being created for apps, which the next ood drops.
     :ivar temporary: databases for checks, and those that no app has any more; it drops them too.
     """
 
@@ -57,7 +57,7 @@ class _Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 @dataclass(frozen=True)
 class RemoteDatabase:
-    """A site's database on another machine of the cluster.
+    """An app's database on another machine of the cluster.
 
     :ivar login: login for that machine.
     :ivar here: login for this machine.
@@ -74,13 +74,13 @@ class RemoteDatabases(Protocol):
     def of(self, app: str) -> Sequence[RemoteDatabase]: ...
 
     def names(self) -> Iterable[str]:
-        """Return the sites that have databases on other machines."""
+        """Return the apps that have databases on other machines."""
 
     def check_free(self, app: str, engine: str) -> None:
-        """:raises OodError: another machine has, or may have, such a database for the site."""
+        """:raises OodError: another machine has, or may have, such a database for the app."""
 
     async def announce(self, app: str, engine: str) -> None:
-        """Announce that a site's database is on this machine, or no longer is.
+        """Announce that an app's database is on this machine, or no longer is.
 
         :raises UnavailableError: there is no majority.
         """
@@ -89,8 +89,9 @@ class RemoteDatabases(Protocol):
 @implementer(IDatabases)
 class Databases(Service):
     """:param path: file with all logins.
-    :param servers: as for :class:`~ood.databases.engine_registry.EngineRegistry`, as is ``find_engines``.
-    :param apps: returns the sites' settings.
+    :param servers: as for :class:`~ood.databases.engine_registry.EngineRegistry`, as is
+        ``find_engines``.
+    :param apps: returns the apps' settings.
     :raises StartupError: the file can't be read.
     :ivar others: None if there is only this machine.
     """
@@ -140,7 +141,7 @@ class Databases(Service):
             await engine.leave()
 
     async def end(self) -> None:
-        """Stop the servers that ood runs itself, if no site needs them."""
+        """Stop the servers that ood runs itself, if no app needs them."""
         for engine in self._engines:
             await engine.end()
 
@@ -196,7 +197,7 @@ class Databases(Service):
         return [self.with_app_user(app, login) for login in logins]
 
     def with_app_user(self, app: str, login: Login) -> Login:
-        """Return a login whose client programs run as a site's user."""
+        """Return a login whose client programs run as an app's user."""
         settings = self._apps().get(app)
         if settings is None or not settings.user:
             return login
@@ -208,7 +209,7 @@ class Databases(Service):
         return [known[name] for name in sorted(known)]
 
     def remote(self, app: str) -> Sequence[RemoteDatabase]:
-        """Return a site's databases on other machines."""
+        """Return an app's databases on other machines."""
         return () if self.others is None else self.others.of(app)
 
     def engines(self, app: str) -> Sequence[str]:
@@ -266,7 +267,7 @@ class Databases(Service):
             await self._drop_unfinished()
 
     async def keep(self, app: str, login: Login) -> None:
-        """Record that a site uses an existing database.
+        """Record that an app uses an existing database.
 
         :raises ConflictError: it has another one of that engine.
         """
@@ -312,7 +313,7 @@ class Databases(Service):
             self._in_use.add(login)
 
     def _finish(self, login: Login, app: str = "", *replaced: Login) -> None:
-        """Record that a database belongs to a site, or without one that it is gone."""
+        """Record that a database belongs to an app, or without one that it is gone."""
         known = self._known
         unfinished = tuple(other for other in known.unfinished if other != login)
         temporary = (*(other for other in known.temporary if other != login), *replaced)
@@ -339,11 +340,11 @@ class Databases(Service):
         return sorted(self._engines.makers)
 
     def names(self) -> list[str]:
-        """Return all sites that have a database on this machine, including deleted sites."""
+        """Return all apps that have a database on this machine, including deleted apps."""
         return sorted(self._known.apps)
 
     def remote_names(self) -> list[str]:
-        """Return all sites that have a database on another machine."""
+        """Return all apps that have a database on another machine."""
         return [] if self.others is None else sorted(self.others.names())
 
     def withheld_passwords(self, original: str) -> set[str]:
@@ -424,13 +425,13 @@ class Databases(Service):
                 await self._announce(app, login.engine)
 
     def rename(self, old: str, new: str) -> None:
-        """Record a site's databases under its new name; they keep their own names."""
+        """Record an app's databases under its new name; they keep their own names."""
         if old in self._known.apps:
             apps = {new if app == old else app: own for app, own in self._known.apps.items()}
             self._write(replace(self._known, apps=apps))
 
     def set_aside(self, app: str, engine: str) -> str:
-        """Take a database from a site, and keep it like that of a deleted one; return that name."""
+        """Take a database from an app, and keep it like that of a deleted one; return that name."""
         taken = {*self._apps(), *self.names(), *self.remote_names()}
         names = (f"former{number if number > 1 else ''}.{app}" for number in count(1))
         name = next(name for name in names if name not in taken)
@@ -444,7 +445,7 @@ class Databases(Service):
         return {**others, app: remaining} if remaining else others
 
     async def rotate_password(self, app: str, name: str) -> str:
-        """Give a site's own database a new password, also for sites that share it; return that.
+        """Give an app's own database a new password, also for apps that share it; return that.
 
         :raises OodError: it has the previous one, unless its server failed meanwhile.
         """

@@ -1,4 +1,4 @@
-"""Base classes for engines with one server for all sites: the system's, or one that ood runs."""
+"""Base classes for engines with one server for all apps: the system's, or one that ood runs."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PORT_ATTEMPTS = 3
 
 
 class SharedServer:
-    """A server for all sites. These methods do nothing for one that systemd manages."""
+    """A server for all apps. These methods do nothing for one that systemd manages."""
 
     def start(self) -> None:
         """Start the server if it has data; return at once."""

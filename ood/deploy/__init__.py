@@ -1,1 +1,1 @@
-"""Makes releases of sites: fetches sources and Node, installs packages, and builds."""
+"""Makes releases of apps: fetches sources and Node, installs packages, and builds."""

@@ -98,7 +98,7 @@ class ReleaseStore(TaskService):
     :param chance: for releases' names.
     :param in_thread: runs functions that block on the disk.
     :param run: ood's run directory, by which a later ood finds commands that still run.
-    :param databases: databases of all sites; None disables them.
+    :param databases: databases of all apps; None disables them.
     :ivar others: releases on other machines; None without a cluster.
     """
 

@@ -19,7 +19,8 @@ class DiskFiles:
     """A tree of files on disk.
 
     :param path: its root.
-    :param inside_only: ignore files outside the root, as for a release, which must be self-contained.
+    :param inside_only: ignore files outside the root, as for a release, which must be
+        self-contained.
     :param hidden: names of files to ignore.
     """
 

@@ -21,7 +21,8 @@ RATE_SAMPLES = 30
 def reporting_tasks(
     clock: IReactorTime, report: OnStep, *, as_steps: bool = False
 ) -> Iterator[OnStep]:
-    """Report the :func:`~ood.common.progress.track_progress` tasks of a block, with its current step.
+    """Report the :func:`~ood.common.progress.track_progress` tasks of a block, with its current
+    step.
 
     The block reports its steps to the function that is yielded.
 

@@ -232,7 +232,7 @@ class INodeVersions(Interface):
         """Replace ``system`` with the version of the machine's own Node, if that is known."""
 
     def shortcoming(version: str) -> str:
-        """Return why a version isn't safe for a site; empty if nothing is known."""
+        """Return why a version isn't safe for an app; empty if nothing is known."""
 
     def present() -> Sequence[str]:
         """Return the installed versions, without the machine's own."""

@@ -17,7 +17,8 @@ class Backend:
     :ivar accepting: false once it drains or has died; then it gets no new connections.
     :ivar pipes: number of upstream connections to it, counted by the proxy.
     :ivar busy: number of these with an unanswered request, counted by the proxy.
-    :ivar waiting: number of connections that edges have given it, but that it hasn't accepted.
+    :ivar waiting: number of connections that proxy processes have given it, but that it hasn't
+        accepted.
     :ivar lingers: whether it only takes its sticky clients.
     :ivar visited: time of the last request of such a client, set by the proxy.
     :ivar number: unique number of the worker.

@@ -41,7 +41,7 @@ class IPieceUploader(Interface):
 
 
 class IBackups(Interface):
-    """Saves all sites each night, and restores them.
+    """Saves all apps each night, and restores them.
 
     Each Deferred fails with :class:`~ood.errors.OodError`. Operations continue if a caller is
     cancelled.
@@ -77,11 +77,11 @@ class IBackups(Interface):
         """Fire with what a restore would do, without changing anything."""
 
     def restore(order: RestoreOrder, report: OnStep) -> Deferred[RestoreResult]:
-        """Restore sites, after copying their present data."""
+        """Restore apps, after copying their present data."""
 
 
 class IMoves(Interface):
-    """One side of a site's move; the command line connects both.
+    """One side of an app's move; the command line connects both.
 
     Each Deferred fails with :class:`~ood.errors.OodError`.
     """

@@ -173,7 +173,7 @@ class IClusterAdmin(Interface):
         """Create an invitation for another machine."""
 
     def leave(*, force: bool) -> Deferred[bool]:
-        """Leave the cluster; the machine's sites continue.
+        """Leave the cluster; the machine's apps continue.
 
         Fires as :class:`IClusterFounder` does.
 

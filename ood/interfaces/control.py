@@ -132,7 +132,7 @@ class IController(Interface):
     def preview(
         name: str, order: DeployOrder, values: Mapping[str, Any], report: OnStep
     ) -> Deferred[dict[str, Plan]]:
-        """Fire with the plans of the next deployment, for a site and each of its parts.
+        """Fire with the plans of the next deployment, for an app and each of its parts.
 
         The app need not exist. This changes nothing, and runs none of the project's code.
 
@@ -278,7 +278,7 @@ class IController(Interface):
 
 
 class ICaches(Interface):
-    """The edges' response caches."""
+    """The proxy processes' response caches."""
 
     def status(app: str) -> CacheStatus:
         """Return an app's cache statistics."""

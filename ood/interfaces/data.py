@@ -1,4 +1,4 @@
-"""Interfaces of sites' databases, data and copies."""
+"""Interfaces of apps' databases, data and copies."""
 
 from __future__ import annotations
 
@@ -156,10 +156,10 @@ class IRetainingEngine(IStagingEngine):
 
 
 class ILimitingEngine(Interface):
-    """An engine that limits the connections of each site."""
+    """An engine that limits the connections of each app."""
 
     def connections(login: Login) -> Awaitable[tuple[int, int]]:
-        """Return the number of connections that a site uses, and its limit; 0 if there is none."""
+        """Return the number of connections that an app uses, and its limit; 0 if there is none."""
 
 
 class IMeasuringEngine(Interface):
@@ -236,13 +236,13 @@ class IDatabaseEngineMaker(Interface):
 
 
 class IDatabases(Interface):
-    """The databases of all sites."""
+    """The databases of all apps."""
 
     def of(app: str) -> Sequence[Login]:
-        """Return a site's databases on this machine, in a stable order."""
+        """Return an app's databases on this machine, in a stable order."""
 
     def engines(app: str) -> Sequence[str]:
-        """Return the engines of a site's databases on all machines of the cluster."""
+        """Return the engines of an app's databases on all machines of the cluster."""
 
     def engine(name: str) -> IDatabaseEngine:
         """Return the engine with that name; to work on a database, use :meth:`engine_of`."""
@@ -251,12 +251,12 @@ class IDatabases(Interface):
         """Return the engine that administers a database's server."""
 
     def placeholders(app: str) -> Mapping[str, str]:
-        """Return the values of placeholders such as ``{postgres.url}`` in a site's variables."""
+        """Return the values of placeholders such as ``{postgres.url}`` in an app's variables."""
 
     def provide(
         app: str, engine: str, saved_name: str = "", clone_of: str | None = None
     ) -> Awaitable[Login]:
-        """Return a site's database, which is created if necessary.
+        """Return an app's database, which is created if necessary.
 
         :param saved_name: that of the database whose dump it gets. Where databases have numbers,
             as in Redis, a new one gets the same, because the dump's keys keep it.
@@ -264,13 +264,13 @@ class IDatabases(Interface):
         """
 
     def remarks(app: str, login: Login) -> Sequence[str]:
-        """Return what the user has to know about a site's new database."""
+        """Return what the user has to know about an app's new database."""
 
     def sharing(app: str, login: Login) -> Sequence[str]:
-        """Return the other sites that have a site's database, too, because one gave its URL."""
+        """Return the other apps that have an app's database, too, because one gave its URL."""
 
     def withheld_passwords(original: str) -> Collection[str]:
-        """Return the passwords to keep from clones without secrets: the site's, and its original's.
+        """Return the passwords to keep from clones without secrets: the app's, and its original's.
 
         Of unrelated apps only the random ones that ood has generated: a developer could test
         guesses by what is overwritten.
@@ -289,32 +289,32 @@ class IDatabases(Interface):
         """Remove a temporary database."""
 
     def remove(app: str, engine: str | None = None) -> Awaitable[None]:
-        """Remove a site's databases, or that of one engine; external ones are only forgotten."""
+        """Remove an app's databases, or that of one engine; external ones are only forgotten."""
 
     def keep(app: str, login: Login) -> Awaitable[None]:
-        """Record that a site uses an existing database."""
+        """Record that an app uses an existing database."""
 
 
 class IDatabaseAdmin(Interface):
-    """Administration of the sites' databases, for the API."""
+    """Administration of the apps' databases, for the API."""
 
     def databases() -> list[Database]:
-        """Return the databases of all sites, including deleted ones."""
+        """Return the databases of all apps, including deleted ones."""
 
     def connections() -> Awaitable[list[ConnectionUsage]]:
-        """Return the connections of the sites that have a limit, where the server answers."""
+        """Return the connections of the apps that have a limit, where the server answers."""
 
     def add(app: str, engine: str | None, url: str | None) -> Awaitable[Database]:
-        """Give a site a database, and variables with its login.
+        """Give an app a database, and variables with its login.
 
         :param engine: engine of a new database.
         :param url: URL of an existing database.
         """
 
     def remove(app: str, engine: str, *, overwrite: bool = False) -> Awaitable[ReplacementResult]:
-        """Keep a copy of a site's database, and remove it; an external one is only forgotten.
+        """Keep a copy of an app's database, and remove it; an external one is only forgotten.
 
-        :raises DataLossRiskError: no copy can be kept, or other sites use it; unless ``overwrite``.
+        :raises DataLossRiskError: no copy can be kept, or other apps use it; unless ``overwrite``.
         """
 
     def program(app: str, engine: str, *, dumps: bool) -> Awaitable[ClientProgram]:
@@ -350,7 +350,7 @@ class ISnapshotBase(Interface):
 
 
 class IAppArchives(ISnapshotBase):
-    """Saves and restores complete sites, with all that their inventory lists.
+    """Saves and restores complete apps, with all that their inventory lists.
 
     Backups, copies before an update, and moves to other machines all use this.
     """
@@ -358,12 +358,12 @@ class IAppArchives(ISnapshotBase):
     def save(
         app: str, directory: Path, pieces: IPieceUploader | None = None
     ) -> Awaitable[Sequence[DataGap]]:
-        """Write a consistent snapshot of a site into an empty directory; return what it lacks.
+        """Write a consistent snapshot of an app into an empty directory; return what it lacks.
 
-        The site keeps running. Unreadable files cause an error that names them.
+        The app keeps running. Unreadable files cause an error that names them.
 
         :param pieces: takes what needs no consistent copy, and dumps that are too large.
-        :raises PartlySavedError: the snapshot is usable, but lacks the site's own directory.
+        :raises PartlySavedError: the snapshot is usable, but lacks the app's own directory.
         :raises BackupInterruptedError: it has given way to a command.
         """
 
@@ -384,7 +384,7 @@ class IAppArchives(ISnapshotBase):
         """Return what a snapshot would lack, except link targets, which only a copy finds."""
 
     def apps_sharing_data(app: str) -> Awaitable[Mapping[str, str]]:
-        """Return the other apps that use something which a site takes along in a move, and what."""
+        """Return the other apps that use something which an app takes along in a move, and what."""
 
     def save_service_files(directory: Path) -> Awaitable[Sequence[DataGap]]:
         """Save the files that the service's own settings name; return those that can't be."""
@@ -407,14 +407,14 @@ class IAppArchives(ISnapshotBase):
         overwrite: bool = False,
         moving: bool = False,
     ) -> Awaitable[ReplacementResult]:
-        """Replace a site's data with a snapshot and keep a copy, or create the site from it.
+        """Replace an app's data with a snapshot and keep a copy, or create the app from it.
 
         The operation is atomic, even if ood is killed meanwhile.
 
         :param spent: whether the saved files aren't needed afterwards, so that they can be moved
             instead of copied.
-        :param moving: whether the site ran on another machine until the snapshot.
-        :raises DataLossRiskError: it would replace what isn't the site's, or what can't be copied,
+        :param moving: whether the app ran on another machine until the snapshot.
+        :raises DataLossRiskError: it would replace what isn't the app's, or what can't be copied,
             and ``overwrite`` is false.
         """
 
@@ -422,7 +422,7 @@ class IAppArchives(ISnapshotBase):
         """Undo the load that was made on the occasion with this name, if any, without a copy."""
 
     def check(directory: Path) -> Awaitable[None]:
-        """Load a saved site into a temporary place, and compare its databases' content.
+        """Load a saved app into a temporary place, and compare its databases' content.
 
         This comes before :meth:`add_stored`, which checks the files that it adds.
 
@@ -430,20 +430,20 @@ class IAppArchives(ISnapshotBase):
         """
 
     def rehearse(app: str, directory: Path) -> Awaitable[None]:
-        """Check that another machine's site can be loaded here, and run slow builds in advance."""
+        """Check that another machine's app can be loaded here, and run slow builds in advance."""
 
     def settled(app: str) -> Awaitable[None]:
-        """Wait until no operation on a site is in progress, including an interrupted one."""
+        """Wait until no operation on an app is in progress, including an interrupted one."""
 
     def has_traces(app: str) -> bool:
-        """Whether this machine has files or databases of a site, even a deleted one."""
+        """Whether this machine has files or databases of an app, even a deleted one."""
 
     def discard(app: str) -> Awaitable[None]:
-        """Remove all data of a site that isn't in the document."""
+        """Remove all data of an app that isn't in the document."""
 
 
 class IAppSnapshots(ISnapshotBase):
-    """Copies of sites on their own machine, from before commands changed their data."""
+    """Copies of apps on their own machine, from before commands changed their data."""
 
     def copying_ahead(app: str) -> AbstractAsyncContextManager[None]:
         """Copy an app's files in the background, so that :meth:`take` only adds the difference.
@@ -461,7 +461,7 @@ class IAppSnapshots(ISnapshotBase):
     ) -> Awaitable[Snapshot]:
         """Take a snapshot; old ones give way if the disk is full.
 
-        :param deleted: the last settings of a site that no longer exists.
+        :param deleted: the last settings of an app that no longer exists.
         :param whole: if False, the app's ``backupExclude`` applies, and a file or database that
             can't be read is a gap, not a failure.
         :param wait: if False, dumps may finish in the background once their point in time is
@@ -493,7 +493,7 @@ class IAppSnapshots(ISnapshotBase):
     def roll_back(
         name: str, snapshots: Sequence[tuple[str, str]], *, overwrite: bool = False
     ) -> Awaitable[ReplacementResult]:
-        """Replace the data of a site and its parts, all or none, as :meth:`IAppArchives.load` does.
+        """Replace the data of an app and its parts, all or none, as :meth:`IAppArchives.load` does.
 
         :param snapshots: each app, with the name of its copy.
         :raises NotFoundError: there is no such copy.
@@ -508,32 +508,32 @@ class IAppSnapshots(ISnapshotBase):
         """
 
     def hold(app: str, occasion: SnapshotOccasion) -> Awaitable[Snapshot]:
-        """Stop a site, let its visitors wait, and return a copy of its present data.
+        """Stop an app, let its visitors wait, and return a copy of its present data.
 
-        If ood ends before :meth:`release`, the next one resumes the site.
+        If ood ends before :meth:`release`, the next one resumes the app.
         """
 
     def pause(app: str) -> Awaitable[None]:
         """Like :meth:`hold`, without a copy."""
 
     def release(app: str, after: App | None) -> Awaitable[None]:
-        """Resume a site after :meth:`hold` or :meth:`pause`.
+        """Resume an app after :meth:`hold` or :meth:`pause`.
 
         :param after: its new settings; None keeps the previous ones.
-        :raises OodError: that failed, and the site keeps running as before.
+        :raises OodError: that failed, and the app keeps running as before.
         """
 
     def resumed(app: str) -> Awaitable[None]:
-        """Wait until no replacement keeps a site paused; try again one that has failed.
+        """Wait until no replacement keeps an app paused; try again one that has failed.
 
         :raises ConflictError: its data is still half replaced.
         """
 
     def trouble(app: str) -> tuple[str, ...]:
-        """Return why a failed replacement keeps a site paused, or its undo snapshot is pending."""
+        """Return why a failed replacement keeps an app paused, or its undo snapshot is pending."""
 
     def record_settings(name: str, app: App) -> None:
-        """Record the settings of a site that is deleted while its data stays.
+        """Record the settings of an app that is deleted while its data stays.
 
         :raises OodError: the disk is full, so its successor wouldn't find that data.
         """
@@ -542,10 +542,10 @@ class IAppSnapshots(ISnapshotBase):
         """Return the releases that a pending undo snapshot still has to copy."""
 
     def is_switching(name: str) -> bool:
-        """Whether a site is being switched to restored content, which is complete as it is."""
+        """Whether an app is being switched to restored content, which is complete as it is."""
 
     def former_settings(name: str) -> App | None:
-        """Return the last known settings of a site that was deleted or has moved away."""
+        """Return the last known settings of an app that was deleted or has moved away."""
 
     def has_traces(app: str) -> bool:
         """See :meth:`IAppArchives.has_traces`."""
@@ -554,7 +554,7 @@ class IAppSnapshots(ISnapshotBase):
         """Like :meth:`IDatabases.sharing`, but also look into the apps' ``.env`` files."""
 
     def tenants(name: str) -> list[str]:
-        """Return the other apps whose ``cwd`` is in the data directory or a release of a site."""
+        """Return the other apps whose ``cwd`` is in the data directory or a release of an app."""
 
     def mounts(name: str) -> list[str]:
         """Return the mount points among such files."""
@@ -563,4 +563,4 @@ class IAppSnapshots(ISnapshotBase):
         """Return the other programs that name or link to such files, each with one of the paths."""
 
     def purge(app: str) -> Awaitable[None]:
-        """Remove all copies of a deleted site, and the user that was created for it."""
+        """Remove all copies of a deleted app, and the user that was created for it."""

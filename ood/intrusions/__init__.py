@@ -1,1 +1,1 @@
-"""Signs that a site was broken into: blocked programs, new executables and busy processes."""
+"""Signs that an app was broken into: blocked programs, new executables and busy processes."""

@@ -13,7 +13,7 @@ BLOCKED, BUSY, EXECUTABLE = "blocked", "busy", "executable"
 ALERTS_MAX = 200
 """Signs of one kind to keep: by then the alarm has been raised, and the first say the most."""
 SHOWN_MAX = 3
-"""Signs of one kind in the status; the site's log has all."""
+"""Signs of one kind in the status; the app's log has all."""
 PATH_LENGTH_MAX = 300
 """Characters to show of a path, which an intruder chooses."""
 _MORE = {
@@ -26,7 +26,7 @@ _MORE = {
 class IntrusionAlert(msgspec.Struct, frozen=True):
     """:ivar subject: the program, named so that it is recognized in a later release.
     :ivar since: RFC 3339 in UTC.
-    :ivar cause: a sentence to follow the site's name.
+    :ivar cause: a sentence to follow the app's name.
     """
 
     kind: str
@@ -58,7 +58,7 @@ class KnownFile(msgspec.Struct, frozen=True):
 
 class AlertRecord(msgspec.Struct, frozen=True):
     """:ivar watched_since_ns: the wall-clock time before which nothing counts as new.
-    :ivar expected: subjects that the administrator has declared to be the site's own.
+    :ivar expected: subjects that the administrator has declared to be the app's own.
     """
 
     watched_since_ns: int = 0

@@ -1,6 +1,6 @@
-"""Finds the files with an execute bit that appear in sites' directories.
+"""Finds the files with an execute bit that appear in apps' directories.
 
-The kernel reports changes, so that the cost doesn't depend on how many files a site has. A sweep
+The kernel reports changes, so that the cost doesn't depend on how many files an app has. A sweep
 covers what it can't report: the time before ood started, lost events, and directories beyond the
 limit. Sweeps advance by a bounded number of entries at a time.
 
@@ -31,7 +31,7 @@ WATCHES_LIMIT = Path("/proc/sys/fs/inotify/max_user_watches")
 ENTRIES_PER_LOOK = 20_000
 """Entries that all sweeps together examine in one look: about 0.1 s."""
 ENTRIES_PER_TURN = 500
-"""Entries of one sweep before the next has its turn, so that a large site delays no small one."""
+"""Entries of one sweep before the next has its turn, so that a large app delays no small one."""
 NAMES_PER_ENTRY = 10
 """Names that can be listed in the time that it takes to examine an entry."""
 DEPTH_MAX = 32

@@ -1,4 +1,4 @@
-"""Finds processes that keep a processor busy, and tells whether a site usually runs them.
+"""Finds processes that keep a processor busy, and tells whether an app usually runs them.
 
 Everything here blocks.
 """
@@ -111,7 +111,7 @@ class RunningProgram:
 
 
 class ProcessClassifier:
-    """Judges the processes of a site's user.
+    """Judges the processes of an app's user.
 
     :param workers: the ids of its workers' first processes.
     :param written: the executables that it has written.
@@ -140,7 +140,7 @@ class ProcessClassifier:
                     yield process, program
 
     def _is_of_app(self, process: Process) -> bool:
-        """Whether the site has started a process, and neither ood nor an administrator has."""
+        """Whether the app has started a process, and neither ood nor an administrator has."""
         if process.pid in self._members:
             return True
         if not self._target.has_own_user:
@@ -191,7 +191,7 @@ class ProcessClassifier:
         return bool(is_known) or self._is_code(path)
 
     def _is_code(self, path: str) -> bool:
-        """Whether a file came with the site, or its settings allow it."""
+        """Whether a file came with the app, or its settings allow it."""
         target = self._target
         if found := target.in_release(path):
             return target.allows(path) or bool(target.shipped(found[0], (found[1],)))

@@ -34,11 +34,11 @@ from ood.system.processes import Process
 LOOK_SECONDS = 10.0
 """Interval between looks. In between, the kernel queues its events and nothing wakes ood."""
 NOTIFIED_MAX = 3
-"""Events for one site and look; an unpacked archive may have hundreds of programs."""
+"""Events for one app and look; an unpacked archive may have hundreds of programs."""
 
 
 class IntrusionMonitor(BackgroundService):
-    """:param directory: keeps each site's signs.
+    """:param directory: keeps each app's signs.
     :param describe: returns what to watch of an app; None if its user is missing. It may block.
     :param workers: returns the ids of an app's workers.
     :param remark: writes to an app's log.
@@ -100,9 +100,9 @@ class IntrusionMonitor(BackgroundService):
         return () if watch is None else watch.record.findings(name)
 
     async def dismiss(self, name: str, *, expected: bool) -> list[SecurityFinding]:
-        """Remove a site's signs, and return them.
+        """Remove an app's signs, and return them.
 
-        :param expected: whether their programs are the site's own, and never count again.
+        :param expected: whether their programs are the app's own, and never count again.
         """
         async with self._lock:
             watch = self._watches.get(name)
@@ -138,7 +138,7 @@ class IntrusionMonitor(BackgroundService):
                 await self.look()
 
     async def look(self, *, at_processes: bool = True) -> None:
-        """Look at all sites now."""
+        """Look at all apps now."""
         async with self._lock:
             try:
                 await run_shielded(self._look(at_processes=at_processes))

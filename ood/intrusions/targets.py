@@ -1,4 +1,4 @@
-"""What is watched of a site."""
+"""What is watched of an app."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ShippedFilter = Callable[[str, Collection[str]], Collection[str]]
 
 @dataclass(frozen=True)
 class WritableDirectory:
-    """A directory in which a site can write."""
+    """A directory in which an app can write."""
 
     kind: str
     path: Path

@@ -29,16 +29,16 @@ from ood.system.executables import Executable, identify_executable
 from ood.system.processes import Process
 
 KNOWN_MAX = 500
-"""Executables to remember for a site; each look checks that they still exist."""
+"""Executables to remember for an app; each look checks that they still exist."""
 KNOWN_PATH_BYTES_MAX = 2048
-"""Longest path to remember: a site must not make the record of its signs too large to read."""
+"""Longest path to remember: an app must not make the record of its signs too large to read."""
 BLOCKED_BYTES_MAX = 16 << 10
 """Size to read of the list of blocked programs, which its writer limits to less."""
 
 
 class IntrusionDetector:
     """:param file: keeps its signs.
-    :param since_ns: when the site was first seen, if ``file`` doesn't say.
+    :param since_ns: when the app was first seen, if ``file`` doesn't say.
     :ivar build: the wall-clock times between which its last build ran, in ns.
     """
 
@@ -76,7 +76,7 @@ class IntrusionDetector:
     ) -> list[IntrusionAlert]:
         """Return the new signs.
 
-        :param busy: the busy processes of the site's user.
+        :param busy: the busy processes of the app's user.
         """
         target = self.target
         if target is None:
@@ -99,7 +99,7 @@ class IntrusionDetector:
     def dismiss(self, *, expected: bool) -> tuple[IntrusionAlert, ...]:
         """Remove all signs, and return them.
 
-        :param expected: whether their programs are the site's own, and never count again.
+        :param expected: whether their programs are the app's own, and never count again.
         """
         alerts = self.record.signs
         subjects = (alert.subject for alert in alerts if expected and alert.kind != BLOCKED)
@@ -183,7 +183,7 @@ def _written_programs(target: WatchTarget, watched: DirectoryWatch) -> dict[str,
 
 
 def _take_lines(file: Path) -> list[str]:
-    """Return the lines of a site's file, and remove it."""
+    """Return the lines of an app's file, and remove it."""
     if not os.path.lexists(file):
         return []
     text = b""

@@ -91,7 +91,7 @@ class ScalingEvent(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class SandboxDenial(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Something that a confined app tried, and was not allowed to do.
+    """Something that a sandboxed app tried, and was not allowed to do.
 
     :ivar time: RFC 3339 in UTC with milliseconds.
     :ivar action: ``run``, ``write``, ``read``, ``change`` (its code), ``connect`` or ``fork``.

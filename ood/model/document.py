@@ -59,7 +59,7 @@ class Settings(ServiceSettings, frozen=True):
 
 
 class App(AppSettings, frozen=True, dict=True):
-    """A site or program that ood runs. Durations are milliseconds, and sizes are bytes."""
+    """An app or program that ood runs. Durations are milliseconds, and sizes are bytes."""
 
     @property
     def is_program(self) -> bool:
@@ -121,7 +121,7 @@ class App(AppSettings, frozen=True, dict=True):
     def with_rule(self, path: str, app: App) -> App:
         """Return the settings for a path that has a rule, given those of the enclosing path.
 
-        :param app: the whole site's settings.
+        :param app: the whole app's settings.
         """
         rule = app.rules[path]
         changes: dict[str, Any] = {"rules": {}, "headers": headers_with(self.headers, rule.headers)}
@@ -196,7 +196,7 @@ class App(AppSettings, frozen=True, dict=True):
         return known
 
     def main_host(self, name: str) -> str:
-        """Return the host for ood's own requests: a site may refuse all but its public ones."""
+        """Return the host for ood's own requests: an app may refuse all but its public ones."""
         own = (host for host in self.hosts(name) if host not in self.redirected_hosts)
         return next((host for host in own if not host.startswith("*")), f"{name}.localhost")
 
@@ -215,7 +215,7 @@ EVERY_REQUEST = keys_where(App, lambda key: key.proxied)
 """Keys that make ood proxy every request, so that no connection is handed off."""
 
 CLOSED = App(maintenance=Maintenance())
-"""Stands in for a site whose guards are unknown."""
+"""Stands in for an app whose guards are unknown."""
 
 
 class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -232,7 +232,7 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return app
 
     def components(self, name: str) -> tuple[str, ...]:
-        """Return the apps that are parts of the site ``name``."""
+        """Return the apps that are parts of the app ``name``."""
         return tuple(one for one, app in self.apps.items() if app.part_of == name != one)
 
     def former_names(self) -> dict[str, str]:
@@ -240,14 +240,14 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return {former: name for name, app in self.apps.items() for former in app.former_names}
 
     def ancestors(self, name: str) -> tuple[App, ...]:
-        """Return the site that the app ``name`` is a part of, that site's site, and so on.
+        """Return the app that the app ``name`` is a part of, that app's app, and so on.
 
         One that doesn't exist counts as :data:`CLOSED`, since its guards are unknown.
         """
         return tuple(self.apps.get(parent, CLOSED) for parent in self._above(name))
 
     def missing_parent(self, name: str) -> str:
-        """Return the name of the enclosing site of ``name`` that doesn't exist, if there is one."""
+        """Return the name of the enclosing app of ``name`` that doesn't exist, if there is one."""
         return next((parent for parent in self._above(name) if parent not in self.apps), "")
 
     def _above(self, name: str) -> list[str]:
@@ -257,7 +257,7 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return names[1:]
 
     def inherits_access_rules(self, name: str) -> bool:
-        """Whether the app ``name`` is a part of a site that may refuse a client."""
+        """Whether the app ``name`` is a part of an app that may refuse a client."""
         return self.apps[name].serves_http and any(
             parent.restricts_access for parent in self.ancestors(name)
         )

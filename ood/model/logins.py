@@ -8,16 +8,16 @@ import msgspec
 
 
 class Login(msgspec.Struct, frozen=True, kw_only=True):
-    """A site's credentials for its database.
+    """An app's credentials for its database.
 
     :ivar engine: name of the :class:`~ood.interfaces.data.IDatabaseEngine`.
     :ivar port: 0 if ``host`` lists MongoDB's servers with their ports, or names an SRV record.
     :ivar database: its name; a number for Redis.
-    :ivar password: secret; only ever put in root-only files, pipes and the site's environment.
+    :ivar password: secret; only ever put in root-only files, pipes and the app's environment.
     :ivar external: whether the database is managed outside ood, which never creates or drops it.
     :ivar options: URL parameters, such as ``sslmode=require``.
     :ivar instance: the name of its server, if that is a separate instance for clones.
-    :ivar system_user: the site's user on this machine, which runs the client programs. It is looked
+    :ivar system_user: the app's user on this machine, which runs the client programs. It is looked
         up whenever a login is handed out, and is never stored.
     """
 
@@ -54,7 +54,7 @@ class ServerProfile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 DATABASE = "database"
-"""Key of the answer that lists a new site's database engines, separated by commas."""
+"""Key of the answer that lists a new app's database engines, separated by commas."""
 ASK, NONE = "ask", "none"
 """Other values of that answer: ask the user; don't create any."""
 SECRET_FILE = "/proc/self/fd/3"  # noqa: S105 - a path
@@ -69,10 +69,10 @@ class LayoutQuery(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClientProgram(msgspec.Struct, frozen=True, kw_only=True):
-    """A database client, set up with a site's credentials.
+    """A database client, set up with an app's credentials.
 
     :ivar secret: content of :data:`SECRET_FILE`.
-    :ivar user: the system user as whom root has to run it; by default the API names the site's.
+    :ivar user: the system user as whom root has to run it; by default the API names the app's.
     :ivar gaps: sentences on what the dump that it writes lacks.
     :ivar layout: to run before and after a dump, with the same user, variables and secret.
     """
@@ -86,7 +86,7 @@ class ClientProgram(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConnectionUsage(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A site's connections to a server that it shares with others.
+    """An app's connections to a server that it shares with others.
 
     :ivar title: the kind of server, such as ``PostgreSQL``.
     """
@@ -98,14 +98,14 @@ class ConnectionUsage(msgspec.Struct, frozen=True, kw_only=True, rename="camel")
 
 
 class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A site's database. Never contains a password.
+    """An app's database. Never contains a password.
 
     :ivar engine: the kind of its server, such as ``postgres``.
     :ivar title: the same for people, such as ``PostgreSQL``.
     :ivar external: whether it is managed outside ood, which never removes it.
-    :ivar deleted: whether its site no longer exists.
-    :ivar moved: whether its site runs on another machine now, and has left it behind.
-    :ivar variables: the variables that pass its login to the site.
+    :ivar deleted: whether its app no longer exists.
+    :ivar moved: whether its app runs on another machine now, and has left it behind.
+    :ivar variables: the variables that pass its login to the app.
     :ivar machine: the machine of the cluster that has it; empty for this one.
     :ivar notes: what the user has to know about a new database, as sentences.
     :ivar needs_release: whether a new database gets its tables from the app's next release, such as

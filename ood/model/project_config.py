@@ -1,8 +1,8 @@
 """The app's own settings file: ``ood.json``, or the key ``ood`` in ``package.json``.
 
-It has the keys of ``ood config -a``, but is written by the site's developer. Keys that aren't
+It has the keys of ``ood config -a``, but is written by the app's developer. Keys that aren't
 marked ``in_project`` are ignored, and so are values that would give the developer more rights than
-the site has.
+the app has.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class ProjectConfig:
 
 
 def read_project_config(app: str, text: Callable[[str], str | None]) -> ProjectConfig:
-    """Read the site file of ``app``.
+    """Read the app file of ``app``.
 
     :param text: returns the content of a file of the release; None if there is none.
     :raises InvalidError: the file is unreadable or has an invalid value; includes file and line.
@@ -110,7 +110,7 @@ def _checked(
 
 
 def _why_forbidden(app: str, key: str, value: Any) -> str:
-    """Return why the site may not set a value; empty if it may."""
+    """Return why the app may not set a value; empty if it may."""
     by_hand = f"set it with: ood config -a {quote(app)} -s {quote(key)} VALUE"
     if APP_KEYS[key].internal:
         return f"it is set by {APP_KEYS[key].set_by}"

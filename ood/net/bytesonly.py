@@ -1,4 +1,4 @@
-"""Unix streams from a site's process, which may send unexpected descriptors.
+"""Unix streams from an app's process, which may send unexpected descriptors.
 
 The kernel closes descriptors that are not received. The reader has to wait for that if one is a
 socket that lingers (:mod:`ood.net.closing`).

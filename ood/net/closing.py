@@ -1,4 +1,4 @@
-"""Closes descriptors that are, or were, shared with a site's process.
+"""Closes descriptors that are, or were, shared with an app's process.
 
 Closing the last copy of a TCP socket blocks for the time in its SO_LINGER, even if the socket is
 non-blocking, and any process with a copy can set that at any time. The same applies to a Unix
@@ -19,7 +19,7 @@ from threading import Thread, get_ident
 from ood.net.listen import RawSocket
 
 THREADS_MAX = 8
-"""Maximum number of closing threads; one is enough unless a site misbehaves."""
+"""Maximum number of closing threads; one is enough unless an app misbehaves."""
 WAKE_SIGNAL = signal.SIGURG
 """Ends the wait for a lingering socket, whose data the kernel then delivers by itself.  It has no
 other use here, and a process without a handler ignores it."""
@@ -43,7 +43,7 @@ def _close(descriptor: int) -> None:
 class _Closer:
     """Threads that close descriptors, started on demand.
 
-    A site can set SO_LINGER between the two steps of :func:`_close`. If all threads are blocked,
+    An app can set SO_LINGER between the two steps of :func:`_close`. If all threads are blocked,
     the one that has been blocked longest is interrupted, to close the next descriptor.
     """
 
@@ -92,7 +92,7 @@ def close_in_background(descriptors: Iterable[int]) -> None:
 
 
 class UntrustedSocket(RawSocket):
-    """A socket that a site's process also holds, or once held."""
+    """A socket that an app's process also holds, or once held."""
 
     def close(self) -> None:
         """Close the socket in the background."""

@@ -1,5 +1,5 @@
 """Hand-off messages: the part of the join protocol that the service and
-its edges share.
+its proxy processes share.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Messages between the service and its edges: frames on a unix stream, with descriptors."""
+"""Messages between the service and its proxy processes: frames on a unix stream, with descriptors."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from ood.net.closing import close_in_background
 from ood.net.fdchannel import FdChannel
 
 QUEUE_BYTES_MAX = 256 << 20
-"""Limit of data queued for an edge that doesn't read: more than the largest configuration."""
+"""Limit of data queued for a proxy process that doesn't read: more than the largest configuration.
+"""
 QUEUE_MESSAGES_MAX = 100_000
-"""Maximum queued messages: a new edge gets several for each of perhaps a thousand apps."""
+"""Maximum queued messages: a new proxy process gets several for each of perhaps a thousand apps."""
 FRAME_BYTES_MAX = QUEUE_BYTES_MAX
 """Longest message; a header that announces more is invalid."""
 

@@ -1,6 +1,6 @@
 """Verifies the origin and read position of client connections that workers return.
 
-A site's process could lie about both, so the kernel is asked.
+An app's process could lie about both, so the kernel is asked.
 """
 
 from __future__ import annotations
@@ -104,10 +104,10 @@ class Visitor(NamedTuple):
 
 
 def visitor_of(sock: RawSocket) -> Visitor | None:
-    """Return the peer of a connection that a site's process sent.
+    """Return the peer of a connection that an app's process sent.
 
     None if the connection is closed, or was accepted by another user than this process's or root.
-    The site could have created such a connection itself, in a network namespace with any address. A
+    The app could have created such a connection itself, in a network namespace with any address. A
     socket's owner is the user who called ``accept``, and only root can change it.
     """
     try:

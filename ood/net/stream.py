@@ -227,7 +227,7 @@ class Stream:
         """
         sock: object = self.sock
         if not isinstance(sock, RawSocket) or isinstance(sock, UntrustedSocket):
-            return None  # a site with a copy can make it blocking at any time
+            return None  # an app with a copy can make it blocking at any time
         os.set_blocking(self._fd, False)  # there is no MSG_DONTWAIT for sendfile()
         part = FilePart(file, start, length)
         if self.closed or self.broken:

@@ -1,4 +1,4 @@
-"""Remembers the values that sites' variables no longer have, because their logs still do."""
+"""Remembers the values that apps' variables no longer have, because their logs still do."""
 
 from __future__ import annotations
 

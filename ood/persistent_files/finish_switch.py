@@ -231,7 +231,7 @@ def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> 
 
 
 def _leave_releases(app_files: AppFiles) -> list[Process]:
-    """Keep what the last release has written, if the site has returned to its own directory."""
+    """Keep what the last release has written, if the app has returned to its own directory."""
     name = app_files.pending.replaced
     if name is None or not app_files.has_release(name):
         return []
@@ -243,7 +243,7 @@ def _leave_releases(app_files: AppFiles) -> list[Process]:
 
 
 def _leave_directory(before: App, current: ReleaseTree, copied: Collection[str]) -> list[Process]:
-    """Look for files that stay behind in ``cwd``, if the site ran there, or a copy of it."""
+    """Look for files that stay behind in ``cwd``, if the app ran there, or a copy of it."""
     app_files = current.app_files
     if before.release is None:
         running = _processes_in(app_files, Path(before.cwd))
@@ -257,7 +257,7 @@ def _leave_directory(before: App, current: ReleaseTree, copied: Collection[str])
 
 
 def _processes_in(app_files: AppFiles, directory: Path) -> list[Process]:
-    """Return the processes of the site's user whose working directory is in ``directory``."""
+    """Return the processes of the app's user whose working directory is in ``directory``."""
     found = []
     with acting_as(
         app_files.account.identity

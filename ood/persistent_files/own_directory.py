@@ -1,7 +1,7 @@
 """Handles the persistent files in an app's own directory (``cwd``) once it runs releases.
 
 No manifest tells code from data there. So ood copies only what it knows to be data, names the rest,
-and changes nothing in that directory. All of it is done with the rights of the site's user.
+and changes nothing in that directory. All of it is done with the rights of the app's user.
 """
 
 from __future__ import annotations
@@ -126,7 +126,7 @@ def _is_older(source: Path, copy: Path) -> bool:
 
 
 def find_rewritten_files(release: ReleaseTree, cwd: str) -> list[str]:
-    """Return the files in ``cwd`` that the site keeps rewriting while a release is made.
+    """Return the files in ``cwd`` that the app keeps rewriting while a release is made.
 
     New workers would open or read an outdated version, so they have to be shared first.
     """
@@ -158,9 +158,9 @@ def copy_late_writes(
     *,
     started: bool = True,
 ) -> None:
-    """Copy the files that the site has written during the deployment, and name other missing ones.
+    """Copy the files that the app has written during the deployment, and name other missing ones.
 
-    :param since_ns: when the deployment began; None if the site didn't run in ``cwd`` then.
+    :param since_ns: when the deployment began; None if the app didn't run in ``cwd`` then.
     :param copied: the shared paths that it has copied; new workers may have changed them since.
     :param started: whether the new workers have started; until then, nothing is named.
     """
@@ -210,7 +210,7 @@ def copy_late_writes(
 def preserve_dropped_files(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
     """Set aside what may be data among the files that only ``old`` still has.
 
-    They count as shipped, although the site may have written them in ``cwd``, or on the server that
+    They count as shipped, although the app may have written them in ``cwd``, or on the server that
     a directory or archive came from. Only git and npm are known to have none of its data.
     """
     record = old.record

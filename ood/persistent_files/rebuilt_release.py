@@ -1,4 +1,4 @@
-"""Gives a release that was rebuilt from a saved one what the site had written there."""
+"""Gives a release that was rebuilt from a saved one what the app had written there."""
 
 from __future__ import annotations
 

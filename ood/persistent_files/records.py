@@ -1,14 +1,14 @@
 """ood's records about what an app writes, below ``apps/APP/``.
 
-==============================  ==============================================================
-``manifests/RELEASE.json``      the files of a complete release; what differs was written later
-``manifests/RELEASE.handover``  what the release has passed on or received, see :class:`HandoverRecord`
-``manifests/RELEASE.attached``  while its release command runs: see :class:`AttachmentRecord`
-``manifests/RELEASE.created``   from then until the switch: see :attr:`HandoverRecord.created`
-``manifests/RELEASE.programs``  its programs, if it is sealed: see :mod:`ood.system.readonly`
-``beside.json``                 the paths that ood shares because the app wrote to them
-``pending.json``                what is left to do after a switch, see :class:`PendingSwitch`
-==============================  ==============================================================
+============================== ==============================================================
+``manifests/RELEASE.json`` the files of a complete release; what differs was written later
+``manifests/RELEASE.handover`` what the release has passed on or received, see
+:class:`HandoverRecord` ``manifests/RELEASE.attached`` while its release command runs: see
+:class:`AttachmentRecord` ``manifests/RELEASE.created`` from then until the switch: see
+:attr:`HandoverRecord.created` ``manifests/RELEASE.programs`` its programs, if it is sealed: see
+:mod:`ood.system.readonly` ``beside.json`` the paths that ood shares because the app wrote to them
+``pending.json`` what is left to do after a switch, see :class:`PendingSwitch`
+============================== ==============================================================
 
 They are read and written with :mod:`json`, because msgspec refuses names that aren't UTF-8.
 """

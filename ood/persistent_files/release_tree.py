@@ -252,7 +252,7 @@ class ReleaseTree:
 
     @property
     def was_a_directory(self) -> bool:
-        """Whether it is a site's own directory, code and data, that a restore made a release."""
+        """Whether it is an app's own directory, code and data, that a restore made a release."""
         record = self.record
         if record is None or record.digest or record.found or record.notes:
             return False
@@ -289,7 +289,7 @@ class ReleaseTree:
             if path.endswith("/") or not (is_code or path in successor.shipped):
                 continue
             same = self.tree.has_same_content(path, successor.tree, path)
-            shipped[path] = self.files[path] if same else (0, 0)  # as if the site had changed it
+            shipped[path] = self.files[path] if same else (0, 0)  # as if the app had changed it
             if not same and not belongs_to_release(path, self.files[path]):
                 self.app_files.add_note(
                     "kept instead of the new release's versions, as they may be data", path

@@ -47,8 +47,8 @@ UNTIL_ANSWERED = " This lasts until it answers a request."
 
 class AppStatusSource:
     """:param elsewhere: returns the texts in an app's status that other sources report.
-    :param mask_secrets: returns a text without an app's secrets. A cause is kept and repeated, even after
-        they have been changed or the app is gone, when nobody could recognize them.
+    :param mask_secrets: returns a text without an app's secrets. A cause is kept and repeated, even
+        after they have been changed or the app is gone, when nobody could recognize them.
     """
 
     def __init__(
@@ -136,7 +136,7 @@ class AppStatusSource:
                 yield _upstream(name, address, cause, codes)
             elif server.requests == self._answers.get(name, {}).get(address, 0):
                 unanswered.add(address)
-        is_unknown = status.type == PROXY and not status.upstreams  # edges start or stop
+        is_unknown = status.type == PROXY and not status.upstreams  # proxy processes start or stop
         for problem in self._problems.of_app(name):
             codes_then = problem.all_codes
             if (

@@ -303,7 +303,7 @@ class ProblemLedger:
         return LASTS if abs(now.time - entry.told) >= REMIND_AFTER else ""
 
     def _is_worse(self, entry: LedgerEntry, now: ClockReading) -> bool:
-        """Whether a warning has come true, or a site that still ran is down now."""
+        """Whether a warning has come true, or an app that still ran is down now."""
         if entry.problem.kind == CRASH and entry.told_kind not in ("", CRASH):
             seen = self._seen.get((CRASH, entry.problem.subject), now)
             return now.seconds - seen.seconds >= SYMPTOM_SETTLE_SECONDS

@@ -43,7 +43,7 @@ LOOK_SECONDS = 5.0
 BLIND_SECONDS = 30.0
 """A source that fails for this long is a problem itself."""
 CAUSE_LENGTH_MAX = 1000
-"""Characters of a cause, which may quote what a site has written."""
+"""Characters of a cause, which may quote what an app has written."""
 
 _PREFIXES = {BEGAN: "", LASTS: "Still unresolved: "}
 

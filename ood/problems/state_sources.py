@@ -25,7 +25,7 @@ UNSAVED_SECONDS = 60.0
 DATABASE_SECONDS = 60.0
 """Time in which a database server that is down becomes a problem."""
 _FAILED_APP = re.compile(r"(?:^|; )([^:;]+): ")
-"""The error of a backup names each site that wasn't saved."""
+"""The error of a backup names each app that wasn't saved."""
 UNASKED_BACKUP_SECONDS = 5 * 3600.0
 """Backups that ood makes unasked are a problem once all of a night's attempts have failed."""
 CERTIFICATES_PER_SECOND = 8
@@ -45,7 +45,7 @@ def unsaved_config_troubles(store: IStore, lasting: Iterable[Problem]) -> Iterat
 
 
 def data_troubles(apps: Iterable[str], faults: Callable[[str], Sequence[str]]) -> Iterator[Trouble]:
-    """Report sites whose data is half replaced, even stopped ones."""
+    """Report apps whose data is half replaced, even stopped ones."""
     for name in apps:
         for fault in faults(name):
             yield Trouble(
@@ -89,7 +89,7 @@ def setting_troubles(faults: Mapping[str, str]) -> Iterator[Trouble]:
 
 
 def service_troubles(texts: Sequence[str]) -> Iterator[Trouble]:
-    """:param texts: what every app's status repeats, such as edges that keep exiting."""
+    """:param texts: what every app's status repeats, such as proxy processes that keep exiting."""
     if texts:
         cause = with_full_stop(f"All apps: {'; '.join(texts)}")
         yield Trouble(kind="service", subject="ood", cause=cause, command="ood doctor")

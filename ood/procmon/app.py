@@ -464,7 +464,7 @@ class NodeApp(BaseApp):
         for endpoint in self.pool.reachable():
             servers = endpoint.servers
             ports |= {server.port for server in servers.additional()} | (servers.ports() & opened)
-        if ports:  # on a neighbour's port, root's listener would get that site's visitors
+        if ports:  # on a neighbour's port, root's listener would get that app's visitors
             ports -= self.context.sandboxer.ports.of_other_workers(self.name)
         self.extra_ports.update(sorted(ports), privileged=self.privileged(), public=opened)
         self.context.sandboxer.ports.set_additional(self.key, self.extra_ports.ports - opened)

@@ -77,7 +77,7 @@ class CommandService(Service):
             self._path.unlink(missing_ok=True)
             with short_socket_address(self._path) as address:
                 sock = listen_unix(Path(address))
-        except OSError as error:  # sites must start on a full disk, too
+        except OSError as error:  # apps must start on a full disk, too
             self.log.warn("ood run can't be used: {error}", error=error)
             return
         self._acceptor = Acceptor(self._context.reactor, self._context.clock, sock, self._accepted)

@@ -37,7 +37,7 @@ class MonitorContext:
     :ivar reactor: starts processes and watches descriptors.
     :ivar run: the directory of sockets and of the guard's copy.
     :ivar store: holds the descriptors that workers need to outlive this service.
-    :ivar sandboxer: decides what confined apps may do.
+    :ivar sandboxer: decides what sandboxed apps may do.
     :ivar inherited_workers: workers that the previous service left running.
     :ivar logins: returns the values for placeholders of an app's databases.
     :ivar analyzer: has the facts about apps' source code.

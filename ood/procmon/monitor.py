@@ -120,7 +120,9 @@ class ProcessMonitor(Service):
             watcher.start()
         self._unstarted = dict.fromkeys(self._document.apps)
         for name, saved in {worker.name: worker for worker in inherited}.items():
-            self._unstarted.pop(name, None)  # edges need to know these workers from the start
+            self._unstarted.pop(
+                name, None
+            )  # proxy processes need to know these workers from the start
             if name in self.apps:
                 self._converge_one(name)
             else:
@@ -128,7 +130,9 @@ class ProcessMonitor(Service):
         self._context.inherited_workers.close()
         for name, app in self._document.apps.items():
             if app.is_program and self.apps[name].size.begins_asleep(app):
-                self._converge_one(name)  # edges only wake an app that they know to be asleep
+                self._converge_one(
+                    name
+                )  # proxy processes only wake an app that they know to be asleep
         self._context.store.become_current(run)
         self._context.background.run("starting the apps", self._start_each())
 

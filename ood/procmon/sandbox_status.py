@@ -42,7 +42,7 @@ class MonitoredApp(Protocol):
 def collect_sandbox_status(
     sandboxer: Sandboxer, apps: Iterable[MonitoredApp], runs_here: Callable[[App], bool]
 ) -> SandboxStatus:
-    """Leave out the confined apps of other machines, whose users and files aren't here."""
+    """Leave out the sandboxed apps of other machines, whose users and files aren't here."""
     apps = [app for app in apps if runs_here(app.settings) or not app.settings.confine]
     has_clones = any(app.settings.clone_of and app.settings.confine for app in apps)
     sandboxer.ports.repair()
@@ -91,7 +91,7 @@ def _exceptions(in_use: Sequence[App]) -> Iterator[str]:
 
 
 def _is_sandboxed(worker: Worker) -> bool:
-    """Whether it was started confined; of that, the kernel shows only no_new_privs and mounts."""
+    """Whether it was started sandboxed; of that, the kernel shows only no_new_privs and mounts."""
     if (
         worker.settings.clone_of
         and not overlayroot.unavailable_reason()

@@ -129,7 +129,7 @@ def _app_state(app: BaseApp, launcher: Launcher, workers: tuple[WorkerStatus, ..
 
 
 def basic_status(app: BaseApp, state: str, wanted: int) -> AppStatus:
-    """Return the part of a state that sites and jobs have in common."""
+    """Return the part of a state that apps and jobs have in common."""
     settings = app.settings
     return AppStatus(
         name=app.name,

@@ -137,7 +137,8 @@ class UpgradeState(msgspec.Struct, frozen=True):
 
     :ivar listening: sockets that listen for visitors.
     :ivar children: children that exit by themselves, and have to be reaped.
-    :ivar kept: connections without an edge; see :class:`~ood.proxysupervisor.supervisor.ProxySupervisor`.
+    :ivar kept: connections without a proxy process; see
+        :class:`~ood.proxysupervisor.supervisor.ProxySupervisor`.
     :ivar joining: sockets on which workers' processes join, and send misrouted requests, by
         directory.
     :ivar store: socket to the descriptor store, which the next version replaces by its own.

@@ -1,4 +1,4 @@
-"""An edge's knowledge of the sites' hashed files."""
+"""A proxy process's knowledge of the apps' hashed files."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from ood.proxy.core.assets.names import url_spellings
 from ood.proxy.core.assets.releases import AppAssets, url_paths
 
 WAITING_MAX = 1024
-"""Maximum number of one site's requests that wait for the survey of a new release."""
+"""Maximum number of one app's requests that wait for the survey of a new release."""
 
 
 class AppAssetIndex:
-    """One site's hashed files, by the path of a request for them.
+    """One app's hashed files, by the path of a request for them.
 
     :ivar kept: for each, its directory and its path below that.
     """
@@ -38,7 +38,7 @@ class AppAssetIndex:
         self.waiting: list[Deferred[None]] = []
 
     def when_changed(self) -> Deferred[None] | None:
-        """Return a Deferred for the next news about the site; None if too many wait."""
+        """Return a Deferred for the next news about the app; None if too many wait."""
         if len(self.waiting) >= WAITING_MAX:
             return None
         self.waiting.append(Deferred())
@@ -46,8 +46,9 @@ class AppAssetIndex:
 
 
 class AssetIndex:
-    """:ivar by_app: the sites that have hashed files.
-    :ivar cached_apps: the apps whose assets are kept in memory. An app with ``cache`` has its own rules.
+    """:ivar by_app: the apps that have hashed files.
+    :ivar cached_apps: the apps whose assets are kept in memory. An app with ``cache`` has its own
+        rules.
     :ivar restricted: the apps that may refuse a client for who it is.
     :ivar fetching: number of assets that are being fetched.
     """

@@ -63,7 +63,7 @@ class ProxyContext:
     :ivar frontends: static files in front of apps.
     :ivar cached_apps: apps whose responses are stored in ``cache``.
     :ivar repeated: responses from it that are likely to be requested again soon.
-    :ivar assets: the sites' hashed files.
+    :ivar assets: the apps' hashed files.
     :ivar compressed: files that were compressed once, for all visitors.
     :ivar compressing: apps whose responses are compressed.
     :ivar any_worker: apps whose workers are all equivalent for a request.

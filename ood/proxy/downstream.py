@@ -7,8 +7,8 @@ other only by the interfaces here.
 Order of calls
 ==============
 
-:func:`ood.proxy.handle.handle_request` creates the handler, sets :attr:`Downstream.handler`, and calls
-:meth:`Handler.start`. Then::
+:func:`ood.proxy.handle.handle_request` creates the handler, sets :attr:`Downstream.handler`, and
+calls :meth:`Handler.start`. Then::
 
     handler -> downstream   interim* (reply(end=True) | reply data* end | page | abort)
                             interim* tunnel data* end? (end_tunnel | abort)

@@ -70,7 +70,7 @@ class HstsChange(msgspec.Struct, frozen=True):
     line: bytes
 
     def is_set_in(self, fields: Mapping[str, str]) -> bool:
-        """Whether a site's own response headers include the field."""
+        """Whether an app's own response headers include the field."""
         return any(name.lower() == "strict-transport-security" for name in fields)
 
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:

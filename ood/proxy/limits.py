@@ -63,14 +63,14 @@ ACCEPT_WARNING_SECONDS: Final = 60.0
 SELF_PROBE_SECONDS: Final = 2.0
 """Timeout of a self-probe, which normally takes a millisecond."""
 PROBE_PAUSE_SECONDS: Final = 2 * SELF_PROBE_SECONDS
-"""Pause of other edges while one probes itself, because they would accept the connection; the
-service resumes them afterwards.
+"""Pause of other proxy processes while one probes itself, because they would accept the connection;
+the service resumes them afterwards.
 """
 ACCEPT_BATCH: Final = 16
 """Connections to accept before other events are handled, so that responses don't wait."""
 HALF_OPEN_PER_CLIENT_MAX = 256
-"""Connections without a complete request of one IPv4 address or IPv6 /64, at each edge: browsers
-open six.
+"""Connections without a complete request of one IPv4 address or IPv6 /64, at each proxy process:
+browsers open six.
 """
 PENDING_MAX = 8192
 """Maximum of such connections over all clients; beyond it the oldest is closed."""
@@ -81,8 +81,8 @@ RETRY_PAUSE_SECONDS: Final = 0.05
 connections for some milliseconds.
 """
 UPSTREAMS_PER_APP_MAX = 25_000
-"""Upstream connections to one app, at each edge. Every visitor with a WebSocket, an event stream or
-a long poll holds one; Linux has 28,232 local ports for connections to one address.
+"""Upstream connections to one app, at each proxy process. Every visitor with a WebSocket, an event
+stream or a long poll holds one; Linux has 28,232 local ports for connections to one address.
 """
 PROBE_SECONDS: Final = 1.0
 """Interval at which a new upstream connection is opened although there are idle ones, to find
@@ -108,7 +108,8 @@ clients, and bodies that wait for their apps. One connection can reach 25 MB, an
 """
 BUFFERED_BODY_BYTES_MAX = 67_108_864
 """Longest body that is received before its app gets the request. It is kept in memory, because
-edges write no files; clients state the length of nearly all larger ones."""
+proxy processes write no files; clients state the length of nearly all larger ones.
+"""
 BUFFER_WARNING_SECONDS: Final = 60.0
 """Interval between warnings that :data:`BUFFER_BUDGET_BYTES` was reached."""
 PROXY_HEADER_WARNING_SECONDS: Final = 60.0

@@ -1,4 +1,6 @@
-"""Accepts connections, assigns their clients to edges, and limits those without a request."""
+"""Accepts connections, assigns their clients to proxy processes, and limits those without a
+request.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,7 @@ from ood.proxy.selfprobe import SelfProbe, answer_probe
 _log = Logger()
 
 PORT_BYTES = 2
-"""Size of the local port number that is sent to another edge with a connection."""
+"""Size of the local port number that is sent to another proxy process with a connection."""
 
 _PEEK = int(socket.MSG_PEEK | socket.MSG_DONTWAIT)
 
@@ -252,11 +254,11 @@ classImplements(Listener, IReadDescriptor)  # a decorator would keep mypyc from 
 
 
 class ClientSharding:
-    """Assigns each client to one edge, which holds its TLS session and rate limit state.
+    """Assigns each client to one proxy process, which holds its TLS session and rate limit state.
 
-    The edge that accepts a connection passes it on unread.
+    The proxy process that accepts a connection passes it on unread.
 
-    :param number: this edge's number.
+    :param number: this proxy process's number.
     :param rules: knows the trusted proxies, each of which has many clients.
     """
 
@@ -275,13 +277,13 @@ class ClientSharding:
         self._limited = any(app.rate_limit for app in document.apps.values())
 
     def add(self, number: int, sock: socket.socket) -> None:
-        """Start sharing clients with the edge at the other end of ``sock``."""
+        """Start sharing clients with the proxy process at the other end of ``sock``."""
         lost = partial(self.remove, number)
         self._channels[number] = FdChannel(self._reactor, self._clock, sock, self._received, lost)
         self._channels[number].start()
 
     def remove(self, number: int) -> None:
-        """Stop sharing with another edge; it still gets connections in transit."""
+        """Stop sharing with another proxy process; it still gets connections in transit."""
         channel = self._channels.pop(number, None)
         if channel is not None:
             channel.close()
@@ -291,10 +293,10 @@ class ClientSharding:
             self.remove(number)
 
     def share(self, receiver: Receiver, entry: EntryPoint) -> Receiver:
-        """Return a receiver for ``entry`` that gives ``receiver`` this edge's share.
+        """Return a receiver for ``entry`` that gives ``receiver`` this proxy process's share.
 
-        It also gets connections that others accepted there for this edge, even when this edge no
-        longer accepts.
+        It also gets connections that others accepted there for this proxy process, even when this
+        proxy process no longer accepts.
         """
         self._receivers[entry.port] = receiver, entry
         return partial(self._accepted, receiver)
@@ -305,7 +307,9 @@ class ClientSharding:
             receiver(incoming)
 
     def _pass_on(self, incoming: UnreadConnection) -> bool:
-        """Pass a connection to its edge; return False if that is this edge, or isn't reading."""
+        """Pass a connection to its proxy process; return False if that is this proxy process, or
+        isn't reading.
+        """
         channel = self._channels.get(self._process_of(*incoming.address))
         if channel is None or channel.blocked:
             return False
@@ -316,7 +320,9 @@ class ClientSharding:
         return True
 
     def _process_of(self, address: str, port: int) -> int:
-        """Rendezvous hashing: when an edge is replaced, the others keep most of their clients."""
+        """Rendezvous hashing: when a proxy process is replaced, the others keep most of their
+        clients.
+        """
         key, rules = client_key(address), self._rules
         is_trusted = rules.behind_proxy and (
             rules.trusts(address) or rules.expects_proxy_header(address)

@@ -34,8 +34,8 @@ class ReverseProxy(Service):
     It listens on the sockets that :meth:`listen` gets.
 
     :param open_files: this process's limit of descriptors, most of which are for clients.
-    :param number: its edge's number.
-    :ivar peers: the other edges.
+    :param number: its proxy process's number.
+    :ivar peers: the other proxy processes.
     """
 
     name = "proxy"
@@ -130,7 +130,7 @@ class ReverseProxy(Service):
 
         def give_up() -> None:
             for probe in probes.values():
-                probe.reset()  # or another edge would take it for a visitor's request
+                probe.reset()  # or another proxy process would take it for a visitor's request
 
         limit = self.context.clock.callLater(limits.SELF_PROBE_SECONDS, give_up)
         silent = [name for name, probe in probes.items() if not await probe.answered]
@@ -168,7 +168,7 @@ class ReverseProxy(Service):
         """
         self._close_ports()
         self.context.draining = True
-        self.context.cached_apps.stop()  # the service no longer sends this edge invalidations
+        self.context.cached_apps.stop()  # the service no longer sends this proxy process invalidations
         self.context.cache.resize(0)
         for member in self.context.live:
             if isinstance(member, Http2Connection):

@@ -1,4 +1,4 @@
-"""The allowlist of files that may be opened for edges."""
+"""The allowlist of files that may be opened for proxy processes."""
 
 from __future__ import annotations
 
@@ -11,13 +11,15 @@ from ood.model.document import Document
 from ood.proxy.ipc.opener import Allowlist, OpenKind
 
 GRACE_SECONDS = 10.0
-"""How long a removed file stays allowed, because edges are updated later, and current requests may
-still need it.
+"""How long a removed file stays allowed, because proxy processes are updated later, and current
+requests may still need it.
 """
 
 
 def build_allowlist(document: Document) -> Allowlist:
-    """Return the files that edges need for ``document``, whether or not they can read them."""
+    """Return the files that proxy processes need for ``document``, whether or not they can read
+    them.
+    """
     found: dict[OpenKind, set[str]] = {"site": set(), "socket": set(), "tls": set()}
     for kind, path in _needed(document):
         found[kind].add(path)
@@ -54,7 +56,9 @@ class AllowedFiles:
         self._roots: Set[str] = frozenset()
 
     def converge(self, document: Document) -> None:
-        """Allow the files and sockets that ``document`` needs; call before sending it to edges."""
+        """Allow the files and sockets that ``document`` needs; call before sending it to proxy
+        processes.
+        """
         self._named = build_allowlist(document)
         self._update()
 

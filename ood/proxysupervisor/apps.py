@@ -1,4 +1,4 @@
-"""Apps without a program, served by the edges alone: static sites and external servers."""
+"""Apps without a program, served by the proxy processes alone: static sites and external servers."""
 
 from __future__ import annotations
 
@@ -74,12 +74,12 @@ class _AppWithoutProgram:
 
 @implementer(IApp)
 class UpstreamApp(_AppWithoutProgram):
-    """An app with external servers, whose status comes from the edges' reports."""
+    """An app with external servers, whose status comes from the proxy processes' reports."""
 
     def __init__(self, name: str, document: Document, settled: Settled, traffic: Traffic) -> None:
         super().__init__(name, document, traffic)
         self._settled = settled
-        self.reports: dict[int, AppStatus] = {}  # by edge
+        self.reports: dict[int, AppStatus] = {}  # by proxy process
 
     def settled(self) -> Deferred[None]:
         """Fire when a server answers, or the app is stopped; fail when none answers."""
@@ -95,7 +95,9 @@ class UpstreamApp(_AppWithoutProgram):
         return self.settled()
 
     def status(self) -> AppStatus:
-        """Return the status as the first edge sees it, with request counts from all edges."""
+        """Return the status as the first proxy process sees it, with request counts from all proxy
+        processes.
+        """
         reports = [self.reports[proxy_number] for proxy_number in sorted(self.reports)]
         if not reports:
             return self._status("launching")
@@ -105,7 +107,9 @@ class UpstreamApp(_AppWithoutProgram):
 
 
 def _summed(reports: list[AppStatus]) -> tuple[UpstreamStatus, ...]:
-    """Return the servers as seen by the first edge, with the sums of all edges' counts."""
+    """Return the servers as seen by the first proxy process, with the sums of all proxy processes'
+    counts.
+    """
     every: dict[str, list[UpstreamStatus]] = {one.address: [] for one in reports[0].upstreams}
     for status in reports:
         for one in status.upstreams:
@@ -143,7 +147,7 @@ class UpstreamApps:
         self.apps = apps
 
     def record(self, proxy_number: int, status: AppStatus) -> None:
-        """Process an edge's report about an app's servers."""
+        """Process a proxy process's report about an app's servers."""
         if status.name in self.apps:
             self.apps[status.name].reports[proxy_number] = status
 

@@ -1,4 +1,4 @@
-"""Statistics and clearing of the edges' caches."""
+"""Statistics and clearing of the proxy processes' caches."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from ood.proxysupervisor.processes import ProxyProcess
 
 @implementer(ICaches)
 class ProxyCaches:
-    """:param processes: returns the edges."""
+    """:param processes: returns the proxy processes."""
 
     def __init__(self, processes: Callable[[], Iterable[ProxyProcess]]) -> None:
         self._processes = processes
@@ -30,7 +30,7 @@ class ProxyCaches:
         self._uses[use.app][proxy_number] = use
 
     def gone(self, proxy_number: int) -> None:
-        """Remove an edge that has exited, but keep its counts."""
+        """Remove a proxy process that has exited, but keep its counts."""
         for app, uses in self._uses.items():
             use = uses.pop(proxy_number, None)
             if use is not None:
@@ -44,7 +44,7 @@ class ProxyCaches:
             self._ended.pop(name, None)
 
     def status(self, app: str) -> CacheStatus:
-        """Return an app's cache statistics since startup. Each edge holds a full copy."""
+        """Return an app's cache statistics since startup. Each proxy process holds a full copy."""
         uses = [*self._uses[app].values()]
         hits, misses = self._ended[app]
         return CacheStatus(
@@ -55,13 +55,15 @@ class ProxyCaches:
         )
 
     async def clear(self, app: str, path: str = "") -> None:
-        """Remove an app's responses from all edges, and wait for completion.
+        """Remove an app's responses from all proxy processes, and wait for completion.
 
         :param path: only remove responses at or below this path.
         """
         sent = quote(path, safe=punctuation).rstrip("/")  # as browsers send it
         asked = [process.ask(m.ClearCache, app, sent) for process in self._processes()]
-        await DeferredList(asked, consumeErrors=True)  # an edge that has exited has no cache
+        await DeferredList(
+            asked, consumeErrors=True
+        )  # a proxy process that has exited has no cache
 
     def follow(self, event: Event) -> None:
         """Clear an app's responses after a restart or a deployment."""

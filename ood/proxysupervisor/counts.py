@@ -1,4 +1,4 @@
-"""Sums up the edges' counts."""
+"""Sums up the proxy processes' counts."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ood.traffic.traffic import AppRequestStats, RequestCounts, Traffic
 
 
 class TrafficAggregator:
-    """Aggregates the edges' request counts.
+    """Aggregates the proxy processes' request counts.
 
     :ivar traffic: where all requests are counted.
     :param access: where requests are logged.
@@ -30,7 +30,7 @@ class TrafficAggregator:
         ] = {}  # not by name: it may be reused
 
     def add_counts(self, proxy_number: int, counted: m.Counted) -> None:
-        """Add the difference since an edge's last report."""
+        """Add the difference since a proxy process's last report."""
         self._totals[proxy_number] = counted.totals
         for app in counted.apps:
             entry = self.traffic.of(app.app)
@@ -60,7 +60,7 @@ class TrafficAggregator:
             log.add(line, instance)
 
     def gone(self, proxy_number: int) -> None:
-        """Remove an edge that has exited, with its open requests."""
+        """Remove a proxy process that has exited, with its open requests."""
         for number, entry in [key for key in self._in_flight if key[0] == proxy_number]:
             entry.in_flight -= self._in_flight.pop((number, entry))
         last = self._totals.pop(proxy_number, None)

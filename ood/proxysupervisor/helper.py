@@ -1,13 +1,13 @@
 """The helper: a mostly idle process that runs beside the service.
 
-* It preloads the modules that edges need, and forks the edges. An edge therefore starts in a few
-  milliseconds, and uses only the memory that it modifies.
-* As root, it arranges to open files and sockets that edges may not
+* It preloads the modules that proxy processes need, and forks the proxy processes. A proxy process
+  therefore starts in a few milliseconds, and uses only the memory that it modifies.
+* As root, it arranges to open files and sockets that proxy processes may not
   (:mod:`ood.proxysupervisor.opener`).
 * It keeps workers' descriptors, and outlives a service that is killed (:mod:`ood.procmon.fdstore`).
 
 It is forked before any reactor, thread, key or setting exists, and doesn't read its stored data
-while it still forks edges, so no edge inherits a secret.
+while it still forks proxy processes, so no proxy process inherits a secret.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from ood.proxysupervisor.opener.server import OpenerServer
 ANSWER_SECONDS = 10.0
 """Timeout of the helper's answer when it forks; it has nothing else to do."""
 BEGIN_BYTES_MAX = 4096
-"""Length of an edge's first message."""
+"""Length of a proxy process's first message."""
 OOM_SCORE = Path("/proc/self/oom_score_adj")
 OOM_SCORE_ADJUSTMENT = "-900"
 """The OOM killer should pick almost anything else first: the helper uses little memory."""
@@ -49,7 +49,9 @@ PRELOADED = (
     "ood.proxy.http2.upstream",
     "zstandard",
 )
-"""Modules that edges import on first use, when they may lack the rights. Some are optional."""
+"""Modules that proxy processes import on first use, when they may lack the rights. Some are
+optional.
+"""
 
 _decode = m.TO_FORK_SERVER.decode
 _encode = msgspec.msgpack.Encoder().encode
@@ -83,7 +85,7 @@ def start_helper() -> tuple[ForkServer, FdStore]:
 
 
 class ForkServer:
-    """Starts edges.
+    """Starts proxy processes.
 
     :param sock: connects to the helper.
     """
@@ -94,13 +96,13 @@ class ForkServer:
         sock.settimeout(ANSWER_SECONDS)
 
     def __call__(self, sock: socket.socket, begin: m.Begin) -> Callable[[], None]:
-        """Start an edge that communicates over ``sock``; return a function that kills it.
+        """Start a proxy process that communicates over ``sock``; return a function that kills it.
 
         :raises StartupError: the helper has exited, or can't fork.
         """
         try:
             if self._unanswered:
-                self._read_pid()  # of an edge that came too late, and has ended
+                self._read_pid()  # of a proxy process that came too late, and has ended
             socket.send_fds(self._sock, [_encode(begin)], [sock.fileno()])
             self._unanswered = True
             pid = self._read_pid()
@@ -117,13 +119,13 @@ class ForkServer:
         return int(answer or b"0")
 
     def allow(self, openable: Allowlist) -> None:
-        """Set the files that may be opened for edges."""
+        """Set the files that may be opened for proxy processes."""
         if os.geteuid() != 0:
-            return  # the edge has the service's rights
+            return  # the proxy process has the service's rights
         with open(os.memfd_create("openable"), "w+b") as file:  # it may be long
             file.write(_encode(openable))
             file.seek(0)
-            with suppress(OSError):  # without the helper there will be no edges either
+            with suppress(OSError):  # without the helper there will be no proxy processes either
                 socket.send_fds(self._sock, [_encode(m.Allow())], [file.fileno()])
 
     def close(self) -> None:
@@ -149,12 +151,12 @@ class _Killer:
 
 
 def _serve(launching: socket.socket, keeping: socket.socket) -> None:
-    """Run the helper, until there are no edges, and no descriptors to keep."""
+    """Run the helper, until there are no proxy processes, and no descriptors to keep."""
     setproctitle("ood helper")
     close_other_descriptors(launching.fileno(), keeping.fileno())  # systemd may have passed sockets
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.SIG_IGN)  # only the service stops it and the edges
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # edges needn't be reaped
+        signal.signal(number, signal.SIG_IGN)  # only the service stops it and the proxy processes
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # proxy processes needn't be reaped
     forking, store = _ForkLoop(launching), FdStoreProcess()
     keeping.setblocking(False)
     with keeping:
@@ -164,12 +166,12 @@ def _serve(launching: socket.socket, keeping: socket.socket) -> None:
     store.outlive_service()
     if not hung:
         with suppress(ChildProcessError):
-            os.wait()  # returns after the last edge, because their exit status is ignored
+            os.wait()  # returns after the last proxy process, because their exit status is ignored
     os._exit(0)
 
 
 class _ForkLoop:
-    """Forks edges, and serves their requests to open files."""
+    """Forks proxy processes, and serves their requests to open files."""
 
     def __init__(self, control: socket.socket) -> None:
         self._control = control
@@ -215,7 +217,7 @@ class _ForkLoop:
         return True
 
     def _fork(self, sock: socket.socket, begin: m.Begin) -> int:
-        """Start an edge; return its PID."""
+        """Start a proxy process; return its PID."""
         opener = self._opener.admit() if os.geteuid() == 0 else None
         with sock, opener or nullcontext():
             pid = os.fork()
@@ -236,13 +238,13 @@ class _ForkLoop:
             run_proxy_process(sock, begin, opener)
             status = 0
         except Exception:
-            traceback.print_exc()  # the service only sees that the edge ends
+            traceback.print_exc()  # the service only sees that the proxy process ends
         finally:
             sys.stdout.flush()
             sys.stderr.flush()
             os._exit(status)
 
     def close(self) -> bool:
-        """Stop serving edges; return whether a request to open a file is still hanging."""
+        """Stop serving proxy processes; return whether a request to open a file is still hanging."""
         self._control.close()
         return not self._opener.close()

@@ -20,7 +20,7 @@ class AppPorts:
     """The apps' own ports.
 
     :param opened: called with each socket and its app; the socket stays open here until ``closed``.
-    :param closed: called with a socket on which edges must stop accepting.
+    :param closed: called with a socket on which proxy processes must stop accepting.
     :param failed: called with an app, and why its port can't be bound.
     """
 
@@ -54,7 +54,9 @@ class AppPorts:
             if owner is None:
                 sock.close()
                 continue
-            self.open[owner] = sock  # it can't be bound again until edges have closed it, too
+            self.open[owner] = (
+                sock  # it can't be bound again until proxy processes have closed it, too
+            )
             if owner != name:
                 self._opened(sock, owner)
         self._open_missing()

@@ -1,7 +1,7 @@
-"""Whether each edge serves visitors on every port.
+"""Whether each proxy process serves visitors on every port.
 
-All edges accept from the same sockets, so one edge sends a request to itself while the others
-pause. This takes a few milliseconds.
+All proxy processes accept from the same sockets, so one proxy process sends a request to itself
+while the others pause. This takes a few milliseconds.
 """
 
 from __future__ import annotations
@@ -22,14 +22,15 @@ from ood.proxysupervisor.processes import ProxyProcess
 PROBE_INTERVAL_SECONDS = 10.0
 """Interval between probes, which bounds how long an unserved port goes unnoticed."""
 ANSWER_SECONDS = limits.SELF_PROBE_SECONDS + 1.0
-"""Timeout of an edge's answer. A slower edge is hung, which is detected elsewhere."""
+"""Timeout of a proxy process's answer. A slower proxy process is hung, which is detected elsewhere.
+"""
 
 
 class ProxyProbes:
-    """Probes the edges periodically.
+    """Probes the proxy processes periodically.
 
-    :param processes: returns the edges that accept connections.
-    :param replace: called with an edge that has stopped serving a port.
+    :param processes: returns the proxy processes that accept connections.
+    :param replace: called with a proxy process that has stopped serving a port.
     """
 
     log = Logger()
@@ -63,9 +64,9 @@ class ProxyProbes:
             self._probing = False
 
     async def _check(self, process: ProxyProcess) -> None:
-        """Probe an edge, and retry once, since a busy machine may just have been slow.
+        """Probe a proxy process, and retry once, since a busy machine may just have been slow.
 
-        An edge that has never served is not replaced: its successor would do no better.
+        A proxy process that has never served is not replaced: its successor would do no better.
         """
         process.probe_error = await self._probe(process) and await self._probe(process)
         if not process.probe_error:
@@ -79,7 +80,7 @@ class ProxyProbes:
             self._replace(process)
 
     async def _probe(self, process: ProxyProcess) -> str:
-        """Return the probe's error; empty if the edge serves all ports, or can't be asked."""
+        """Return the probe's error; empty if the proxy process serves all ports, or can't be asked."""
         others: list[ProxyProcess] = []
         try:
             # If it hangs or has exited, nobody would accept visitors while the others pause.

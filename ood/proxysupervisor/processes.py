@@ -1,4 +1,4 @@
-"""Keeps the desired number of edge processes running, replacing any that exit or hang."""
+"""Keeps the desired number of proxy process processes running, replacing any that exit or hang."""
 
 from __future__ import annotations
 
@@ -22,29 +22,31 @@ from ood.proxy.ipc.state import ProxyState, Update
 from ood.proxysupervisor.helper import ForkServer
 
 CHECK_SECONDS = 1.0
-"""Interval between hang checks; an edge reports something each second."""
+"""Interval between hang checks; a proxy process reports something each second."""
 MISSED_CHECKS_MAX = 10
-"""Consecutive silent checks after which an edge counts as hung.
+"""Consecutive silent checks after which a proxy process counts as hung.
 
 Not a duration: a service that was stalled itself, by a slow disk for example, hasn't read what its
-edges sent meanwhile.
+proxy processes sent meanwhile.
 """
 UPTIME_SECONDS_MIN = 5.0
-"""An edge that exits sooner than this has failed to start, so its successor is delayed."""
+"""A proxy process that exits sooner than this has failed to start, so its successor is delayed."""
 RESTART_DELAY_SECONDS = 1.0
-"""Delay before an edge that died young, or couldn't be forked, is replaced."""
+"""Delay before a proxy process that died young, or couldn't be forked, is replaced."""
 STALL_DELAY_FACTOR = 5
 """A fork blocks the service while the helper hangs; the next try waits this many times as long."""
 DEFAULT_COUNT_MAX = 4
-"""Default limit for the number of edges: most sites' workers need the other processors more."""
+"""Default limit for the number of proxy processes: most apps' workers need the other processors
+more.
+"""
 SMALL_MACHINE_BYTES = 1_000_000_000
-"""A machine with less memory has one edge by default."""
+"""A machine with less memory has one proxy process by default."""
 
 
 class ProxyProcess:
-    """The service's handle on one edge process.
+    """The service's handle on one proxy process process.
 
-    :ivar number: unique number, also among earlier edges.
+    :ivar number: unique number, also among earlier proxy processes.
     :ivar send: sends it a message.
     :ivar kill: kills it.
     :ivar started: when it was started.
@@ -75,7 +77,7 @@ class ProxyProcess:
         self._numbers = itertools.count(1)
 
     def ask(self, request: Callable[..., m.ToProxy], *more: str) -> Deferred[None]:
-        """Send a request; return a Deferred for the edge's answer.
+        """Send a request; return a Deferred for the proxy process's answer.
 
         :param request: makes the message from a number and ``more``.
         """
@@ -94,7 +96,7 @@ class ProxyProcess:
                 waiting.callback(None)
 
     def gone(self) -> None:
-        """Handle the edge's exit."""
+        """Handle the proxy process's exit."""
         for number in [*self._pending]:
             self.answered(m.Done(number, "the proxy process has exited"))
         self.ended.callback(None)
@@ -102,18 +104,18 @@ class ProxyProcess:
 
 class ProxyProcessOwner(Protocol):
     def greet(self, process: ProxyProcess) -> None:
-        """Send a new edge the whole state."""
+        """Send a new proxy process the whole state."""
 
     def received(self, process: ProxyProcess, message: m.FromProxy) -> None: ...
 
     def gone(self, process: ProxyProcess) -> None:
-        """An edge has exited."""
+        """A proxy process has exited."""
 
 
 class ProxyProcesses:
-    """Supervises the edge processes.
+    """Supervises the proxy process processes.
 
-    :ivar begin: initial message to each edge, except its number.
+    :ivar begin: initial message to each proxy process, except its number.
     """
 
     log = Logger()
@@ -143,20 +145,20 @@ class ProxyProcesses:
         return iter([*self._processes.values()])
 
     def next(self) -> ProxyProcess | None:
-        """Return the next edge in round-robin order."""
+        """Return the next proxy process in round-robin order."""
         processes = self.accepting()
         return processes[next(self._turns) % len(processes)] if processes else None
 
     def first(self) -> ProxyProcess | None:
-        """Return the edge that reports events which all edges detect."""
+        """Return the proxy process that reports events which all proxy processes detect."""
         return next(iter(self._processes.values()), None)
 
     def accepting(self) -> list[ProxyProcess]:
-        """Return the edges that accept connections."""
+        """Return the proxy processes that accept connections."""
         return [process for process in self if not process.draining]
 
     def obstacle(self) -> str:
-        """Return why no edge takes visitors' connections; empty if one does."""
+        """Return why no proxy process takes visitors' connections; empty if one does."""
         if any(process.up for process in self):
             return ""
         if self._failed:
@@ -172,14 +174,16 @@ class ProxyProcesses:
         return (f"not accepting connections: {obstacle}", *errors) if obstacle else tuple(errors)
 
     def scale_to(self, count: int | None) -> None:
-        """Set the number of edges; by default as many as fit this machine."""
+        """Set the number of proxy processes; by default as many as fit this machine."""
         if not self._wanted:
             self._checks.start()
         self._wanted = count or default_process_count()
         self._scale()
 
     def _scale(self) -> None:
-        """Start missing edges; if there are too many, the newest ones accept no new clients."""
+        """Start missing proxy processes; if there are too many, the newest ones accept no new
+        clients.
+        """
         processes = self.accepting()
         if self._restart_delay is None:
             began = self._clock.seconds()
@@ -200,7 +204,7 @@ class ProxyProcesses:
         process.send(m.Retire())
 
     def replace(self, process: ProxyProcess) -> None:
-        """Replace the edge; it ends once its clients have left."""
+        """Replace the proxy process; it ends once its clients have left."""
         self._drain(process)
         self._scale()
 
@@ -234,14 +238,14 @@ class ProxyProcesses:
     ) -> None:
         process.missed_checks, process.up = 0, True
         if sock is not None:
-            sock.close()  # edges never send sockets
+            sock.close()  # proxy processes never send sockets
         if isinstance(message, m.Done):
             process.answered(message)
         else:
             self._owner.received(process, message)
 
     def _kill_hung(self) -> None:
-        """Kill edges that hang."""
+        """Kill proxy processes that hang."""
         for process in self:
             process.missed_checks += 1
             if process.missed_checks > MISSED_CHECKS_MAX:
@@ -251,7 +255,7 @@ class ProxyProcesses:
                 process.kill()
 
     def _lost(self, process: ProxyProcess) -> None:
-        """Replace an edge that has exited, unless it was asked to."""
+        """Replace a proxy process that has exited, unless it was asked to."""
         if self._processes.pop(process.number, None) is None:
             return
         process.kill()  # it may still run, and send invalid data
@@ -277,7 +281,7 @@ class ProxyProcesses:
         self._scale()
 
     def retire(self) -> None:
-        """Stop all edges once their clients have left."""
+        """Stop all proxy processes once their clients have left."""
         self._wanted = 0
         self._cancel()
         for process in self:
@@ -290,7 +294,7 @@ class ProxyProcesses:
             self._restart_delay.cancel()
 
     async def stop(self, seconds: float) -> None:
-        """Stop all edges; kill those that take longer than ``seconds``."""
+        """Stop all proxy processes; kill those that take longer than ``seconds``."""
         self._cancel()
         processes = [*self]
         for process in processes:
@@ -306,7 +310,7 @@ class ProxyProcesses:
 
 
 def _connect_peers(one: ProxyProcess, other: ProxyProcess) -> None:
-    """Connect two edges, which share connections and caches."""
+    """Connect two proxy processes, which share connections and caches."""
     for section in ("peers", "caches"):
         here, there = socket.socketpair()
         with here, there:
@@ -317,7 +321,7 @@ def _connect_peers(one: ProxyProcess, other: ProxyProcess) -> None:
 
 
 def default_process_count() -> int:
-    """Return the default number of edges for this machine."""
+    """Return the default number of proxy processes for this machine."""
     if psutil.virtual_memory().total < SMALL_MACHINE_BYTES:
         return 1
     return min(len(os.sched_getaffinity(0)), DEFAULT_COUNT_MAX)

@@ -1,4 +1,4 @@
-"""Sites' own files: error pages, and long lists of redirects."""
+"""Apps' own files: error pages, and long lists of redirects."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _Stamp = tuple[int, int, int] | None
 
 
 class RuleFilePaths(msgspec.Struct, frozen=True):
-    """The files that a site names; relative paths start at ``cwd``."""
+    """The files that an app names; relative paths start at ``cwd``."""
 
     cwd: str
     error_pages: Mapping[str, str] = {}
@@ -43,7 +43,7 @@ class RuleFilePaths(msgspec.Struct, frozen=True):
 
 
 class LoadedRuleFiles(msgspec.Struct, frozen=True):
-    """Content of a site's files.
+    """Content of an app's files.
 
     :ivar errors: files that can't be used, with reasons.
     :ivar complete: whether every file could be read.
@@ -67,7 +67,7 @@ def _stamp(path: str) -> _Stamp:
 def read_rule_files(
     wanted: Mapping[str, RuleFilePaths], known: Mapping[str, LoadedRuleFiles]
 ) -> dict[str, LoadedRuleFiles]:
-    """Return the contents of every site's files; unchanged ones are not read again."""
+    """Return the contents of every app's files; unchanged ones are not read again."""
     found = {}
     for name, named in wanted.items():
         before, stamps = known.get(name), named.stamps()

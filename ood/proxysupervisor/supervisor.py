@@ -1,4 +1,4 @@
-"""The service's side of the edges: sends them their state and handles their reports."""
+"""The service's side of the proxy processes: sends them their state and handles their reports."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ from ood.proxysupervisor.sync import ProxyStateSync
 from ood.proxysupervisor.workers import WorkerSync
 
 SETTLE_SLACK_SECONDS = 1.0
-"""Additional time for an edge to report that it has settled, after its own limit."""
+"""Additional time for a proxy process to report that it has settled, after its own limit."""
 END_SLACK_SECONDS = 5.0
-"""Grace period for an edge to exit, beyond its own limit."""
+"""Grace period for a proxy process to exit, beyond its own limit."""
 SETTINGS_FIELDS = fields_where(Settings, lambda key: key.for_proxy)
 APP_FIELDS = fields_where(App, lambda key: key.for_proxy)
 
@@ -53,7 +53,7 @@ S = TypeVar("S", App, Settings)
 
 
 class SupervisorDependencies(msgspec.Struct, frozen=True):
-    """Sources of the edges' state, and receivers of their reports.
+    """Sources of the proxy processes' state, and receivers of their reports.
 
     :ivar endpoints: returns the endpoints of an app's workers; None if it has no program.
     :ivar remark: ``remark(app, text)`` writes to an app's log.
@@ -81,16 +81,16 @@ class SupervisorDependencies(msgspec.Struct, frozen=True):
 
 @implementer(IProxy)
 class ProxySupervisor(Service):
-    """Manages all edges.
+    """Manages all proxy processes.
 
-    :param launch: starts an edge.
+    :param launch: starts a proxy process.
     :param http: listening sockets for HTTP; like those for HTTPS, they are closed at the end.
-    :param begin: initial message to every edge, except its number.
-    :ivar totals: returns the counts of all edges since the start.
-    :ivar caches: the apps' responses that edges have stored.
-    :ivar assets: the hashed files of the sites' releases.
-    :ivar kept: connections that workers return while there is no edge, by descriptor; with the app
-        that sent misrouted requests, or nothing for a client's idle connection.
+    :param begin: initial message to every proxy process, except its number.
+    :ivar totals: returns the counts of all proxy processes since the start.
+    :ivar caches: the apps' responses that proxy processes have stored.
+    :ivar assets: the hashed files of the apps' releases.
+    :ivar kept: connections that workers return while there is no proxy process, by descriptor; with
+        the app that sent misrouted requests, or nothing for a client's idle connection.
     """
 
     name = "edges"
@@ -193,7 +193,7 @@ class ProxySupervisor(Service):
         await self._background.stop()
 
     def retire(self) -> None:
-        """Stop the edges once their clients have left."""
+        """Stop the proxy processes once their clients have left."""
         self._ports.close()
         self._probes.stop()
         self._retired = True
@@ -212,7 +212,7 @@ class ProxySupervisor(Service):
         self._count = document.settings.edges
         self._openable.converge(document)
         self._served = document
-        if document.settings.web_domain:  # its site is not an app: no port, log or statistics
+        if document.settings.web_domain:  # its app is not an app: no port, log or statistics
             document = document.without_app(document.settings.web_domain)
         self._files.converge(document)
         self._document = document
@@ -259,7 +259,7 @@ class ProxySupervisor(Service):
             self._deps.reserved_changed()
 
     def greet(self, process: ProxyProcess) -> None:
-        """Send a new edge the whole state, its listening sockets last."""
+        """Send a new proxy process the whole state, its listening sockets last."""
         self._elect_health_checker()
         self._sync.greet(process)
         self._workers.greet(process)
@@ -292,7 +292,7 @@ class ProxySupervisor(Service):
             self._send_apps()
 
     def pushes_changed(self) -> None:
-        """Tell the edges of the webhooks' paths, which other machines have changed."""
+        """Tell the proxy processes of the webhooks' paths, which other machines have changed."""
         self._sync.replace(pushes=self._deps.pushes())
 
     @property
@@ -311,7 +311,7 @@ class ProxySupervisor(Service):
     # -- changes
 
     def _certificates_changed(self) -> None:
-        """Send the certificates to the edges, which drop those signed earlier."""
+        """Send the certificates to the proxy processes, which drop those signed earlier."""
         self._signer += 1
         self._send_certificates()
         self._send_challenges()
@@ -323,23 +323,27 @@ class ProxySupervisor(Service):
     # -- IEdge
 
     def reserved(self, app: str) -> ReservedRequests:
-        """Return the requests that edges must see regardless of the app's rules."""
+        """Return the requests that proxy processes must see regardless of the app's rules."""
         reserved = self._https_policy.reserved(app)
         return ReservedRequests(
             reserved.schemes, (*reserved.paths, *self._asset_paths.get(app, ()))
         )
 
     def workers_changed(self, app: str) -> None:
-        self.assets.refresh(app)  # edges must know of a new release before they use its worker
+        self.assets.refresh(
+            app
+        )  # proxy processes must know of a new release before they use its worker
         self._workers.changed(app)
 
     def adopt(self, app: str, sock: socket.socket) -> None:  # noqa: ARG002 its next request decides
-        """Give a client's idle connection to an edge."""
+        """Give a client's idle connection to a proxy process."""
         target: Backend | None = getattr(sock, "preferred_worker", None)
         self._send_socket(m.Adopt(0 if target is None else target.number), sock)
 
     def misrouted_requests(self, app: str, sock: socket.socket) -> None:
-        """Pass a stream of requests for other hosts, which a worker of ``app`` got, to an edge."""
+        """Pass a stream of requests for other hosts, which a worker of ``app`` got, to a proxy
+        process.
+        """
         self._send_socket(m.MisroutedRequests(app), sock)
 
     def _send_socket(self, message: m.ToProxy, sock: socket.socket) -> None:
@@ -353,7 +357,7 @@ class ProxySupervisor(Service):
             process.send(message, sock.fileno())
         as_untrusted(sock).close()
 
-    # -- messages from edges
+    # -- messages from proxy processes
 
     def _servers_settled(self, app: str) -> Deferred[None]:
         process = self._processes.first()
@@ -365,7 +369,7 @@ class ProxySupervisor(Service):
         self._elect_health_checker()
 
     def _elect_health_checker(self) -> None:
-        """Elect the edge that runs the tasks needed only once."""
+        """Elect the proxy process that runs the tasks needed only once."""
         first = self._processes.first()
         if first is not None:
             first.send(m.RunHealthChecks())
@@ -414,7 +418,7 @@ class ProxySupervisor(Service):
 
     def _remark(self, process: ProxyProcess, remark: m.AppLogLine) -> None:
         if remark.kind and process is not self._processes.first():
-            return  # every edge detects it; one reports it
+            return  # every proxy process detects it; one reports it
         self._deps.remark(remark.app, remark.text)
         if remark.kind:
             self._deps.publish(remark.kind, f"{remark.app}: {remark.text}", remark.app)
@@ -431,10 +435,10 @@ def certificate_sections(service: CertificateService) -> dict[str, dict[str, Any
 
 
 class DocumentRedactor:
-    """Documents for edges, without secrets of apps or the service.
+    """Documents for proxy processes, without secrets of apps or the service.
 
-    :ivar absent: apps whose files this machine doesn't have. Edges see them as programs without
-        workers, whose requests go to other machines.
+    :ivar absent: apps whose files this machine doesn't have. Proxy processes see them as programs
+        without workers, whose requests go to other machines.
     """
 
     def __init__(self) -> None:
@@ -442,7 +446,7 @@ class DocumentRedactor:
         self.absent: frozenset[str] = frozenset()
 
     def redact(self, document: Document) -> Document:
-        """Return the edges' part of a document; an unchanged app stays the same object."""
+        """Return the proxy processes' part of a document; an unchanged app stays the same object."""
         before, known = self._known, {}
         for name, app in document.apps.items():
             entry = before.get(name)
@@ -458,7 +462,7 @@ class DocumentRedactor:
 
 
 def _for_proxy(app: App) -> App:
-    """Edges also have to tell the administrator's rate limits from the project's."""
+    """Proxy processes also have to tell the administrator's rate limits from the project's."""
     keys = ("rateLimit", *(f"rules.{path}" for path in app.rules))
     origins = {key: app.origins[key] for key in keys if key in app.origins}
     return msgspec.structs.replace(_only(app, APP_FIELDS), origins=origins)

@@ -1,4 +1,4 @@
-"""Sends edges their state, and each change of it."""
+"""Sends proxy processes their state, and each change of it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ood.proxy.ipc.state import ListeningPort, ProxyState, Update, diff_states
 
 
 class StateReceiver(Protocol):
-    """An edge, as a receiver of state.
+    """A proxy process, as a receiver of state.
 
     :ivar number: unique, and never reused.
     """
@@ -24,10 +24,10 @@ class StateReceiver(Protocol):
 
 
 class ProxyStateSync:
-    """Keeps edges in the same state.
+    """Keeps proxy processes in the same state.
 
-    :param receivers: returns the edges.
-    :ivar state: state that all edges share; each has its own peers in addition.
+    :param receivers: returns the proxy processes.
+    :ivar state: state that all proxy processes share; each has its own peers in addition.
     """
 
     def __init__(self, receivers: Callable[[], Iterable[StateReceiver]]) -> None:
@@ -41,9 +41,9 @@ class ProxyStateSync:
         return bool(update.sections())
 
     def send(self, update: Update, but: StateReceiver | None = None) -> None:
-        """Apply an update, and send it to the edges.
+        """Apply an update, and send it to the proxy processes.
 
-        :param but: an edge to skip, because it already has the update.
+        :param but: a proxy process to skip, because it already has the update.
         """
         self.state.apply(update)
         if update.sections():
@@ -52,7 +52,7 @@ class ProxyStateSync:
                     receiver.send(update)
 
     def listen(self, sock: socket.socket, app: str = "", scheme: str = "http") -> None:
-        """Let edges accept on ``sock``, which stays open here until :meth:`unlisten`."""
+        """Let proxy processes accept on ``sock``, which stays open here until :meth:`unlisten`."""
         port = ListeningPort(sock.getsockname()[1], app, scheme)
         self.state.ports[sock.fileno()] = port
         for receiver in self.receivers():
@@ -62,11 +62,11 @@ class ProxyStateSync:
         self.send(Update(removed={"ports": (sock.fileno(),)}))
 
     def greet(self, receiver: StateReceiver) -> None:
-        """Send a new edge the whole state, except the ports (see :meth:`open_ports`)."""
+        """Send a new proxy process the whole state, except the ports (see :meth:`open_ports`)."""
         receiver.send(Update(msgspec.structs.replace(self.state, ports={})))
 
     def open_ports(self, receiver: StateReceiver) -> None:
-        """Give a new edge the listening sockets."""
+        """Give a new proxy process the listening sockets."""
         for descriptor, port in self.state.ports.items():
             _send_port(receiver, descriptor, port)
 

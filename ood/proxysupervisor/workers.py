@@ -1,4 +1,4 @@
-"""Tells the edges about the apps' processes."""
+"""Tells the proxy processes about the apps' processes."""
 
 from __future__ import annotations
 
@@ -22,13 +22,16 @@ from ood.proxy.ipc.state import Availability, Key, ProxyState, Update, WorkerSta
 from ood.proxysupervisor.sync import ProxyStateSync, StateReceiver
 
 LOADS_SECONDS = 1.0
-"""Interval at which edges get the connection counts; processes report them just as often."""
+"""Interval at which proxy processes get the connection counts; processes report them just as often.
+"""
 BACKLOG = 511
 """Listen backlog for a process on Node's cluster channel."""
 
 
 class NodeClusterPort:
-    """A loopback port for a process on Node's cluster channel, whose own ports edges can't use."""
+    """A loopback port for a process on Node's cluster channel, whose own ports proxy processes
+    can't use.
+    """
 
     def __init__(
         self, reactor: IReactorFDSet, clock: IReactorTime, endpoint: HandoffEndpoint
@@ -51,7 +54,7 @@ class NodeClusterPort:
 
 
 class AnnouncedWorker:
-    """A process known to the edges, and their load on it."""
+    """A process known to the proxy processes, and their load on it."""
 
     def __init__(self, endpoint: Endpoint, port: NodeClusterPort | None) -> None:
         self.endpoint = endpoint
@@ -71,7 +74,9 @@ class AnnouncedWorker:
         self.worker.givers = len(self._senders)
 
     def set_use(self, proxy: int, use: m.Use | None) -> None:
-        """Record how an edge uses the process; None means that the edge has exited."""
+        """Record how a proxy process uses the process; None means that the proxy process has
+        exited.
+        """
         if use is None:
             self._users.pop(proxy, None)
         else:
@@ -83,7 +88,7 @@ class AnnouncedWorker:
 
 
 class WorkerSync:
-    """Keeps the edges' data about apps' processes up to date.
+    """Keeps the proxy processes' data about apps' processes up to date.
 
     :param endpoints: returns the endpoints of an app's workers; None if it has no program.
     :ivar available_changed: called when :meth:`available` may be different.
@@ -207,13 +212,15 @@ class WorkerSync:
         )
 
     def _add_sender(self, proxy: StateReceiver, states: Mapping[int, WorkerState]) -> None:
-        """Record which of these processes an edge may give connections to."""
+        """Record which of these processes a proxy process may give connections to."""
         for number, state in states.items():
             if state.accepting or state.lingers:
                 self._sent[number].add_sender(proxy.number)
 
     def _open_channel(self, proxy: StateReceiver, endpoint: Endpoint) -> None:
-        """Open a socket channel between a process and an edge, if the process uses channels."""
+        """Open a socket channel between a process and a proxy process, if the process uses
+        channels.
+        """
         if isinstance(endpoint, JoinedEndpoint):
             opened = partial(self._opened, proxy, endpoint.backend.number)
             endpoint.request_channel(next(self._channels), opened)
@@ -225,7 +232,7 @@ class WorkerSync:
         sock.close()
 
     def greet(self, proxy: StateReceiver) -> None:
-        """Open channels to all processes for an edge that already knows of them."""
+        """Open channels to all processes for a proxy process that already knows of them."""
         self._add_sender(proxy, self._sync.state.workers)
         for sent in self._sent.values():
             self._open_channel(proxy, sent.endpoint)
@@ -233,8 +240,8 @@ class WorkerSync:
     def _send_loads(self) -> None:
         """Send the counts of all workers of an app if any has changed.
 
-        Edges add the connections that they give. A worker whose count stays the same would seem
-        ever busier than the others, and get no more.
+        Proxy processes add the connections that they give. A worker whose count stays the same
+        would seem ever busier than the others, and get no more.
         """
         loads: dict[int, int] = {}
         for numbers in self._by_app.values():
@@ -250,12 +257,12 @@ class WorkerSync:
             if isinstance(endpoint, JoinedEndpoint):
                 yield number, endpoint.stats.connections
 
-    # -- messages from edges
+    # -- messages from proxy processes
 
     def record(
         self, proxy: int, message: m.Use | m.Drained | m.OutOfDescriptors | m.Misbehaved
     ) -> None:
-        """Process an edge's message about a process."""
+        """Process a proxy process's message about a process."""
         sent, state = self._sent.get(message.number), self._sync.state.workers.get(message.number)
         if sent is None or state is None:
             return

@@ -1,4 +1,4 @@
-"""The secrets that connect a site to its repository: its deploy key, and its webhook's."""
+"""The secrets that connect an app to its repository: its deploy key, and its webhook's."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ from ood.model.deployment.pushes import PushSecret, derive_push_secret
 from ood.model.document import App
 
 DIRECTORY = "secrets"
-"""Their directory in a saved site."""
+"""Their directory in a saved app."""
 PUSH, DEPLOY_KEY = "push.json", "deploy-key"
 KEY_FILES = ("", ".pub")
 """Suffixes of a key's files."""
 ROTATED, UNFINISHED = "renewed", "unfinished"
-"""Directory with each site's previous variables, and the mark of a renewal in progress."""
+"""Directory with each app's previous variables, and the mark of a renewal in progress."""
 PUSH_SECRET_BYTES = 20
 
 
 class AppSecrets:
     """:param directory: holds the keys; only ood's user can read it.
     :param key: this machine's key, from which webhooks' secrets are derived.
-    :param identity: returns the name that a site keeps through renames.
-    :ivar interrupted: the sites whose renewal an earlier ood left unfinished, with its time.
+    :param identity: returns the name that an app keeps through renames.
+    :ivar interrupted: the apps whose renewal an earlier ood left unfinished, with its time.
     """
 
     def __init__(self, directory: Path, key: bytes, identity: Callable[[str], str] = str) -> None:
@@ -44,11 +44,11 @@ class AppSecrets:
         self.interrupted = {mark.parent.name: mark.read_text("ascii") for mark in marks}
 
     def webhook_secret(self, name: str) -> PushSecret:
-        """Return the secrets of a site's webhook; a restored site keeps those that it had."""
+        """Return the secrets of an app's webhook; a restored app keeps those that it had."""
         return _read(self._push_file(name)) or derive_push_secret(self._key, self._identity(name))
 
     def set_webhook_secret(self, name: str, push: PushSecret) -> None:
-        """Give a site's webhook these secrets."""
+        """Give an app's webhook these secrets."""
         if push != self.webhook_secret(name):
             self._directory.mkdir(mode=0o700, exist_ok=True)
             replace_file(self._push_file(name), msgspec.json.encode(push))
@@ -64,7 +64,7 @@ class AppSecrets:
         return None
 
     def save(self, name: str, app: App, saved: Path) -> None:
-        """Copy the secrets into a saved site."""
+        """Copy the secrets into a saved app."""
         target, key = saved / DIRECTORY, self._deploy_key(app)
         target.mkdir(mode=0o700)
         replace_file(target / PUSH, msgspec.json.encode(self.webhook_secret(name)), durable=False)
@@ -74,7 +74,7 @@ class AppSecrets:
                 replace_file(target / f"{DEPLOY_KEY}{suffix}", content, durable=False)
 
     def restore(self, name: str, app: App, saved: Path) -> Iterator[str]:
-        """Give a site that is new on this machine its secrets; yield what the user has to do."""
+        """Give an app that is new on this machine its secrets; yield what the user has to do."""
         source, key = saved / DIRECTORY, self._deploy_key(app)
         self._directory.mkdir(mode=0o700, exist_ok=True)
         push = _read(source / PUSH)
@@ -103,12 +103,12 @@ class AppSecrets:
             )
 
     def rotate_webhook_secret(self, name: str) -> None:
-        """Give a site's webhook a new secret; its URL stays."""
+        """Give an app's webhook a new secret; its URL stays."""
         secret = secrets.token_hex(PUSH_SECRET_BYTES)
         self.set_webhook_secret(name, PushSecret(self.webhook_secret(name).address, secret))
 
     def begin_rotation(self, name: str) -> None:
-        """Record that a site's secrets are being renewed.
+        """Record that an app's secrets are being renewed.
 
         :raises StoreError: that failed.
         """
@@ -130,7 +130,7 @@ class AppSecrets:
     def keep_previous(self, name: str, variables: Mapping[str, str]) -> Path:
         """Save variables before they are renewed, because data may be encrypted with them."""
         file = self._directory / ROTATED / name / "previous.env"
-        file.parent.mkdir(mode=0o700, exist_ok=True)  # a renewal begins only for a part's site
+        file.parent.mkdir(mode=0o700, exist_ok=True)  # a renewal begins only for a part's app
         earlier = file.read_bytes() if file.exists() else b""
         lines = (
             f"# until {to_rfc3339(wall_time())}",
@@ -141,7 +141,7 @@ class AppSecrets:
         return file
 
     def forget(self, name: str) -> None:
-        """Remove what belongs to a purged site; a deploy key may serve others."""
+        """Remove what belongs to a purged app; a deploy key may serve others."""
         self._push_file(name).unlink(missing_ok=True)
         shutil.rmtree(self._directory / ROTATED / name, ignore_errors=True)
         self.interrupted.pop(name, None)

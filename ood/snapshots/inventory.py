@@ -46,7 +46,7 @@ from ood.system.mounts import missing_mounts
 from ood.text.dotenv import parse_dotenv
 
 TREES = RELEASE, CWD, DATA = "release", "cwd", "data"
-"""Names of a site's directory trees. A deployment moves files from the first to the last, so they
+"""Names of an app's directory trees. A deployment moves files from the first to the last, so they
 are copied in this order.
 """
 TOP_DIRECTORIES = ("/boot", "/etc", "/home", "/media", "/opt", "/root", "/usr", "/var")
@@ -89,7 +89,7 @@ class Inventory:
 
 
 def app_trees(apps: Path, name: str, app: App) -> dict[str, str]:
-    """Return the paths of a site's directory trees by name."""
+    """Return the paths of an app's directory trees by name."""
     found = {}
     if app.release is not None:
         found[RELEASE] = release_directory(str(apps), name, app.release)
@@ -119,11 +119,11 @@ def take_inventory(
     facts: DatabaseFacts,
     others: Sequence[tuple[str, Login]] = (),
 ) -> Inventory:
-    """Return a site's inventory; blocks on the disk.
+    """Return an app's inventory; blocks on the disk.
 
     :param apps: directory with all apps' files.
     :param databases: its databases on this machine.
-    :param known: the databases that are saved with it, its site and parts, or on another machine.
+    :param known: the databases that are saved with it, its app and parts, or on another machine.
     :param others: the databases of all other apps, each with its app.
     """
     trees, running = app_trees(apps, name, app), resolve_app(str(apps), name, app)
@@ -285,7 +285,7 @@ def _variables(running: App, loaded: Sequence[str]) -> dict[str, str]:
 def borrowed_database_gaps(
     name: str, borrowed: Mapping[str, Sequence[str]], included: Collection[str]
 ) -> list[DataGap]:
-    """Describe a site's databases that are saved only with apps other than the ``included``."""
+    """Describe an app's databases that are saved only with apps other than the ``included``."""
     return [
         DataGap(
             app=name,
@@ -298,10 +298,10 @@ def borrowed_database_gaps(
 
 
 def outside_path_gap(name: str, source: str, path: str, data: str) -> DataGap:
-    """Describe files of a site that are outside its directories.
+    """Describe files of an app that are outside its directories.
 
     :param source: what leads there, with a verb.
-    :param data: the site's data directory.
+    :param data: the app's data directory.
     """
     hint = f"move it into {data}, or keep a copy of it yourself"
     return DataGap(app=name, text=f"{source} {path}, which is outside its directories", hint=hint)
@@ -322,7 +322,7 @@ def service_files(settings: Settings) -> list[str]:
 
 
 def _named(app: App) -> Iterator[str]:
-    """Yield the files that ood itself reads for a site."""
+    """Yield the files that ood itself reads for an app."""
     yield from filter(None, (app.redirects_file, app.client_ca, *app.error_pages.values()))
     for upstream in app.upstreams:
         yield from filter(None, (upstream.ca_file, upstream.cert_file, upstream.key_file))
@@ -347,7 +347,7 @@ def _database_gaps(
     *,
     others: Sequence[Login],
 ) -> list[DataGap]:
-    """Describe the databases that a site uses and ood doesn't know.
+    """Describe the databases that an app uses and ood doesn't know.
 
     :param others: those of other apps, which count only if a variable leads to them.
     """
@@ -407,7 +407,7 @@ def _linked_engines(cwd: str) -> Iterator[str]:
 
 
 def _database_gap(name: str, engine: str, source: str, taken: Collection[str] = ()) -> DataGap:
-    """:param taken: the engines in which the site has a database; it can have one in each."""
+    """:param taken: the engines in which the app has a database; it can have one in each."""
     title = TITLES.get(engine, engine)
     text = f"{source} a database{f' in {title}' if title else ''} that ood doesn't save"
     hint = f"put its URL into a file, and run: ood database add {quote(name)} --url-file FILE"

@@ -1,6 +1,6 @@
 """Saves and restores single files that settings name, such as error pages; blocks on the disk.
 
-They belong to the administrator rather than to a site, so one that exists is never replaced.
+They belong to the administrator rather than to an app, so one that exists is never replaced.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from ood.common.atomic import write_file
 from ood.model.data.snapshots import DataGap
 
 DIRECTORY = "files"
-"""Directory of a saved site that has each file below its original path."""
+"""Directory of a saved app that has each file below its original path."""
 BYTES_MAX = 64 << 20
 """Largest file to save; pages, tables, keys and scripts are far smaller."""
 
 
 def save(app: str, paths: Iterable[str], saved: Path) -> Iterator[DataGap]:
-    """Copy files into a saved site; yield those that can't be saved."""
+    """Copy files into a saved app; yield those that can't be saved."""
     for path in dict.fromkeys(paths):
         try:
             with open(userfiles.open_file(path, keys=True), "rb") as file:

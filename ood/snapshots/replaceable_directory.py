@@ -1,4 +1,4 @@
-"""Replaces the content of a site's directories."""
+"""Replaces the content of an app's directories."""
 
 from __future__ import annotations
 

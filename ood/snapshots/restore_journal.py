@@ -19,9 +19,9 @@ REPLACING = "replacing"
 COMMITTED = "committed"
 """The new content is complete and is being switched to. It is finished rather than undone."""
 CLEANING = "cleaning"
-"""The site runs again; only unused content remains to be removed."""
+"""The app runs again; only unused content remains to be removed."""
 ABANDONED = "abandoned"
-"""A database was overwritten and the undo has failed, too. The site stays stopped."""
+"""A database was overwritten and the undo has failed, too. The app stays stopped."""
 
 TreePath = tuple[str, str]
 """One of an app's directories, and a path in it."""
@@ -39,12 +39,12 @@ class PreservedPath(NamedTuple):
 
 
 class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar before: the site's previous settings; None if it didn't exist.
+    """:ivar before: the app's previous settings; None if it didn't exist.
     :ivar after: its new settings.
     :ivar directories: directories that are replaced.
     :ivar filled: those of them that had no content; ``made`` are those that didn't exist, with
         their new parents, outermost first.
-    :ivar spared: other sites' directories inside them, which stay as they are.
+    :ivar spared: other apps' directories inside them, which stay as they are.
     :ivar copy: path of the undo snapshot.
     :ivar trees: the directories that it gets after the switch, by name. None without a snapshot,
         or if an older ood has completed it before the switch.
@@ -54,7 +54,7 @@ class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
     :ivar staged: engines whose databases are loaded beside the live ones.
     :ivar undumped: those of them whose previous content isn't in the copy.
     :ivar overwritten: engines whose databases are loaded in place; None means all.
-    :ivar created: engines of databases that the site didn't have.
+    :ivar created: engines of databases that the app didn't have.
     :ivar occasion: name of the command's copies.
     """
 
@@ -78,7 +78,7 @@ class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class JournalStore:
-    """One file for each site.
+    """One file for each app.
 
     :param directory: directory of the files.
     """

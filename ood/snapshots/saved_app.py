@@ -1,4 +1,4 @@
-"""The format of a saved site: a directory, used by snapshots, backups and moves.
+"""The format of a saved app: a directory, used by snapshots, backups and moves.
 
 ==========================  =============================================================
 ``site.json``               its description, written when everything else is complete
@@ -38,7 +38,7 @@ from ood.store.config_file import encode
 from ood.text.jsontext import parse_json
 
 PLAIN_FORMAT, FORMAT = 1, 2
-"""Versions of this format; newer ones are refused. A saved site has the first, which every ood
+"""Versions of this format; newer ones are refused. A saved app has the first, which every ood
 reads, unless it excludes paths or has compressed dumps.
 """
 RECORDS = "records"
@@ -76,10 +76,10 @@ class SavedAppInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar time: time of the copy, as RFC 3339 in UTC.
     :ivar release: its release; empty if it ran its own directory.
     :ivar platform: platform of its programs; empty for any.
-    :ivar owner: ids of the site's user and group.
+    :ivar owner: ids of the app's user and group.
     :ivar users: names of files' other owners, by id.
     :ivar size: in bytes.
-    :ivar outside: targets of links to other files of the site, which aren't included.
+    :ivar outside: targets of links to other files of the app, which aren't included.
     :ivar directory: the original path of the tree ``cwd``; not in the oldest copies.
     :ivar real_directory: where that path led, if it has a symlink; otherwise empty.
     :ivar closed: whether a parent of that directory kept other users out.
@@ -87,7 +87,7 @@ class SavedAppInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar borrowed: the databases that only its variables name, and the apps they are saved with.
     :ivar lenders: the apps whose login, which ood has made, is in its variables.
     :ivar sharers: the other apps that use a database which is being removed.
-    :ivar gaps: what the site needs, but wasn't saved.
+    :ivar gaps: what the app needs, but wasn't saved.
     :ivar failures: those of ``gaps`` that are files or databases which couldn't be saved.
     :ivar excluded: the paths that were left out on purpose, by tree, and relative to it. They
         needn't exist. A restore leaves them as they are.
@@ -123,7 +123,7 @@ class SavedAppInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class SavedAppDirectory:
-    """Reads and writes a saved site's records.
+    """Reads and writes a saved app's records.
 
     :ivar path: its directory.
     """
@@ -132,7 +132,7 @@ class SavedAppDirectory:
         self.path = path
 
     def tree(self, name: str) -> Path:
-        """Return the copy of one of the site's directories."""
+        """Return the copy of one of the app's directories."""
         return self.path / name
 
     def dump(self, number: int) -> Path:
@@ -165,7 +165,7 @@ class SavedAppDirectory:
         replace_file(self.path / "site.json", msgspec.json.encode(saved_app) + b"\n")
 
     def read_info(self) -> SavedAppInfo:
-        """Return the description of the saved site.
+        """Return the description of the saved app.
 
         :raises OodError: there is none, or it needs a newer ood.
         """
@@ -177,7 +177,7 @@ class SavedAppDirectory:
         return self._read("site.json", SavedAppInfo)
 
     def read_settings(self, name: str) -> App:
-        """Return the site's settings, which may route to apps that aren't in this document."""
+        """Return the app's settings, which may route to apps that aren't in this document."""
         return parse_document(parse_json((self.path / "config.json").read_bytes())).app(name)
 
     def _read(self, name: str, kind: type[T]) -> T:
@@ -190,12 +190,12 @@ class SavedAppDirectory:
 
 
 class OwnerMap:
-    """Maps the owners of a saved site's files to this machine's users.
+    """Maps the owners of a saved app's files to this machine's users.
 
-    Files of an unknown owner become root's, because the site's other users must not be able to read
+    Files of an unknown owner become root's, because the app's other users must not be able to read
     them.
 
-    :param owner: ids of the site's user and group on this machine.
+    :param owner: ids of the app's user and group on this machine.
     """
 
     def __init__(self, saved_app: SavedAppInfo, owner: Owner) -> None:

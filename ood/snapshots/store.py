@@ -1,9 +1,9 @@
-"""Copies of sites on this machine, from before a command changed their data.
+"""Copies of apps on this machine, from before a command changed their data.
 
 ==============================  ===============================================
-``copies/APP/NAME/``            a saved site, with its label in ``copy.json``
-``copies/APP/.draft-NAME/``     files copied ahead, while the site still runs
-``copies/APP/.former.json``     the last settings of a deleted or moved site
+``copies/APP/NAME/``            a saved app, with its label in ``copy.json``
+``copies/APP/.draft-NAME/``     files copied ahead, while the app still runs
+``copies/APP/.former.json``     the last settings of a deleted or moved app
 ``copies/APP/.uncopied``        a migration has failed without a copy
 ==============================  ===============================================
 """
@@ -57,7 +57,7 @@ class _Label(msgspec.Struct, frozen=True):
 
 
 class SnapshotStore:
-    """:ivar directory: contains the copies by site and name.
+    """:ivar directory: contains the copies by app and name.
     :ivar drafts: the files that are copied ahead for updates, by app.
     :ivar dumps: the dumps that run in the background, by snapshot, oldest first.
     :param interrupt: set to interrupt removals, which are continued at the next start.
@@ -86,13 +86,13 @@ class SnapshotStore:
         self._last_name = ""
 
     def next_name(self) -> str:
-        """Return a name that sorts after those of all copies of all sites."""
+        """Return a name that sorts after those of all copies of all apps."""
         names = (self._last_name, *(path.name for path in self.directory.glob("[!.]*/[!.]*")))
         self._last_name = next_timestamped_name(names, wall_time(), "%Y%m%d-%H%M%S-%f")
         return self._last_name
 
     def list_snapshots(self, app: str) -> list[Snapshot]:
-        """Return the complete copies of a site, newest first."""
+        """Return the complete copies of an app, newest first."""
         found = []
         for path in self._paths(app):
             with suppress(OodError):
@@ -161,7 +161,7 @@ class SnapshotStore:
                 self.mark_next_doubtful(path.parent.name)
 
     def mark_next_doubtful(self, app: str) -> None:
-        """Mark a site's next copy as doubtful, with an empty file, since the disk may be full."""
+        """Mark an app's next copy as doubtful, with an empty file, since the disk may be full."""
         (self._of(app) / DOUBTFUL_MARK).touch()
 
     def draft(self, app: str) -> SavedAppDirectory:
@@ -308,7 +308,7 @@ class SnapshotStore:
         (path / "site.json").unlink(missing_ok=True)
 
     def purge(self, app: str) -> None:
-        """Remove all that is kept of a site; blocks on the disk."""
+        """Remove all that is kept of an app; blocks on the disk."""
         for path in self._paths(app):
             self.remove(path)
         with self._removing[self.directory / app], suppress(FileNotFoundError):
@@ -323,11 +323,11 @@ class SnapshotStore:
                 tree_jobs.remove(path, self._interrupt)
 
     def record_settings(self, name: str, app: App) -> None:
-        """Record the settings of a site that goes while its data stays."""
+        """Record the settings of an app that goes while its data stays."""
         replace_file(self._of(name) / FORMER, msgspec.json.encode(to_plain(app)))
 
     def former_settings(self, name: str) -> App | None:
-        """Return the last known settings of a site that was deleted or has moved away."""
+        """Return the last known settings of an app that was deleted or has moved away."""
         with suppress(OSError, ValueError, OodError):
             plain = parse_json((self.directory / name / FORMER).read_bytes())
             return parse_document({"apps": {name: plain}}).app(name)

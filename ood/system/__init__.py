@@ -1,1 +1,1 @@
-"""Linux facilities: users, processes, commands, and files that belong to sites."""
+"""Linux facilities: users, processes, commands, and files that belong to apps."""

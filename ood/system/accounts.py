@@ -82,7 +82,7 @@ def find_account(user: str | None, group: str | None) -> SystemUser:
 
 
 def owner_of(directory: os.stat_result) -> SystemUser:
-    """Return the ids of the site that a directory belongs to, whose user may be gone."""
+    """Return the ids of the app that a directory belongs to, whose user may be gone."""
     uid, gid = effective_owner(directory), directory.st_gid
     return SystemUser("", "", uid, gid, frozenset({gid}), other=True)
 

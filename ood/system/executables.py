@@ -1,4 +1,4 @@
-"""Tells programs from other files that a site has written."""
+"""Tells programs from other files that an app has written."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ SPACE_CHECK_BYTES = 64 << 20
 
 
 class FileCopier:
-    """Copies files one after the other, and leaves enough space on the disk for sites.
+    """Copies files one after the other, and leaves enough space on the disk for apps.
 
     :param interrupt: set to interrupt copying.
     :param changing: whether programs may write to the originals.

@@ -1,4 +1,4 @@
-"""Finds other file systems among a site's files, which ood must neither replace nor remove."""
+"""Finds other file systems among an app's files, which ood must neither replace nor remove."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""Takes a release's code out of its site's hands, and gives it back. All of this blocks.
+"""Takes a release's code out of its app's hands, and gives it back. All of this blocks.
 
 =========================================  ===============  ====================================
-What                                       Owner            The site can
+What                                       Owner            The app can
 =========================================  ===============  ====================================
 code, packages and programs                root             read them
 directories with such files                root, sticky     add files, and change its own
 directories of packages                    root             read them
-anything else                              the site         do what it likes
+anything else                              the app         do what it likes
 =========================================  ===============  ====================================
 
 A file is never sealed by a change of its owner: somebody may have it open, or have another link to
@@ -45,11 +45,11 @@ _OTHERS = stat.S_IROTH | stat.S_IXOTH
 
 
 class HeldOpenError(Exception):
-    """The site has the file at a path open for writing, so replacing it would lose its writes."""
+    """The app has the file at a path open for writing, so replacing it would lose its writes."""
 
 
 def can_make_read_only(account: SystemUser) -> bool:
-    """Whether ood is root, and the site has a group of its own, by which it gets to write."""
+    """Whether ood is root, and the app has a group of its own, by which it gets to write."""
     if os.geteuid() != 0 or account.uid == 0 or userfiles.user_of_group(account.gid) != account.uid:
         return False
     with suppress(KeyError):
@@ -70,7 +70,7 @@ def is_read_only_file(status: os.stat_result, gid: int = -1) -> bool:
 
 
 def check_free_space(directory: str | Path, size: int) -> None:
-    """:raises OSError: a file of ``size`` bytes would take space that sites need."""
+    """:raises OSError: a file of ``size`` bytes would take space that apps need."""
     if size >= SPACE_CHECK_BYTES and unreserved_bytes(os.statvfs(directory)) < size:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
@@ -164,7 +164,7 @@ class _Replacements:
                 raise HeldOpenError(path)
 
     def put(self, entry: TreeEntry) -> None:
-        """Replace a file, unless the site has written or replaced it meanwhile."""
+        """Replace a file, unless the app has written or replaced it meanwhile."""
         name, then = self._waiting.pop(entry.path, ("", None))
         if then is not None and _version(then) == _version(entry.status):
             os.rename(name, entry.name, dst_dir_fd=entry.directory)
@@ -289,7 +289,7 @@ def _is_program(file: int) -> bool:
 
 
 def make_writable(release: UserTree, path: str = "", *, public: bool = True) -> None:
-    """Give a release, or ``path`` in it, back to its site; a full disk changes nothing.
+    """Give a release, or ``path`` in it, back to its app; a full disk changes nothing.
 
     :param public: whether to include the files that everybody can read. They take long, and are
         the same for any user.

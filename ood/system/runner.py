@@ -41,9 +41,9 @@ LAST_WORDS_SECONDS = 2.0
 """Time for remaining output to arrive after all processes have exited."""
 
 NICENESS = 10
-"""Commands get less processor time than running sites."""
+"""Commands get less processor time than running apps."""
 OUT_OF_MEMORY_SCORE = 500
-"""If memory runs out, the kernel ends a command before it ends a site."""
+"""If memory runs out, the kernel ends a command before it ends an app."""
 
 OnLine = Callable[[str], None]
 

@@ -28,7 +28,9 @@ from ood.system.filecopy import have_same_content
 DIRECTORY_MODE = 0o750
 """Mode of new directories: only the app may read its data."""
 PUBLIC_MODE = 0o755
-"""Mode of directories that a build would have created: edges serve files only from such ones."""
+"""Mode of directories that a build would have created: proxy processes serve files only from such
+ones.
+"""
 FILE_MODE = 0o640
 BLOCKED = frozenset({errno.EEXIST, errno.ENOTDIR, errno.ELOOP})
 """Errors that mean that a file or link is in the way."""
@@ -200,7 +202,7 @@ class UserTree:
     def _creating(self, handle: int, name: str) -> Iterator[None]:
         """Act as the directory's owner: a chown after creating a file could hit another file.
 
-        What is created in a sealed directory belongs to the site, too.
+        What is created in a sealed directory belongs to the app, too.
         """
         status, owner = os.fstat(handle), self.owner
         is_read_only = status.st_uid == 0 != owner.uid and status.st_gid == owner.gid
@@ -220,7 +222,7 @@ class UserTree:
     def set_top(self, owner: Owner, mode: int) -> None:
         """Change the owner and mode of the tree's own directory.
 
-        It is never root's with a mode that the site has chosen: see ``userfiles.keeper_of``.
+        It is never root's with a mode that the app has chosen: see ``userfiles.keeper_of``.
         """
         os.fchown(self._handle, owner.uid or userfiles.NOBODY, owner.gid)
         os.fchmod(self._handle, mode)

@@ -255,7 +255,7 @@ class MemoryController:
         return self._carry_out(work, "configure", name or "", *changes)
 
     def confinement(self) -> SandboxStatus:
-        """Report a machine on which nothing is confined."""
+        """Report a machine on which nothing is sandboxed."""
         return SandboxStatus()
 
     def node_versions(self) -> list[NodeUse]:

@@ -35,7 +35,7 @@ class MemoryReleases:
     :ivar held: if not None, builds wait here until a test fires them.
     :ivar file: content of a release.
     :ivar found: the configuration that is detected in releases.
-    :ivar config: the configuration in the sites' own files.
+    :ivar config: the configuration in the apps' own files.
     :ivar pruned: the current releases of calls to ``prune``.
     """
 

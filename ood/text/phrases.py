@@ -1,4 +1,4 @@
-"""Phrases in the output of sites' programs."""
+"""Phrases in the output of apps' programs."""
 
 UNSET_VARIABLE = (
     r"\b(?!ERR_)([A-Z][A-Z0-9]*_[A-Z0-9_]+)[\"'`]? (?:is |was |must be |has to be |needs to be )?"

@@ -1,4 +1,4 @@
-"""Shortens what a site has written."""
+"""Shortens what an app has written."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ class RequestRecord(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     :ivar time: seconds since the epoch, at the end.
     :ivar client: the client's address.
-    :ivar user: name given for the site's password, if any.
+    :ivar user: name given for the app's password, if any.
     :ivar version: ``1.1``, ``1.0`` or ``2``.
     :ivar status: 499 if the client disconnected before the response began.
     :ivar size: bytes of the response's body.

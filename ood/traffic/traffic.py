@@ -211,7 +211,7 @@ class AppRequestStats:
         return tally
 
     def count_notable(self, target: bytes, status: int, times: int) -> None:
-        """Count failed or slow requests that an edge or a worker has reported."""
+        """Count failed or slow requests that a proxy process or a worker has reported."""
         self.notable.count(target, status, times)
         if status >= 500:
             self.failing.count(target, status, times)
@@ -261,7 +261,7 @@ class RequestTracker:
     :param logged: False if another machine logs it.
     :ivar app: the app's name; empty without one.
     :ivar fields: the fields sent to the app, including any ``X-Request-Id`` added here.
-    :ivar user: name given for the site's password.
+    :ivar user: name given for the app's password.
     :ivar via: the value of ``via``; empty until it is known.
     :ivar worker: the number of the worker that got the request.
     :ivar status: the response's status; 0 until it is known.

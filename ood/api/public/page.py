@@ -24,7 +24,7 @@ from ood.api.types import UI_PATH
 from ood.api.users import UserStore
 
 LOGIN_PATH = f"{UI_PATH}login"
-"""The edges limit each client's requests below this path."""
+"""The proxy processes limit each client's requests below this path."""
 
 
 class PublicPage(AdminPage):
@@ -89,5 +89,5 @@ class PublicPage(AdminPage):
 
 
 def _client(request: WebRequest) -> str:
-    """Return the client's address, from a header that the edges always replace."""
+    """Return the client's address, from a header that the proxy processes always replace."""
     return request.getHeader("x-real-ip") or ""

@@ -29,7 +29,7 @@ RESUMED_WITHIN = timedelta(days=7)
 class UnfinishedRestore(msgspec.Struct, frozen=True, kw_only=True):
     """A restore that has failed in part, or was interrupted.
 
-    :ivar sites: the sites that were requested; empty for all.
+    :ivar sites: the apps that were requested; empty for all.
     :ivar machine: the machine whose backups it used.
     :ivar done: the snapshots that it has restored.
     :ivar attempts: the occasions on which it has restored them.
@@ -59,8 +59,8 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     :ivar failures: failed attempts since the last good one, or since this night's first.
     :ivar error: why the last backup failed; ``fault`` is why its test failed.
     :ivar notified: whether the user was notified of the problem.
-    :ivar gaps: what the newest backup of each site lacks; the empty name is for the settings.
-    :ivar deleted: sites that were deleted since the last backup.
+    :ivar gaps: what the newest backup of each app lacks; the empty name is for the settings.
+    :ivar deleted: apps that were deleted since the last backup.
     :ivar saved: each app's last good backup; None if an earlier ood has made the last backup.
     :ivar errors: message and hint for each app that the last backup didn't save; ``faults`` has
         them for those that failed the last test.

@@ -17,11 +17,11 @@ TAG = "ood"
 PIECE_TAG = "ood-piece"
 """Tag of a piece. It lacks :data:`TAG`, so retention rules don't apply to it."""
 LAST_TAG = "last"
-"""Tag of a snapshot that later ones don't displace: a deleted site's last, or a last whole one."""
+"""Tag of a snapshot that later ones don't displace: a deleted app's last, or a last whole one."""
 PARTIAL_TAG = "partial"
-"""Tag of a snapshot that lacks its site's own directory."""
+"""Tag of a snapshot that lacks its app's own directory."""
 DELETED_AFTER = timedelta(days=366)
-"""Time for which the backups of a deleted site are kept."""
+"""Time for which the backups of a deleted app are kept."""
 
 
 class BackupOrigin(NamedTuple):
@@ -69,13 +69,13 @@ class BackupPiece(NamedTuple):
 
 
 class ResticSnapshot(NamedTuple):
-    """A snapshot of one site, or of the settings.
+    """A snapshot of one app, or of the settings.
 
-    :ivar app: name of the site; empty for the settings.
-    :ivar apps: names of all sites; only with the settings.
-    :ivar part_of: the site to which this one belongs; may be empty.
-    :ivar is_last: whether the site was deleted after it, or lost its directory.
-    :ivar is_partial: whether it lacks the site's own directory.
+    :ivar app: name of the app; empty for the settings.
+    :ivar apps: names of all apps; only with the settings.
+    :ivar part_of: the app to which this one belongs; may be empty.
+    :ivar is_last: whether the app was deleted after it, or lost its directory.
+    :ivar is_partial: whether it lacks the app's own directory.
     :ivar member: its machine's name in a cluster, which may not be the host name; else empty.
     :ivar needs: the names of its pieces; ``pieces`` are those that the repository has.
     :ivar digest: identifies the files that were read in place; may be empty.
@@ -170,7 +170,7 @@ def rename_tags(renames: Sequence[Rename]) -> tuple[str, ...]:
 def settings_tags(apps: Iterable[str]) -> tuple[str, ...]:
     """Return the tags of the settings' snapshot.
 
-    :param apps: all sites, in the order in which they are to be restored.
+    :param apps: all apps, in the order in which they are to be restored.
     """
     return (f"sites={'/'.join(apps)}",)
 
@@ -298,13 +298,13 @@ def group_into_backups(snapshots: Sequence[ResticSnapshot]) -> list[BackupSet]:
 
 
 def newest_of_deleted_apps(own: Sequence[ResticSnapshot], deleted: Container[str]) -> list[str]:
-    """Return the newest snapshot of each of the ``deleted`` sites."""
+    """Return the newest snapshot of each of the ``deleted`` apps."""
     oldest_first = sorted(own, key=lambda snapshot: snapshot.time)
     return list({found.app: found.id for found in oldest_first if found.app in deleted}.values())
 
 
 def newest_complete_backup(snapshots: Iterable[ResticSnapshot], app: str) -> ResticSnapshot | None:
-    """Return the newest snapshot of a site that has its directory."""
+    """Return the newest snapshot of an app that has its directory."""
     whole = (found for found in snapshots if found.app == app and not found.is_partial)
     return max(whole, key=lambda found: found.time, default=None)
 
@@ -321,7 +321,7 @@ def irreplaceable_backups(
 def expired_backups(
     own: Sequence[ResticSnapshot], apps: Container[str], now: datetime
 ) -> list[str]:
-    """Return the snapshots of sites that were deleted long ago, to which no other rule applies."""
+    """Return the snapshots of apps that were deleted long ago, to which no other rule applies."""
     recent = {snapshot.app for snapshot in own if now - snapshot.time < DELETED_AFTER}
     needed = irreplaceable_backups(own, apps)
     return [

@@ -23,8 +23,8 @@ LIST_HINT = "to list the backups: ood backup list"
 @dataclass(frozen=True)
 class RestoreSelection:
     """:ivar apps: in the order in which they are to be restored.
-    :ivar settings: None if only sites are requested, or if there are none.
-    :ivar missing: sites that existed, but have no backup.
+    :ivar settings: None if only apps are requested, or if there are none.
+    :ivar missing: apps that existed, but have no backup.
     :ivar notes: for the user.
     """
 
@@ -47,13 +47,13 @@ def select_snapshots(
     now: datetime,
     present: Container[str] = (),
 ) -> RestoreSelection:
-    """Select the newest snapshot of each site that ``order`` requests.
+    """Select the newest snapshot of each app that ``order`` requests.
 
-    The default is the sites listed in the newest settings, which excludes deleted ones.
+    The default is the apps listed in the newest settings, which excludes deleted ones.
 
     :param here: this machine, whose own backups are preferred.
     :param now: in this machine's time zone.
-    :param present: the apps that exist here; a site's other parts are restored with it.
+    :param present: the apps that exist here; an app's other parts are restored with it.
     :raises NotFoundError: there is no such backup.
     :raises QuestionError: it isn't clear which machine's backups are meant.
     """
@@ -100,7 +100,7 @@ def _newer(
     apps: Sequence[ResticSnapshot],
     now: datetime,
 ) -> tuple[str, ...]:
-    """Name other machines' newer backups of the sites, as of one that ran on after a trial move."""
+    """Name other machines' newer backups of the apps, as of one that ran on after a trial move."""
     times, notes = {saved.app: saved.time for saved in apps}, []
     for other in (machine for machine in machines if machine.origin.id != chosen.origin.id):
         newer = [
@@ -117,7 +117,7 @@ def _newer(
 
 
 def _belonged(machine: MachineBackups, component: ResticSnapshot, time: datetime) -> bool:
-    """Whether a part still existed at the time of its site's backup."""
+    """Whether a part still existed at the time of its app's backup."""
     return component.time >= time or any(
         snapshot.time == time and component.app in snapshot.apps for snapshot in machine.snapshots
     )
@@ -179,7 +179,7 @@ def _machine(
 
 
 def _has_replaced(new: MachineBackups, old: MachineBackups) -> bool:
-    """Whether a machine began after another's last backup, and has all the sites of that backup."""
+    """Whether a machine began after another's last backup, and has all the apps of that backup."""
     last = max(snapshot.time for snapshot in old.snapshots)
     apps = {snapshot.app for snapshot in old.snapshots if snapshot.time == last}
     own = [snapshot for snapshot in new.snapshots if snapshot.origin.id == new.origin.id]

@@ -1,6 +1,6 @@
-"""Moves a site between two running machines.
+"""Moves an app between two running machines.
 
-The steps are ordered so that the site ends up on one machine, even if either machine or the command
+The steps are ordered so that the app ends up on one machine, even if either machine or the command
 that drives them dies at any moment:
 
 ===============================  ===============================
@@ -15,6 +15,6 @@ source                           destination
 \\                                ``keep``
 ===============================  ===============================
 
-If anything fails before the decision, the source resumes the site and the destination removes its
-copy. After ``expect`` the destination can't know the outcome, and keeps the site.
+If anything fails before the decision, the source resumes the app and the destination removes its
+copy. After ``expect`` the destination can't know the outcome, and keeps the app.
 """

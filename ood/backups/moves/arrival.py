@@ -37,11 +37,11 @@ from ood.model.document import App
 SILENT_SECONDS = 6 * ALIVE_SECONDS
 """Time without contact after which the command that controls the move is considered dead."""
 SPACE_FACTOR = 2
-"""Temporary copies of a site's files: as received, and in their final place."""
+"""Temporary copies of an app's files: as received, and in their final place."""
 
 
 class MoveDestination(MoveSide):
-    """Receives a site, and runs it."""
+    """Receives an app, and runs it."""
 
     def __init__(self, name: str, context: MoveContext, progress: StepReporter) -> None:
         super().__init__(name, context, progress)
@@ -132,9 +132,9 @@ class MoveDestination(MoveSide):
         return MoveState(notes=notes, gaps=loaded.gaps)
 
     async def _detach_from_parent(self) -> tuple[str, ...]:
-        """Detach a part from a site that stays behind, without which it would be closed.
+        """Detach a part from an app that stays behind, without which it would be closed.
 
-        Only parts of sites without guards can move.
+        Only parts of apps without guards can move.
         """
         store, name = self.context.store, self.name
         app = store.document.app(name)
@@ -152,7 +152,7 @@ class MoveDestination(MoveSide):
         return self.complete(MoveState())
 
     def abandon(self) -> None:
-        """Start undoing the move, because the site has certainly stayed on the other machine."""
+        """Start undoing the move, because the app has certainly stayed on the other machine."""
         self.file.change(state=RECEIVE)
         super().abandon()
 
@@ -170,7 +170,7 @@ class MoveDestination(MoveSide):
 
 
 def _is_forwarding_stub(present: App, record: MoveRecord) -> bool:
-    """Whether an app is just the forwarding stub left by an earlier move of the site."""
+    """Whether an app is just the forwarding stub left by an earlier move of the app."""
     upstreams = tuple(upstream.address for upstream in present.upstreams)
     return present.type == PROXY and bool(upstreams) and upstreams == record.upstreams
 

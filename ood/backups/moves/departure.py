@@ -23,16 +23,16 @@ from ood.model.http.upstreams import UPSTREAMS
 from ood.model.settings.key import fields_where
 
 KEPT = fields_where(App, lambda key: key.forwarded)
-"""Settings of a site that remain effective while its requests are forwarded."""
+"""Settings of an app that remain effective while its requests are forwarded."""
 
 
 def forwarding_settings(name: str, app: App, upstream: str) -> App:
-    """Return the settings of a site that forwards requests to its new machine.
+    """Return the settings of an app that forwards requests to its new machine.
 
     Address rules stay, since the new machine may take every visitor for this one.
     """
     if not app.serves_http:
-        # As a part, it would be started again with its site.
+        # As a part, it would be started again with its app.
         return msgspec.structs.replace(app, running=False, part_of=None)
     implicit = {name, f"{name}.localhost"}
     kept = {
@@ -61,7 +61,7 @@ def _ties(document: Document, moving: str) -> Iterator[str]:
 
 
 class MoveSource(MoveSide):
-    """Copies a site, and transfers it."""
+    """Copies an app, and transfers it."""
 
     _first: Snapshot | None = None
     _last: Snapshot | None = None
@@ -125,13 +125,13 @@ class MoveSource(MoveSide):
         app = forwarding_settings(self.name, self._app, step.upstream)
         self._held = False
         await self.context.snapshots.release(self.name, app)
-        # From here on nothing may fail: otherwise the other machine would remove the site.
+        # From here on nothing may fail: otherwise the other machine would remove the app.
         self.file.change(state=LEAVE, upstreams=tuple(one.address for one in app.upstreams))
         await self._forget(self._first)
         return self.complete(self._state(self._last))
 
     async def undo(self) -> None:
-        """Resume the site on this machine."""
+        """Resume the app on this machine."""
         if self._held:
             self.progress(f"resuming {self.name} on this server")
             await self.context.snapshots.release(self.name, None)

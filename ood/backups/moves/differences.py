@@ -1,4 +1,4 @@
-"""Transfers only the differences between two copies of a site.
+"""Transfers only the differences between two copies of an app.
 
 On each machine, the copies share their unchanged files.
 """

@@ -1,4 +1,4 @@
-"""The service that moves sites between machines."""
+"""The service that moves apps between machines."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Moves(TaskService):
         self._interrupted: set[str] = set()
 
     def startService(self) -> None:
-        """Remove sites whose arrival was interrupted when ood was killed, and obsolete records."""
+        """Remove apps whose arrival was interrupted when ood was killed, and obsolete records."""
         super().startService()  # type: ignore[no-untyped-call]
         for path in self._context.directory.glob("*/"):
             shutil.rmtree(path, ignore_errors=True)

@@ -27,8 +27,8 @@ class MoveRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """State of a move that is kept between runs of the service.
 
     :ivar state: the last step that matters after a crash.
-    :ivar occasion: name of the occasion on which the site is loaded here.
-    :ivar kept: whether a deleted site with this name has left data, which must be kept.
+    :ivar occasion: name of the occasion on which the app is loaded here.
+    :ivar kept: whether a deleted app with this name has left data, which must be kept.
     :ivar upstreams: where requests are forwarded after the move.
     """
 
@@ -41,7 +41,7 @@ class MoveRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 @dataclass(frozen=True)
 class MoveContext:
     """:ivar directory: directory for records, and for data in transit.
-    :ivar snapshot_directory: directory with copies of sites on this machine.
+    :ivar snapshot_directory: directory with copies of apps on this machine.
     :ivar ports: returns the ports for HTTP and HTTPS.
     :ivar start: starts an app, and waits until it is online.
     """
@@ -87,7 +87,7 @@ class MoveSide(ABC):
 
     @abstractmethod
     async def begin(self) -> None:
-        """Check whether the site can be moved; a failure needs no undoing."""
+        """Check whether the app can be moved; a failure needs no undoing."""
 
     @abstractmethod
     async def undo(self) -> None:

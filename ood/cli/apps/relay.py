@@ -1,6 +1,6 @@
-"""Connects a process that runs as a site's user to this one's standard streams.
+"""Connects a process that runs as an app's user to this one's standard streams.
 
-Whoever has broken into the site can take such a process over. So it never gets the administrator's
+Whoever has broken into the app can take such a process over. So it never gets the administrator's
 terminal, where it could push input or go on reading, but one of its own. Nor can its output make
 the terminal answer, which would be input for the administrator's shell.
 """

@@ -1,4 +1,4 @@
-"""Commands about a site as its visitors see it: maintenance, passwords, and the cache."""
+"""Commands about an app as its visitors see it: maintenance, passwords, and the cache."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Adds machines to a cluster, or removes them, while their sites keep running."""
+"""Adds machines to a cluster, or removes them, while their apps keep running."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ async def _is_removed(session: CommandContext) -> bool:
 
 
 async def database_machines(session: CommandContext) -> list[tuple[str, str]]:
-    """Return site and machine of each database of ood's; an empty machine means this one."""
+    """Return app and machine of each database of ood's; an empty machine means this one."""
     with suppress(ApiError):
         found = (await session.client.ask(routes.list_databases()))["databases"]
         return [(one["app"], one["machine"]) for one in found if not one["external"]]

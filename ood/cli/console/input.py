@@ -23,7 +23,7 @@ _OPEN_FILES = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
 def read_file(path: str, bytes_max: int = -1) -> bytes:
     """Return the beginning of a file that the user named.
 
-    In a site's directory, root reads only what a user who could have planted a symlink can read.
+    In an app's directory, root reads only what a user who could have planted a symlink can read.
 
     :raises OSError: the file can't be read.
     """

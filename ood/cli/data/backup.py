@@ -109,7 +109,7 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
 
 
 async def _other_servers(session: CommandContext) -> list[str]:
-    """Return the other machines of the cluster that run sites; each has backups of its own."""
+    """Return the other machines of the cluster that run apps; each has backups of its own."""
     try:
         machines = (await session.client.ask(routes.get_cluster()))["machines"]
     except ApiError:  # there is no cluster
@@ -295,7 +295,7 @@ def read_key_file(path: str | None) -> str:
 async def _follow_with_gaps(
     session: CommandContext, request: ProgressRequest[responses.BackupStatus]
 ) -> responses.BackupStatus:
-    """Run a backup or its test; if it fails for some sites, still show what the others lack."""
+    """Run a backup or its test; if it fails for some apps, still show what the others lack."""
     try:
         return await run_with_progress(session, request)
     except ApiError:

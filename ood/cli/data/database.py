@@ -1,4 +1,4 @@
-"""``ood database``: the databases of sites."""
+"""``ood database``: the databases of apps."""
 
 from __future__ import annotations
 

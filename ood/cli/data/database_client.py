@@ -1,6 +1,6 @@
 """Runs a database's client for ``ood database shell`` and ``dump``.
 
-Root runs it as the site's user. That user can take over the process, so it gets neither root's
+Root runs it as the app's user. That user can take over the process, so it gets neither root's
 environment nor root's terminal.
 """
 
@@ -36,7 +36,7 @@ WITH_SECRET = 'secret=/proc/self/fd/$1; shift; exec "$@" 3<"$secret"'  # noqa: S
 PASSED = ("TERM", "LANG", "LC_ALL", "LC_CTYPE", "LC_MESSAGES", "TZ")
 """Variables of root that the client gets."""
 NO_FILES = ("PSQLRC", "PSQL_HISTORY", "MYSQL_HISTFILE", "REDISCLI_HISTFILE", "REDISCLI_RCFILE")
-"""Variables that keep a client away from the site's own files."""
+"""Variables that keep a client away from the app's own files."""
 SQL_CLIENTS = ("psql", "mariadb", "mysql")
 """Clients with commands that start programs, such as ``\\!``."""
 REDIS_CLIENTS = ("redis-cli", "valkey-cli")
@@ -99,7 +99,7 @@ def write_dump(program: responses.ClientProgram, file: str | None) -> list[str]:
 def is_stream(file: str) -> bool:
     """Whether a path names a pipe, a device or one of this process's descriptors.
 
-    Links elsewhere aren't followed, because a site may have created them.
+    Links elsewhere aren't followed, because an app may have created them.
     """
     if file in {"/dev/stdin", "/dev/stdout"} or file.startswith(("/dev/fd/", "/proc/self/fd/")):
         return True

@@ -1,4 +1,4 @@
-"""Finds a database's URL in a file, such as a site's ``.env``."""
+"""Finds a database's URL in a file, such as an app's ``.env``."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ class RestoreRunner:
         self._declined: list[str] = []
 
     async def extract_files(self) -> None:
-        """Write a site's files into a directory."""
+        """Write an app's files into a directory."""
         await self._plan()
         result = await run_with_progress(self._session, routes.restore_backup(), self._order)
         text = f"{self._order['directory']} contains {result['sites'][0]} {_as_of(result['time'])}."
@@ -41,7 +41,7 @@ class RestoreRunner:
         report_gaps(self._session.invocation, result["gaps"])
 
     async def restore_path(self, path: str, *, yes: bool) -> None:
-        """Restore one file or directory of a site."""
+        """Restore one file or directory of an app."""
         self._order["path"] = path
         (app,) = (await self._plan())["sites"]
         what = f"{path} of {app['name']} {_as_of(app['time'])}"
@@ -102,7 +102,7 @@ class RestoreRunner:
             raise click.Abort
 
     async def _attempt(self) -> responses.Restored:
-        """Run the restore; if it is of one site, again once its obstacle is removed."""
+        """Run the restore; if it is of one app, again once its obstacle is removed."""
         while True:
             try:
                 return await run_with_progress(self._session, routes.restore_backup(), self._order)
@@ -118,7 +118,7 @@ class RestoreRunner:
     async def _install(self, servers: Iterable[Sequence[str]]) -> bool:
         """Install missing servers, each once; return whether any was installed.
 
-        If that fails, only the sites that need the server fail.
+        If that fails, only the apps that need the server fail.
         """
         installed = False
         for names in servers:
@@ -134,7 +134,7 @@ class RestoreRunner:
         return installed
 
     def _ask_to_overwrite(self, reasons: Mapping[str, str]) -> bool:
-        """Ask about each site that may lose data; return whether the user accepts that for any."""
+        """Ask about each app that may lose data; return whether the user accepts that for any."""
         accepted: list[str] = []
         for name, reason in reasons.items() if is_interactive(self._output) else ():
             if name not in (*self._order["overwrite"], *self._declined):

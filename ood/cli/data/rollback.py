@@ -207,7 +207,7 @@ def _failed_before(
 ) -> responses.Snapshot | None:
     """Return the snapshot of the first failed migration that an update's snapshot follows.
 
-    :param until: the kinds of commands that end the search, if they had all of the site's data.
+    :param until: the kinds of commands that end the search, if they had all of the app's data.
     """
 
     def ends(other: responses.Snapshot) -> bool:

@@ -134,7 +134,7 @@ class MachineFacts:
     :ivar certificates: the certificates, from the service.
     :ivar backups: the state of the backups, from the service; may be empty.
     :ivar gaps: what they lack.
-    :ivar connections: the sites' connections to shared database servers.
+    :ivar connections: the apps' connections to shared database servers.
     :ivar sandbox: what of it is in force, from the service.
     :ivar forwarder: the mail server that obeys ``.forward`` in users' homes; may be empty.
     :ivar ssh_users: the users who aren't closed to log-ins, if there is an SSH server.

@@ -17,7 +17,7 @@ FREE_BYTES_FAIL = 100 << 20
 """Minimum free space: enough for a day's logs, or a release."""
 FREE_BYTES_WARN = 1 << 30
 OPEN_FILES_FAIL = 4096
-"""Minimum limit on open files: each visitor needs one or two, so a busy site would refuse some."""
+"""Minimum limit on open files: each visitor needs one or two, so a busy app would refuse some."""
 OPEN_FILES_WARN = 65_536
 DOWNLOADED = "apps use a Node.js that ood downloads"
 KTLS_AT_BOOT = (
@@ -110,7 +110,7 @@ def check_disk(facts: MachineFacts) -> Iterator[CheckResult]:
 
 
 def check_open_files_limit(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that the limit on open files is high enough for a busy site."""
+    """Check that the limit on open files is high enough for a busy app."""
     subject = "the service" if facts.service_pids else "a service started here"
     text = f"{subject} can open {facts.open_files} files"
     if facts.open_files >= OPEN_FILES_WARN:

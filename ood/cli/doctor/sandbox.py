@@ -118,7 +118,7 @@ def _temporary(status: SandboxStatus, *, has_unit: bool) -> Iterator[CheckResult
 
 
 def _apps_with_same_user(name: str, apps: Mapping[str, App]) -> list[str]:
-    """Return the apps of other sites that run as the user of the app ``name``."""
+    """Return the apps of other apps that run as the user of the app ``name``."""
     own = apps.get(name)
     return [
         other

@@ -290,7 +290,7 @@ def _check_audience(document: Document) -> Iterator[CheckResult]:
 
 
 def check_database_connections(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that no site uses nearly all the database connections that it may."""
+    """Check that no app uses nearly all the database connections that it may."""
     for usage in facts.connections:
         if usage["used"] >= usage["limit"] * CONNECTIONS_SHARE:
             text = (
@@ -306,7 +306,7 @@ def check_database_connections(facts: MachineFacts) -> Iterator[CheckResult]:
 
 
 def check_backups(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that backups work, and contain everything that the sites need."""
+    """Check that backups work, and contain everything that the apps need."""
     if facts.backups and facts.backups["state"] in {"good", "waiting"}:
         yield CheckResult(OK, "backup", backup_sentence(facts.backups, facts.now))
     elif facts.backups and backups_failing(facts.backups, facts.problems):

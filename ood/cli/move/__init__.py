@@ -1,1 +1,1 @@
-"""Moving a site to another machine."""
+"""Moving an app to another machine."""

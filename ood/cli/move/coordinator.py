@@ -1,4 +1,4 @@
-"""Moves a site: drives the steps on both machines, and transfers the files between them."""
+"""Moves an app: drives the steps on both machines, and transfers the files between them."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ NOT_MOVED = "Not moved"
 INTERNAL = "internal"
 """Code of an error that may occur after the cutover."""
 PASSTHROUGH = "passthrough"
-"""Value of ``tls`` for a site that terminates TLS itself."""
+"""Value of ``tls`` for an app that terminates TLS itself."""
 SETTINGS: Final = ("acmeAgreeTos", "acmeEmail")
 """Settings for renewing certificates, copied unless the other machine has its own."""
 
@@ -63,7 +63,7 @@ class UnreachableError(OodError):
 
 
 class UncertainCutoverError(OodError):
-    """ood exited during the cutover, so it is unknown which machine has the site."""
+    """ood exited during the cutover, so it is unknown which machine has the app."""
 
     code = "uncertain"
 
@@ -73,7 +73,7 @@ class MoveDestination:
     """The other machine.
 
     :ivar access: port and token of its API.
-    :ivar address: where visitors reach its sites.
+    :ivar address: where visitors reach its apps.
     """
 
     ssh: SshTunnel
@@ -82,9 +82,9 @@ class MoveDestination:
 
 
 async def move_app(session: CommandContext, peer: MoveDestination, app: str) -> None:
-    """Move a site.
+    """Move an app.
 
-    :raises OodError: the move failed, and the site stays where it was.
+    :raises OodError: the move failed, and the app stays where it was.
     """
     from twisted.internet import reactor
 
@@ -279,7 +279,7 @@ class _MoveCoordinator:
             await there.step(KEEP)
             if status["urls"]:
                 await self._configure()
-        except OodError as error:  # the site has moved, even if some settings are missing
+        except OodError as error:  # the app has moved, even if some settings are missing
             self._session.output.error(error, "some settings may not have been copied: ")
             self._session.invocation.is_incomplete = True
         untrusted = "" if not source or is_in_networks(source, trusted) else source
@@ -341,7 +341,7 @@ class _MoveCoordinator:
 
 
 def _access_rule_notes(config: responses.App, untrusted: str) -> Iterator[str]:
-    """Describe how the site's guards treat forwarded visitors differently.
+    """Describe how the app's guards treat forwarded visitors differently.
 
     :param untrusted: the address from which they are forwarded, unless it is trusted there.
     """
@@ -358,7 +358,7 @@ def _access_rule_notes(config: responses.App, untrusted: str) -> Iterator[str]:
 
 
 def _name(status: responses.AppStatus) -> str:
-    """Return a name that a site's certificate is for; empty if it has none."""
+    """Return a name that an app's certificate is for; empty if it has none."""
     names = status["certificate"]["names"] if status["certificate"] else []
     return next((name for name in names if not name.startswith("*")), "")
 
@@ -380,9 +380,9 @@ def check_reachable(address: str, target: responses.MoveState) -> str:
 
 
 def forwarding_upstream(address: str, target: responses.MoveState, name: str) -> str:
-    """Return the upstream to forward visitors to; HTTPS if the site has a trusted certificate.
+    """Return the upstream to forward visitors to; HTTPS if the app has a trusted certificate.
 
-    :param name: a name in the site's certificate; may be empty, or :data:`PASSTHROUGH`.
+    :param name: a name in the app's certificate; may be empty, or :data:`PASSTHROUGH`.
     """
     host = f"[{address}]" if ":" in address else address
     if name == PASSTHROUGH:

@@ -28,7 +28,7 @@ EXTRACT = (
 )
 FILE_CHANGED = 1
 """tar's exit status if a file changed while being read. This is expected: copies hard-link the
-running site's packages, so each new copy changes their link count.
+running app's packages, so each new copy changes their link count.
 """
 ACTIVITY_SECONDS = 1.0
 """Interval between checks whether the transfer has stalled."""

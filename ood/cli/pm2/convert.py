@@ -364,7 +364,7 @@ def is_pm2_file_server(entry: Mapping[str, Any]) -> bool:
 def static_site_settings(
     name: str, entry: Mapping[str, Any], env: Mapping[str, str], base: Path
 ) -> tuple[dict[str, Any], list[str]]:
-    """Return the site's settings, and what was lost.
+    """Return the app's settings, and what was lost.
 
     :param env: the entry's variables, as strings.
     :param base: the directory of relative paths.

@@ -166,7 +166,7 @@ class Machine:
             raise StartupError(f"{' '.join(command)} failed: {why}", hint)
 
     def make_user(self) -> None:
-        """Create the account for the edges, which otherwise run as ``nobody``."""
+        """Create the account for the proxy processes, which otherwise run as ``nobody``."""
         useradd = _system_program("useradd")
         try:
             pwd.getpwnam(PROXY_USER)

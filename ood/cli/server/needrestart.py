@@ -32,7 +32,9 @@ def _is_outdated(pid: int) -> bool:
 
 
 def _outdated_programs() -> list[str]:
-    """Return the names of the unit's outdated processes, except for edges that are draining."""
+    """Return the names of the unit's outdated processes, except for proxy processes that are
+    draining.
+    """
     names = {
         process.name
         for pid, process in processes.read_table().items()

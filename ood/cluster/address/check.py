@@ -25,7 +25,7 @@ PAUSE_SECONDS = 0.1
 LIFETIME_SECONDS = 4
 """Lifetime of an address: longer than the time until the next check."""
 REQUEST = b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n"
-"""A request without Host, which the proxy answers itself without disturbing a site."""
+"""A request without Host, which the proxy answers itself without disturbing an app."""
 
 
 # rtnetlink(7): each message has a header, an ifaddrmsg, and attributes.

@@ -75,7 +75,7 @@ class ClusterApps(BackgroundService):
     """Executes commands on all machines; see :class:`~ood.control.cluster.ClusterOperations`.
 
     :param local: executes commands on this machine.
-    :ivar placement: decides which machine executes a command for a site.
+    :ivar placement: decides which machine executes a command for an app.
     :ivar relocation: checks changes of an app's machines.
     """
 

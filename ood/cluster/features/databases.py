@@ -1,6 +1,6 @@
-"""Lets sites reach their databases on other machines.
+"""Lets apps reach their databases on other machines.
 
-``databases/APP/ENGINE`` holds a database's machine and login. On every other machine the site
+``databases/APP/ENGINE`` holds a database's machine and login. On every other machine the app
 connects to a loopback port, which ood tunnels to the database through the member port.
 ``databases.json`` caches this state so that ood can start without a quorum.
 """
@@ -47,7 +47,7 @@ KEYS = "databases/"
 TOPIC = "databases"
 FILE = "databases.json"
 PORTS = range(20200, 30000)
-"""Loopback ports for sites; below Linux's ephemeral port range."""
+"""Loopback ports for apps; below Linux's ephemeral port range."""
 FORWARDED_MAX = 1000
 """Maximum number of connections of other machines to this machine's databases; each takes two
 descriptors.
@@ -57,12 +57,12 @@ CONNECT_SECONDS = 5.0
 RETRY_SECONDS = 5.0
 """Retry interval for a database that was not reached, and for a restart."""
 RESTART_ATTEMPTS = 5
-"""Attempts to give a site's workers a login that they lack; then its errors are a problem."""
+"""Attempts to give an app's workers a login that they lack; then its errors are a problem."""
 
 Key = tuple[str, str]
 """App and engine."""
 CONNECTIONS_MAX = 200
-"""Maximum number of connections from a site's workers on this machine to one database. By default,
+"""Maximum number of connections from an app's workers on this machine to one database. By default,
 PostgreSQL and MariaDB accept about 100 in total.
 """
 BACKLOG = 128
@@ -78,7 +78,7 @@ class SharedDatabase(msgspec.Struct, frozen=True):
 
 class _Record(msgspec.Struct, frozen=True):
     """:ivar databases: databases by ``APP/ENGINE``.
-    :ivar ports: ports of this machine through which its sites reach them.
+    :ivar ports: ports of this machine through which its apps reach them.
     """
 
     databases: Mapping[str, SharedDatabase] = {}
@@ -103,7 +103,7 @@ class AppConnection(PausedRelayEnd):
 
 
 class DatabaseTunnelPort(Factory):
-    """A port on loopback through which a site reaches its database on another machine.
+    """A port on loopback through which an app reaches its database on another machine.
 
     :param users: returns the IDs of the users who may connect, besides root and ood's own.
     :param reach: connects to the database.
@@ -202,7 +202,7 @@ class SharedDatabases(BackgroundService):
         self._sharing = Background()
 
     def startService(self) -> None:
-        """Open the ports for sites, and follow changes of other machines."""
+        """Open the ports for apps, and follow changes of other machines."""
         super().startService()  # type: ignore[no-untyped-call]
         self._open_ports()
         self.on_stop(
@@ -301,7 +301,7 @@ class SharedDatabases(BackgroundService):
     # -- RemoteDatabases
 
     def of(self, app: str) -> Sequence[RemoteDatabase]:
-        """Return a site's databases on other machines."""
+        """Return an app's databases on other machines."""
         return [
             RemoteDatabase(one.machine, one.login, self._local_login(key, one.login))
             for key, one in sorted(self._known.items())
@@ -309,7 +309,7 @@ class SharedDatabases(BackgroundService):
         ]
 
     def _local_login(self, key: Key, login: Login) -> Login:
-        """Return the login for sites on this machine."""
+        """Return the login for apps on this machine."""
         if not is_on_loopback(login):
             return login
         return msgspec.structs.replace(login, host=LOOPBACK, port=self._port(key))
@@ -334,10 +334,10 @@ class SharedDatabases(BackgroundService):
             value = None if local is None else msgspec.json.encode(local)
             await self._shared.put({f"{KEYS}{app}/{engine}": value})
 
-    # -- this machine's sites
+    # -- this machine's apps
 
     def _port(self, key: Key) -> int:
-        """Return the stable port through which sites reach a database.
+        """Return the stable port through which apps reach a database.
 
         It follows from the name, because workers keep it when their machine joins a new cluster.
         """
@@ -362,7 +362,7 @@ class SharedDatabases(BackgroundService):
             self.log.warn("{path} can't be written: {error}", path=self._path, error=error)
 
     def _open_ports(self) -> None:
-        """Listen for the sites whose databases are elsewhere."""
+        """Listen for the apps whose databases are elsewhere."""
         wanted = {
             key
             for key, one in self._known.items()
@@ -430,7 +430,7 @@ class SharedDatabases(BackgroundService):
                 self._errors.pop(key, None)
 
     def problems(self) -> Iterator[str]:
-        """Yield the sites' database problems, including databases missing from backups."""
+        """Yield the apps' database problems, including databases missing from backups."""
         for key, one in sorted(self._known.items()):
             app, machine = self._store.document.apps.get(key[0]), one.machine
             if app is None:
@@ -499,7 +499,7 @@ def _key(name: str) -> Key:
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
-    """Share the sites' databases."""
+    """Share the apps' databases."""
     databases = SharedDatabases(cluster, deps)
     deps.databases.others = databases
     cluster.problem_sources.append(databases.problems)

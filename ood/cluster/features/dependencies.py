@@ -37,13 +37,13 @@ class FeatureDependencies:
     """The parts of this ood.
 
     :ivar service: the parent of any services that features add.
-    :ivar before_shutdown: called in order at the start of a shutdown, while everything still works; not
-        called for an upgrade.
+    :ivar before_shutdown: called in order at the start of a shutdown, while everything still works;
+        not called for an upgrade.
     :ivar store: the document of the whole cluster.
     :ivar http_port: the port for HTTP; 0 if there is none.
     :ivar api: this machine's API.
     :ivar data: apps' data on this machine.
-    :ivar databases: the sites' databases on this machine.
+    :ivar databases: the apps' databases on this machine.
     :ivar history: apps' statistics on this machine.
     :ivar permit: sets whom the process monitor asks before it starts processes.
     :ivar withdraw: sets whether all apps are stopped here, whatever the document says.

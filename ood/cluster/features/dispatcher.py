@@ -74,7 +74,7 @@ class ClusterDispatcher(TaskService):
         return answer
 
     async def _catch_up(self, operation: Operation) -> None:
-        """Get the changes of other machines, such as that of a site's machines a moment ago."""
+        """Get the changes of other machines, such as that of an app's machines a moment ago."""
         if operation.method != "GET" and self._cluster.shared.quorum:
             with suppress(OodError):  # the change itself fails, and says why
                 await self._cluster.catch_up()
@@ -92,7 +92,7 @@ class ClusterDispatcher(TaskService):
         body = peek_body(request)
         if place is RunsOn.NEW_APP:
             name, settings = (app, body.get("config")) if app else (body.get("name"), body)
-            if app and not _machines_in(settings):  # only a site with a source inherits data
+            if app and not _machines_in(settings):  # only an app with a source inherits data
                 return placement.of_heir(app)
             return placement.of_new_app(str(name), _machines_in(settings))
         named = [app] if operation.apps is None else operation.apps(app, body)
@@ -179,7 +179,7 @@ class ClusterDispatcher(TaskService):
 
 
 def _machines_in(settings: object) -> tuple[str, ...]:
-    """Return the machines in a new site's settings; the handler refuses invalid ones."""
+    """Return the machines in a new app's settings; the handler refuses invalid ones."""
     if isinstance(settings, dict) and settings.get("machines") is not None:
         with suppress(InvalidError):
             return tuple(parse_value(APP_KEYS, "machines", settings["machines"]))

@@ -1,4 +1,4 @@
-"""Keeps a machine whose knowledge may be stale from starting jobs, and sites that have data on it.
+"""Keeps a machine whose knowledge may be stale from starting jobs, and apps that have data on it.
 
 ``jobs/APP`` holds the start of a job's last run, and names its lock. A job that was given several
 machines runs on each of them, with ``jobs/APP/MACHINE``. A cron job, which is called

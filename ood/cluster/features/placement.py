@@ -1,4 +1,4 @@
-"""Decides which machine carries out a command for a site.
+"""Decides which machine carries out a command for an app.
 
 Methods that choose a machine return None for this one. If the machine is away they raise an error
 that names it: no other machine stands in, because it would work on other data.
@@ -37,7 +37,7 @@ class CommandPlacement:
         return self._choose(name, self._running(name))
 
     def of_data(self, name: str) -> str | None:
-        """Choose the machine where a copy of a site is the most complete."""
+        """Choose the machine where a copy of an app is the most complete."""
         return self._choose(name, self._with_data(name))
 
     def of_database(self, name: str, engine: str) -> str | None:
@@ -47,14 +47,14 @@ class CommandPlacement:
         return None
 
     def of_new_app(self, name: str, machines: Sequence[str]) -> str | None:
-        """Choose among the machines that a new site's settings name; others are refused later."""
+        """Choose among the machines that a new app's settings name; others are refused later."""
         known = [machine for machine in machines if machine in self._members.machines]
         if name in self._store.document.apps or not known or self._members.me in known:
             return None
         return self._first(f"{name} is set to run on", name, known)
 
     def of_heir(self, name: str) -> str | None:
-        """Choose the machine where a new site gets the data of a deleted one with its name."""
+        """Choose the machine where a new app gets the data of a deleted one with its name."""
         if name in self._store.document.apps:
             return None
         machines = self._deleted.machines(name) or self._database_machines(name)

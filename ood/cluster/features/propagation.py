@@ -79,7 +79,9 @@ class PropagationChecker(BackgroundService):
         return {"notInEffect": [{"machine": name, "reason": missed[name]} for name in missed]}
 
     def confirm(self, app: str | None, report: Callable[[str], None]) -> None:
-        """See :data:`~ood.events.action_log.Confirm`; changes that pile up share one round of requests."""
+        """See :data:`~ood.events.action_log.Confirm`; changes that pile up share one round of
+        requests.
+        """
         self._unconfirmed.setdefault(app, []).append(report)
         if self.running and not len(self._background):
             self._background.run("confirming changes", self._confirm_all())

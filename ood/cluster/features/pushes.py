@@ -1,4 +1,4 @@
-"""Gives a site's webhook the same URL and secret on all machines, and deploys where the site is.
+"""Gives an app's webhook the same URL and secret on all machines, and deploys where the app is.
 
 ``pushes/APP/ID`` holds a URL and secret that a machine has had for an app. All of them stay valid,
 because a forge may know any; every machine shows and stores the oldest. After a renewal, only the
@@ -190,7 +190,7 @@ class SharedWebhooks(BackgroundService):
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
-    """Share the sites' webhooks."""
+    """Share the apps' webhooks."""
     pushes = SharedWebhooks(cluster, deps)
     deps.pushes.others = pushes
     deps.previews.pass_on = pushes.pass_on_branch

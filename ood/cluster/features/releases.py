@@ -281,7 +281,7 @@ class SharedReleases(BackgroundService):
                 raise ReleaseError(reason, "is the disk full?") from None
 
     async def _keep_spare(self, name: str, shared: SharedRelease) -> None:
-        """Fetch an archive in case it is needed, unless that takes the space that sites need."""
+        """Fetch an archive in case it is needed, unless that takes the space that apps need."""
         has_room = unreserved_bytes(os.statvfs(self._files.apps.parent)) > shared.archive.size
         if has_room and not shared.obstacle():
             await self._keep(name, shared)

@@ -1,4 +1,4 @@
-"""Keeps a change of ``machines`` from starting a site without its data.
+"""Keeps a change of ``machines`` from starting an app without its data.
 
 ``written/MACHINE/APP`` lists the data that a machine last found for an app that names it, so that
 the others can tell, after it has failed, whether the app needs anything from its disk.
@@ -125,7 +125,7 @@ class RelocationChecker(BackgroundService):
         return warnings
 
     def _how_to_move(self, name: str, machine: str, paths: Sequence[str]) -> str:
-        """Return the steps that bring a site's data from ``machine`` to another one.
+        """Return the steps that bring an app's data from ``machine`` to another one.
 
         A restore creates no database that a member has, and refuses a backup that lacks one.
         """
@@ -157,7 +157,7 @@ class RelocationChecker(BackgroundService):
         return f"to move it with its data: {'; '.join(steps)}"
 
     def _database_hosts(self, name: str) -> dict[str, str]:
-        """Return the machines that have a site's databases, by engine."""
+        """Return the machines that have an app's databases, by engine."""
         hosts = {remote.login.engine: remote.machine for remote in self._databases.remote(name)}
         return hosts | {login.engine: self._members.me for login in self._databases.of(name)}
 
@@ -229,7 +229,7 @@ class RelocationChecker(BackgroundService):
         found = sorted({*kept}) if is_done else [*(await self._data.written(name, app)).persistent]
         if app.is_program:
             found = [*await deferToThread(_filled_outside, self._apps, name, app), *found]
-        return [ascii(path)[1:-1] for path in found[:PATHS_MAX]]  # the site has chosen the names
+        return [ascii(path)[1:-1] for path in found[:PATHS_MAX]]  # the app has chosen the names
 
     def _search_again(self) -> None:
         for name, paths in (self._reported or {}).items():

@@ -74,7 +74,7 @@ def make_cluster_subsystem(
     """Return the cluster part, or a stand-in if its files are damaged."""
     try:
         return ClusterSubsystem(reactor, clock, home, file, restart_service=restart_service)
-    except StartupError as error:  # a cluster must not cost a machine its sites
+    except StartupError as error:  # a cluster must not cost a machine its apps
         return DamagedCluster(
             reactor, clock, home, file.document, error, restart_service=restart_service
         )
@@ -171,7 +171,7 @@ class ClusterSubsystem(Service):
         for feature in FEATURES:
             try:
                 feature.connect(cluster, deps)
-            except Exception:  # sites continue with this machine's resources
+            except Exception:  # apps continue with this machine's resources
                 self.log.failure("{topic} does not work", topic=feature.__name__)
         records = permits.JobRecordCleaner(cluster, self.store, self._has_app)
         records.setServiceParent(deps.service)  # type: ignore[no-untyped-call]

@@ -134,7 +134,7 @@ class VisitorForwarder(BackgroundService):
         )
 
     def stopService(self) -> Deferred[None]:
-        """Stop publishing; the edges close this port along with their other ports."""
+        """Stop publishing; the proxy processes close this port along with their other ports."""
         self._deps.proxies.on_available(lambda: None)
         if self._timer is not None:
             self._timer.cancel()
@@ -172,7 +172,7 @@ class VisitorForwarder(BackgroundService):
         return {name: one for name, one in self._states.items() if name in responsive & self._names}
 
     def _update_proxies(self) -> None:
-        """Send the state of the others to the edges."""
+        """Send the state of the others to the proxy processes."""
         if self._keys is None or self._members.me not in self._names:
             return
         machines = self._with_sleepers(self._answering())

@@ -1,7 +1,7 @@
 """Whether this server may act as a member; distinguishes lost quorum from removal.
 
 A member stays one through a loss of the majority. But while a machine was off, the others may have
-removed it, or given its sites to another one. So it has to hear from them first.
+removed it, or given its apps to another one. So it has to hear from them first.
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ class StandingMonitor(MemberStanding, BackgroundService):
     """:param directory: ``$OOD_HOME/cluster``.
     :param catch_up: applies the cluster's current document.
     :param votes: whether the machines are etcd's members, so that changes need most of them.
-    :param is_leaving: whether this machine is removing itself, and keeps its sites.
+    :param is_leaving: whether this machine is removing itself, and keeps its apps.
     """
 
     log = Logger()

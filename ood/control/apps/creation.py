@@ -38,7 +38,7 @@ SHARED_WITH_API = (
     *("env", "user", "node", "confine", "allowRead", "allowWrite", "installEnv"),
     *("sourceAnalysis", "skipDetected", "snapshotRequired"),
 )
-"""Settings of a new site that also apply to its API."""
+"""Settings of a new app that also apply to its API."""
 ONLY_FOR_API = ("releaseCommand",)
 """The API has the database."""
 

@@ -79,7 +79,7 @@ class CloneLifecycle:
             if order.data:
                 await self._build(order, stale, progress, deploys=order.ref is not None)
             yield names
-            for name in reversed(reserved) if keep else ():  # the site's mark decides
+            for name in reversed(reserved) if keep else ():  # the app's mark decides
                 self._unfinished.discard(name)
         except WorkerError as error:
             add_connection_advice(error)
@@ -124,7 +124,7 @@ class CloneLifecycle:
             raise
 
     def _names(self, original: str, name: str) -> dict[str, str]:
-        """Return the clones by their originals, the site first. Parts that are jobs get none."""
+        """Return the clones by their originals, the app first. Parts that are jobs get none."""
         document = self._store.document
         existing = {
             document.apps[component].clone_of: component for component in document.components(name)
@@ -189,7 +189,7 @@ class CloneLifecycle:
     ) -> list[str]:
         """Give clones their releases and data; return those that have to be built again."""
         stale = []
-        for blueprint in reversed(blueprints):  # a site routes to its parts
+        for blueprint in reversed(blueprints):  # an app routes to its parts
             if blueprint.order.data:
                 async with self._unfinished.scratch(blueprint.name) as directory:
                     if await self._cloner.restore_as_clone(blueprint, directory, progress):

@@ -170,7 +170,7 @@ async def _statuses(original: str, visitor: PageVisitor) -> dict[str, int]:
 
 
 def _with_original_names(names: Mapping[str, str], message: str) -> str:
-    """Replace the temporary names in a message; those of parts begin with the site's."""
+    """Replace the temporary names in a message; those of parts begin with the app's."""
     for original, clone in reversed([*names.items()]):
         message = message.replace(f"{clone} ", f"the clone of {original} ")
         message = message.replace(f"{clone}:", f"the clone of {original}:")

@@ -44,7 +44,8 @@ def unused_databases(
     migrated: Mapping[str, int] | None,
     after: Mapping[str, int],
 ) -> list[str]:
-    """Describe the databases that a rehearsal says nothing about, by their :func:`database_activity`.
+    """Describe the databases that a rehearsal says nothing about, by their
+    :func:`database_activity`.
 
     :param migrated: None if no release command ran.
     :raises InconclusiveRehearsalError: it used none of them.

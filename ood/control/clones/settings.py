@@ -49,7 +49,7 @@ class CloneBlueprint:
     """The clone of one app.
 
     :ivar app: the original's settings.
-    :ivar names: the clones by their originals, for the site and its parts.
+    :ivar names: the clones by their originals, for the app and its parts.
     :ivar from_files: the variables in the original's env files.
     :ivar logins: the original's databases.
     :ivar password_hashes: password hashes by user.
@@ -243,5 +243,5 @@ class CloneBlueprint:
 
     @property
     def _is_locked(self) -> bool:
-        """Whether it has passwords of its own; a site's also cover its parts."""
+        """Whether it has passwords of its own; an app's also cover its parts."""
         return self.name == self.order.name or bool(self.app.basic_auth)

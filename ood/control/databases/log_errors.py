@@ -104,7 +104,7 @@ def _running(deps: Dependencies, name: str) -> App | None:
 
 
 def _sql_login(deps: Dependencies, name: str) -> Login | None:
-    """Return that of a site's SQL database, if it has exactly one."""
+    """Return that of an app's SQL database, if it has exactly one."""
     logins = deps.databases.of(name)
     found = [login for login in logins if login.engine in SQL]
     return found[0] if len(found) == 1 else None

@@ -1,4 +1,4 @@
-"""Provides sites with databases, and with variables that hold the credentials."""
+"""Provides apps with databases, and with variables that hold the credentials."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ class DatabaseAdmin:
         self._configure = configure
 
     def databases(self) -> list[Database]:
-        """Return the databases of all sites, including deleted ones."""
+        """Return the databases of all apps, including deleted ones."""
         databases = self._databases
         return [
             *(self._describe(app, one) for app in databases.names() for one in databases.of(app)),
@@ -129,7 +129,7 @@ class DatabaseAdmin:
         )
 
     async def add(self, app: str, engine: str | None, url: str | None) -> Database:
-        """Give a site a database, and variables with its credentials.
+        """Give an app a database, and variables with its credentials.
 
         Variables that a user has set are kept.
         """
@@ -210,7 +210,7 @@ class DatabaseAdmin:
             )
 
     async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> ReplacementResult:
-        """Remove a site's database, after keeping a copy; an external one is only forgotten."""
+        """Remove an app's database, after keeping a copy; an external one is only forgotten."""
         login = self._find(app, engine)
         async with self._locked(app) if app in self._store.document.apps else nullcontext():
             result = await self._snapshot_before_removal(app, login, overwrite=overwrite)
@@ -229,7 +229,8 @@ class DatabaseAdmin:
     ) -> ReplacementResult:
         """Provide the way back from a database's removal.
 
-        :raises DataLossRiskError: there is none for an existing site, or other sites use the database.
+        :raises DataLossRiskError: there is none for an existing app, or other apps use the
+            database.
         """
         if login.external:
             return ReplacementResult(notes=(f"Its data stays on {login.host}.",))
@@ -263,7 +264,7 @@ class DatabaseAdmin:
         return msgspec.structs.replace(program, user="" if user is None else user.pw_name)
 
     def _check_user_is_here(self, app: str, machine: str) -> None:
-        """Only a site's user reaches its database from another machine."""
+        """Only an app's user reaches its database from another machine."""
         settings = self._store.document.apps.get(app)
         if settings is not None and settings.user is not None and home_of(settings.user) is None:
             reason = f"the database of {app} is on {machine}, and {app} doesn't run here"
@@ -327,7 +328,7 @@ class DatabaseAdmin:
             return None
 
     def _remote(self, app: str, engine: str) -> RemoteDatabase | None:
-        """Return a site's database if it is on another machine."""
+        """Return an app's database if it is on another machine."""
         others = self._databases.remote(app)
         return next((one for one in others if one.login.engine == engine), None)
 

@@ -1,6 +1,6 @@
-"""Gives a site the guards of every release that may answer for it.
+"""Gives an app the guards of every release that may answer for it.
 
-During a switch these are the old and the new one, and those of the site's parts.
+During a switch these are the old and the new one, and those of the app's parts.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class ReleaseAccessRules:
         return self._with_other_rules(document, name, app)
 
     def with_switched(self, document: Document, name: str, app: App) -> Document:
-        """Record that ``app`` runs another release, which may change the guards of its site."""
+        """Record that ``app`` runs another release, which may change the guards of its app."""
         document = document.with_app(name, self._with_other_rules(document, name, app))
         return self._refreshed(document, *_parent_of(document, name))
 
@@ -84,7 +84,7 @@ class ReleaseAccessRules:
         del self._coming[name]
 
     def _with_other_rules(self, document: Document, name: str, app: App) -> App:
-        """Add the guards of the other releases that may answer for a site.
+        """Add the guards of the other releases that may answer for an app.
 
         These are its coming one, and those of its parts, which switch before or after it.
         """
@@ -111,14 +111,14 @@ class ReleaseAccessRules:
 
 
 def same_source_components(document: Document, name: str) -> list[str]:
-    """Return the parts of a site that are deployed with it."""
+    """Return the parts of an app that are deployed with it."""
     source = document.app(name).source
     components = document.components(name) if source is not None else ()
     return [component for component in components if document.apps[component].source == source]
 
 
 def _parent_of(document: Document, name: str) -> list[str]:
-    """Return the site with which the app ``name`` is deployed, if there is one."""
+    """Return the app with which the app ``name`` is deployed, if there is one."""
     parent = document.app(name).part_of or ""
     return (
         [parent]

@@ -1,4 +1,4 @@
-"""Deployments and rollbacks of sites and their parts, one at a time for each app."""
+"""Deployments and rollbacks of apps and their parts, one at a time for each app."""
 
 from __future__ import annotations
 
@@ -100,10 +100,10 @@ class Deployments:
     def is_locked(self, name: str) -> bool:
         return name in self._busy
 
-    # -- a site with the parts that come from its source
+    # -- an app with the parts that come from its source
 
     async def deploy(self, name: str, order: DeployOrder, report: OnStep) -> Sequence[float]:
-        """Deploy a site's parts and then the site; roll the parts back on failure.
+        """Deploy an app's parts and then the app; roll the parts back on failure.
 
         :return: the seconds that each stage has taken which may have migrated.
         """
@@ -219,7 +219,7 @@ class Deployments:
                         await self._releases.remove(component, new)
 
     async def rollback(self, name: str, release: str | None, *, overwrite: bool) -> list[str]:
-        """Roll a site back to an earlier release, and its parts to match; return remarks.
+        """Roll an app back to an earlier release, and its parts to match; return remarks.
 
         :param overwrite: whether to go on if that may cost data of which no copy can be kept.
         """
@@ -238,7 +238,7 @@ class Deployments:
                         notes += await self._rollback(component, wanted, overwrite=overwrite)
                     except (
                         DataLossRiskError
-                    ) as error:  # a repeated command would move the site again
+                    ) as error:  # a repeated command would move the app again
                         again = join(("ood", "rollback", component, wanted or "", "--overwrite"))
                         raise ConflictError(
                             f"{name} was rolled back, but {component} wasn't: {error.message}",
@@ -249,7 +249,7 @@ class Deployments:
     async def restore_snapshot(
         self, name: str, snapshot: str, *, overwrite: bool
     ) -> ReplacementResult:
-        """Return a site and its parts to a copy, with its releases and data."""
+        """Return an app and its parts to a copy, with its releases and data."""
         apps = [app for app, _ in apps_in_snapshot(self._deps, name, snapshot)]
         async with self.locked(name, *apps):
             with self._publishing(name, "rollback", "rollback"):

@@ -15,7 +15,7 @@ from ood.model.plan import Plan, PlanChanges, diff_plans, merge_plans
 
 
 def component_reporter(name: str, report: OnStep) -> OnStep:
-    """Return a function that reports steps as those of a site's part."""
+    """Return a function that reports steps as those of an app's part."""
 
     def prefixed(step: Step) -> None:
         note = f"{name}: {step.note}" if step.note else ""

@@ -68,7 +68,7 @@ def release_hint(name: str, names: list[str]) -> str:
 def matching_component_release(
     parent: Sequence[Release], component: Sequence[Release]
 ) -> str | None:
-    """Return the last release that a part had beside its site's current one.
+    """Return the last release that a part had beside its app's current one.
 
     Each update deploys the parts first. Between updates, a part may have been built again by
     itself, as for a security fix. Both lists begin with the newest release.
@@ -86,6 +86,6 @@ def matching_component_release(
         if release.time > current.time and (following is None or release.time <= following.time)
     ]
     if following is not None and following.digest == current.digest:
-        since = since[1:]  # the newest came with the site's next release
+        since = since[1:]  # the newest came with the app's next release
     rebuilt = (release for release in since if first.digest and release.digest == first.digest)
     return next(rebuilt, first).name

@@ -92,7 +92,7 @@ def _by_name(deps: Dependencies, app: str) -> dict[str, dict[str, Snapshot]]:
 
 
 def _group_name(snapshot: Snapshot, of_parent: Sequence[Snapshot]) -> str:
-    """Return the name of the site's copy that a part's belongs to.
+    """Return the name of the app's copy that a part's belongs to.
 
     Copies without a reason are from when each had a name of its own; a part's was made first.
     """
@@ -101,7 +101,7 @@ def _group_name(snapshot: Snapshot, of_parent: Sequence[Snapshot]) -> str:
 
 
 def _merged(parent: str, release: str, name: str, by_app: dict[str, Snapshot]) -> Snapshot:
-    """:param release: the site's current release, which stays if only parts were copied."""
+    """:param release: the app's current release, which stays if only parts were copied."""
     snapshots = list(by_app.values())
     return replace(
         snapshots[0],

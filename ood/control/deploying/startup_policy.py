@@ -1,4 +1,4 @@
-"""Protects the data of sites whose servers may change their tables as they start.
+"""Protects the data of apps whose servers may change their tables as they start.
 
 An ORM that makes the tables match its models drops each column that the models lack, so even a
 return to earlier code can destroy data. A seed may empty tables at each start.

@@ -39,11 +39,11 @@ from ood.snapshots.core.retention import snapshot_before_failures
 from ood.snapshots.loss_detection.detector import LossWatch
 
 Rehearse = Callable[[str, DeployOrder, DeploymentProgress, Mapping[str, str]], Awaitable[None]]
-"""``rehearse(site, order, progress, digests)`` raises if the update fails on a clone."""
+"""``rehearse(app, order, progress, digests)`` raises if the update fails on a clone."""
 
 
 class UpdateSnapshotPolicy:
-    """:param apps: the site, then its parts.
+    """:param apps: the app, then its parts.
     :param note: called with messages for the user.
     :param record: records the update's progress, in case it is interrupted.
     :ivar digests: those of the fetched sources, by app.

@@ -1,6 +1,6 @@
 """Frees disk space by removing what is ood's own, and can be made again or done without.
 
-It removes only what is listed here; so never a site's data, files that were set aside, copies or
+It removes only what is listed here; so never an app's data, files that were set aside, copies or
 backups.
 """
 
@@ -27,7 +27,7 @@ from ood.system.runner import Runner
 from ood.traffic import access
 
 CACHES = (reuse.DIRECTORY, "cache-*/npm", "cache-*/yarn")
-"""Directories of an app that only speed up builds. A site may need other downloads to run."""
+"""Directories of an app that only speed up builds. An app may need other downloads to run."""
 
 
 class DiskCleanup:
@@ -106,7 +106,7 @@ class DiskCleanup:
         older, document = self._older(name), self._deps.store.document
         parent = document.app(name).part_of or ""
         if parent in document.apps and (returns_to := self._older(parent)[:1]):
-            # A part returns with its site, however often it was deployed by itself since.
+            # A part returns with its app, however often it was deployed by itself since.
             older = [record for record in older if record.time <= returns_to[0].time]
         in_use = self._deployments.releases_in_use(name)
         return [record.name for record in older[1:] if record.name not in in_use]

@@ -1,4 +1,4 @@
-"""Replaces the secrets that ood has made for a site.
+"""Replaces the secrets that ood has made for an app.
 
 No step needs the previous secret, and each is complete or undone when it fails, so that repeating
 the command is the cure for any failure.
@@ -82,7 +82,7 @@ class SecretRotation:
         self._variables = variables
 
     async def rotate(self, name: str, keep: Collection[str]) -> RotationResult:
-        """Renew the secrets of a site and its parts, and restart those that run.
+        """Renew the secrets of an app and its parts, and restart those that run.
 
         :param keep: variables to leave as they are.
         :raises OodError: nothing was changed.

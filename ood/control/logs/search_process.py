@@ -25,7 +25,7 @@ INVALID_PATTERN = 3
 MEMORY_BYTES_MAX = 1 << 30
 """Limit of the process: the longest answer takes a few hundred MB."""
 NICENESS = 10
-"""Lowers the priority of the process below that of sites."""
+"""Lowers the priority of the process below that of apps."""
 
 
 class LogQuery(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

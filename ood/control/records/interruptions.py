@@ -29,10 +29,10 @@ BEFORE_START = "the start"
 
 
 class UnfinishedDeployment(msgspec.Struct, frozen=True):
-    """A deployment of a site with its parts.
+    """A deployment of an app with its parts.
 
     :ivar command: repeats it.
-    :ivar release: the release with the code from before it; empty for the site's own directory.
+    :ivar release: the release with the code from before it; empty for the app's own directory.
     :ivar security: whether it keeps the sources of the current release.
     :ivar copied: whether there is a copy of the data from before it.
     :ivar migrated: whether a release command has begun.
@@ -61,7 +61,7 @@ RecordProgress = Callable[..., None]
 class InterruptedDeployments(Service):
     """A source of problems: deployments that were interrupted, or left old code on a new schema.
 
-    :param snapshots: returns a site's copies, newest first.
+    :param snapshots: returns an app's copies, newest first.
     :param changed: called when a deployment has caused or solved a problem.
     """
 
@@ -84,7 +84,7 @@ class InterruptedDeployments(Service):
         super().stopService()  # type: ignore[no-untyped-call]
 
     def has_migrated(self, name: str) -> bool:
-        """Whether a site's data may be newer than its code."""
+        """Whether an app's data may be newer than its code."""
         return name in self._interrupted and self._interrupted[name].migrated
 
     @contextmanager
@@ -131,7 +131,7 @@ class InterruptedDeployments(Service):
                 self._changed()
 
     def forget(self, name: str) -> None:
-        """Call this when a site's code and data match again."""
+        """Call this when an app's code and data match again."""
         if self._interrupted.pop(name, None):
             self._save()
             self._changed()
@@ -169,7 +169,7 @@ class InterruptedDeployments(Service):
         return rollback_command(name, first.name)
 
     def _is_settled(self, name: str) -> bool:
-        """Whether the site is gone, or has got a new release or other data since."""
+        """Whether the app is gone, or has got a new release or other data since."""
         app, unfinished = self._store.document.apps.get(name), self._interrupted[name]
         if app is None:
             return True

@@ -1,6 +1,6 @@
 """Distinguishes an app's user-defined settings from those supplied by its release.
 
-A release supplies detected values and those in the site's own file. Only these disappear with the
+A release supplies detected values and those in the app's own file. Only these disappear with the
 release; everything else was set by a user and takes precedence.
 """
 

@@ -178,7 +178,7 @@ class FirstStartCheck:
         page: PageVisit,
         facts: Callable[[], Awaitable[Facts]],
     ) -> list[str | Remark]:
-        """Return the signs that visitors won't see the site, although it answers."""
+        """Return the signs that visitors won't see the app, although it answers."""
         log = await self.workers_log(name, app)
         found: list[str | Remark] = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
         if page.loops:

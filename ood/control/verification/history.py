@@ -1,4 +1,4 @@
-"""Remembers the sites that have answered ood's own request for their home page."""
+"""Remembers the apps that have answered ood's own request for their home page."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 class HomePageHistory:
-    """Other sites may never answer it, as one that only takes POST requests or WebSockets."""
+    """Other apps may never answer it, as one that only takes POST requests or WebSockets."""
 
     def __init__(self, path: Path) -> None:
         self._file = RecordFile(path, _Record, LIST_BYTES_MAX)
@@ -24,7 +24,7 @@ class HomePageHistory:
         return name in self._file.record.sites
 
     def record(self, name: str, status: int | None) -> None:
-        """Take the status of a site's home page; 0 or None if there was none."""
+        """Take the status of an app's home page; 0 or None if there was none."""
         if status and status < 500:
             self._file.change(sites=self._file.record.sites | {name})
 

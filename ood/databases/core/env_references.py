@@ -1,4 +1,4 @@
-"""Finds the data that a site's variables point to."""
+"""Finds the data that an app's variables point to."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ def with_addresses(env: Mapping[str, str], logins: Sequence[Login]) -> dict[str,
 def unsaved_database_references(
     env: Mapping[str, str], given: Mapping[str, str], login: Login, saved: Collection[str]
 ) -> Iterator[DatabaseReference]:
-    """Yield the variables from which a site takes its database, unless they name a saved one.
+    """Yield the variables from which an app takes its database, unless they name a saved one.
 
     :param given: what ood would set them to, with placeholders.
     :param saved: names of databases.

@@ -72,7 +72,7 @@ LOAD_OPTIONS = (
     "REPLACE(REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', ''), 'ANSI_QUOTES', '')",
 )
 UNCHECKED = "/*M! SET check_constraint_checks = 0 */"
-"""Precedes ood's own dumps, whose rows come back even if the site had switched checks off."""
+"""Precedes ood's own dumps, whose rows come back even if the app had switched checks off."""
 
 
 class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -166,7 +166,7 @@ class MariadbSession:
         user: struct_passwd | None = None,
         routines: str = "",
     ) -> None:
-        """:param user: None means the site's.
+        """:param user: None means the app's.
         :param routines: another user with the login's password, if only that can read routines.
         """
         self._routines = routines

@@ -243,9 +243,9 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         return MariadbSession(self._clients, login)
 
     async def _reader(self, login: Login) -> MariadbSession:
-        """Return a session that reads a database even if its site has used up its connections.
+        """Return a session that reads a database even if its app has used up its connections.
 
-        Its password also opens the routines of all sites, so no site's system user gets it.
+        Its password also opens the routines of all apps, so no app's system user gets it.
         """
         if login.external:
             return MariadbSession(self._clients, login)

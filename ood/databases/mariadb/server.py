@@ -119,7 +119,7 @@ class AdminSession:
 
     @property
     def server_user(self) -> struct_passwd | None:
-        """The system user of the server, which no site runs as."""
+        """The system user of the server, which no app runs as."""
         if isinstance(self._server, ManagedMariadb):
             return self._server.user
         return self._server.user or package_user(USER, TITLE, PACKAGES)
@@ -137,7 +137,7 @@ class AdminSession:
         await self.run(sql.kill_connections(users, database))
 
     async def limit_connections(self, logins: Iterable[Login]) -> None:
-        """Give each site as many connections as the server was set up for, and the server more."""
+        """Give each app as many connections as the server was set up for, and the server more."""
         await self.run(sql.limit_connections(login.user for login in logins))
 
     async def load_time_zones(self) -> None:

@@ -163,7 +163,7 @@ class StagedLoad:
         return await self._free_name()
 
     async def drop_own_tables(self, old: str) -> None:
-        """Leave only the site's tables in the database to which a switch has moved them."""
+        """Leave only the app's tables in the database to which a switch has moved them."""
         tables = (objects.qualified_name(old, table) for table in (PENDING, DEFINITIONS))
         await self._admin.run(f"DROP TABLE IF EXISTS {', '.join(tables)};")
 
@@ -231,7 +231,7 @@ class StagedLoad:
         await self._admin.run(objects.join_statements(statements))
 
     async def _create_programs(self, plan: StagedLoadRecord, events: EventPolicy) -> None:
-        """Create views, triggers, routines and events, with the site's user as their definer."""
+        """Create views, triggers, routines and events, with the app's user as their definer."""
         name = self._login.database
         earlier = (await self._catalog(name)).drop_statements(name, *PROGRAMS)
         await self._admin.run(

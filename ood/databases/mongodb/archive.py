@@ -27,7 +27,7 @@ DOCUMENT_BYTES_MAX = (16 << 20) + (16 << 10)
 BUCKETS = "system.buckets."
 """Prefix of the collection that stores a time series."""
 MAIN = "main_database"
-"""Field of the header with the database that the site's URL led to; mongorestore ignores it."""
+"""Field of the header with the database that the app's URL led to; mongorestore ignores it."""
 _JSON = json_util.CANONICAL_JSON_OPTIONS.with_options(
     datetime_conversion=DatetimeConversion.DATETIME_MS
 )

@@ -1,4 +1,4 @@
-"""The program that talks to MongoDB, outside the service and as the site's user.
+"""The program that talks to MongoDB, outside the service and as the app's user.
 
 It reads an archive from its standard input, and writes a dump or a layout to its standard output.
 """
@@ -43,7 +43,7 @@ POLL_SECONDS = 0.05
 INDEX_ROOM_MB = 50
 """Free disk space below which a load builds no index; the default would refuse small ones, too."""
 ROLES = [{"role": role, "db": ADMIN} for role in ("readWriteAnyDatabase", "dbAdminAnyDatabase")]
-"""The server is the site's alone, and its code may name any database."""
+"""The server is the app's alone, and its code may name any database."""
 
 
 def main(request: tuple[Action, MongodbJob]) -> MongodbResult:
@@ -147,7 +147,7 @@ def _wait_for_primary(client: Client) -> None:
 
 
 def _set_up(job: MongodbJob) -> None:
-    """Make a server the only member of its replica set, and give the site's user its password."""
+    """Make a server the only member of its replica set, and give the app's user its password."""
     login = job.login
     with _connect_as_member(job) as client:
         if client.admin.command("isMaster").get("isreplicaset"):
@@ -157,7 +157,7 @@ def _set_up(job: MongodbJob) -> None:
         with suppress(OperationFailure):  # before 7.1, there is no such limit
             client.admin.command("setParameter", indexBuildMinAvailableDiskSpaceMB=INDEX_ROOM_MB)
         _wait_for_primary(client)
-        # A URL that a site builds from the parts leads to the user in its database.
+        # A URL that an app builds from the parts leads to the user in its database.
         for database in (client[ADMIN], client[login.database]):
             exists = database.command("usersInfo", login.user)["users"]
             verb = "updateUser" if exists else "createUser"

@@ -14,7 +14,7 @@ from ood.text.truncation import truncate
 
 ADMIN = "admin"
 OPTIONS = "authSource=admin&directConnection=true&appName=ood"
-"""Options of a site's URL. The last one absorbs the ``/NAME`` that many sites append to it."""
+"""Options of an app's URL. The last one absorbs the ``/NAME`` that many apps append to it."""
 REPLICA_SET = "ood"
 """Transactions, change streams and reads as of one moment need a replica set, if only of one."""
 SETTINGS = (
@@ -64,7 +64,7 @@ class MongodbJob(msgspec.Struct, frozen=True, kw_only=True):
 
     :ivar key: the server's key, with which its users are set up.
     :ivar snapshot: whether to read as of one moment, where the server can.
-    :ivar present: the databases that the site's server has before a load.
+    :ivar present: the databases that the app's server has before a load.
     :ivar limit: the number of documents at which counting a collection stops.
     """
 
@@ -119,8 +119,8 @@ def map_database_names(
 ) -> dict[str, str]:
     """Map the databases of a dump to those that they are loaded into.
 
-    :param main: the one that the site's URL led to, if ood has written the dump.
-    :param present: the databases that the site has; its code may name them.
+    :param main: the one that the app's URL led to, if ood has written the dump.
+    :param present: the databases that the app has; its code may name them.
     :raises MongodbError: they don't fit into an external database.
     """
     names = {name: name for name in dumped}

@@ -1,6 +1,6 @@
 """MongoDB.
 
-Each site has its own server. MongoDB can't rename a database, nor move collections between two in
+Each app has its own server. MongoDB can't rename a database, nor move collections between two in
 one step, so only a whole data directory can be loaded beside the live one and then take its place.
 """
 
@@ -184,7 +184,7 @@ class MongodbEngine:
             raise DatabaseError(error.message, error.hint) from None
 
     def _client_user(self, login: Login) -> struct_passwd | None:
-        """Return the site's user, or for a temporary database one that no site runs as."""
+        """Return the app's user, or for a temporary database one that no app runs as."""
         return self._user() if SCRATCH.fullmatch(login.database) else client_user(login)
 
     async def _ask(self, action: Action, login: Login) -> Mapping[str, int]:

@@ -1,4 +1,4 @@
-"""Reads a site's collections in MongoDB. This blocks, and runs only in a program of its own."""
+"""Reads an app's collections in MongoDB. This blocks, and runs only in a program of its own."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ RAW = CodecOptions(document_class=RawBSONDocument)
 
 
 def is_app_collection(database: str, name: str) -> bool:
-    """Whether a collection is a site's, and not the server's."""
+    """Whether a collection is an app's, and not the server's."""
     is_system = name.startswith(("system.", "$admin.")) and name != "system.js"
     return bool(database) and database not in MONGODB_INTERNAL and not is_system
 
@@ -48,7 +48,7 @@ class CollectionDigest:
 
 
 class DatabaseReader:
-    """All databases of a site's own server, or the one that an external URL names."""
+    """All databases of an app's own server, or the one that an external URL names."""
 
     def __init__(self, client: Client, job: MongodbJob) -> None:
         self.client = client

@@ -1,6 +1,6 @@
-"""The server of one site's MongoDB, and the exchange of its data directory.
+"""The server of one app's MongoDB, and the exchange of its data directory.
 
-``key``        lets ood set up the server's users; no site gets it
+``key``        lets ood set up the server's users; no app gets it
 ``ready``      exists while the server's replica set and users are known to be set up
 ``trial/``     a second server, which a dump is being loaded into
 ``staged/``    its data, once that is complete
@@ -122,7 +122,7 @@ class MongodbServer:
             await _remove(self.directory)
 
     async def ready(self, login: Login, *, set_password: bool = False, stays: bool = True) -> None:
-        """Wait until a site can use the server.
+        """Wait until an app can use the server.
 
         :param set_password: whether to set the login's password even if the server has been set up.
         :param stays: False if a failure removes the server.

@@ -1,4 +1,4 @@
-"""The program that reads PostgreSQL's dumps, outside the service and as the site's user.
+"""The program that reads PostgreSQL's dumps, outside the service and as the app's user.
 
 It gets a dump as its standard input.
 """

@@ -42,7 +42,7 @@ def write_metadata(directory: Path, metadata: DumpMetadata) -> None:
 
 
 class PostgresDump:
-    """:param login: of the site that it is read for.
+    """:param login: of the app that it is read for.
     :ivar metadata: None unless ood has written the dump, and is new enough.
     """
 
@@ -67,7 +67,7 @@ class PostgresDump:
         return summary
 
     def former_role(self, summary: DumpSummary) -> str:
-        """Return the role in the dump whose place the site's role takes."""
+        """Return the role in the dump whose place the app's role takes."""
         if self.metadata is not None:
             return self.metadata.role
         known = self._login.user in summary.owners or not summary.owners

@@ -131,9 +131,9 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
                 )
 
     async def _prepare(self, login: Login, *, create: bool = False) -> SuperuserSession:
-        """Limit a site's connections, and set up the role for ood's own.
+        """Limit an app's connections, and set up the role for ood's own.
 
-        :param create: whether to create the site's role if it is missing.
+        :param create: whether to create the app's role if it is missing.
         """
         superuser = await self._superuser(login.port)
         verifier = sql.scram_verifier(login.password, secrets.token_bytes(SALT_BYTES))
@@ -147,7 +147,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         return superuser
 
     def _for_ood(self, login: Login) -> Login:
-        """Return a login that works even if the site uses all of its connections."""
+        """Return a login that works even if the app uses all of its connections."""
         if login.external or (login.port, login.user) not in self._prepared:
             return login
         return replace(login, user=sql.maintenance_role(login))
@@ -212,8 +212,8 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     ) -> tuple[ClientProgram, SuperuserSession | None]:
         """Return a pg_dump that reads everything, and the superuser if it has to run as that.
 
-        The site may be unable to read an administrator's tables, or rows that a policy hides.
-        pg_dump runs nothing that a site has defined.
+        The app may be unable to read an administrator's tables, or rows that a policy hides.
+        pg_dump runs nothing that an app has defined.
         """
         if login.external:
             await self.check(login)
@@ -326,7 +326,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     async def _query(
         self, login: Login, text: str, seconds: float = QUERY_SECONDS
     ) -> Sequence[str]:
-        """Run a query and return its lines. It runs with the site's rights, because a database may
+        """Run a query and return its lines. It runs with the app's rights, because a database may
         contain malicious functions.
         """
         client = _as_app(login, program_path("psql"), *QUERY)

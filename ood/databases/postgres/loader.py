@@ -1,4 +1,4 @@
-"""Runs the statements of a dump with no more rights than the site has. It blocks."""
+"""Runs the statements of a dump with no more rights than the app has. It blocks."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _WITHOUT_PATH = "SELECT PG_CATALOG . SET_CONFIG ( 'SEARCH_PATH' , '' "
 
 class LoadOptions(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar connection: libpq's connection string, with the password.
-    :ivar former_role: the role that the site's takes the place of.
+    :ivar former_role: the role that the app's takes the place of.
     :ivar in_place: whether the database is the live one, whose content one transaction replaces.
     :ivar has_properties: whether it has the dump's settings and comment already.
     :ivar administrator: the shell command for a superuser's psql, without the database.
@@ -127,7 +127,7 @@ class DumpLoader:
 
     def _finish(self) -> None:
         self._server.run("SET CONSTRAINTS ALL IMMEDIATE")
-        self._server.run("RESET ALL")  # a connection pool hands the session to the site
+        self._server.run("RESET ALL")  # a connection pool hands the session to the app
         if self._load.in_place:
             try:
                 self._server.run("COMMIT")
@@ -192,7 +192,7 @@ class DumpLoader:
     def _lend_path(self, *, wanted: bool) -> None:
         """Give functions that run for rows a search path, which pg_dump has cleared.
 
-        They had one when the site wrote these rows. Definitions are read without it, as intended,
+        They had one when the app wrote these rows. Definitions are read without it, as intended,
         unless they would then compare by another operator, or by none.
         """
         if self._lacks_path and wanted != self._has_lent_path:

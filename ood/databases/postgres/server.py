@@ -150,7 +150,7 @@ class ManagedPostgres(ManagedServer):
     def _offer_tls(self) -> dict[str, str]:
         """Write a self-signed certificate, as Debian's server has; return the settings for it.
 
-        Sites that were written for a cloud database refuse to connect without TLS.
+        Apps that were written for a cloud database refuse to connect without TLS.
         """
         path = self.directory / CERTIFICATE
         try:
@@ -158,7 +158,7 @@ class ManagedPostgres(ManagedServer):
             replace_file(path, pem, durable=False)
             if (user := self.user) is not None:
                 os.chown(path, user.pw_uid, user.pw_gid, follow_symlinks=False)
-        except OSError:  # a full disk must not keep the other sites from their data
+        except OSError:  # a full disk must not keep the other apps from their data
             return {}
         return {"ssl": "on", "ssl_cert_file": str(path), "ssl_key_file": str(path)}
 

@@ -1,10 +1,10 @@
-"""Loads a dump into a new PostgreSQL database, and exchanges it with a site's by renaming both.
+"""Loads a dump into a new PostgreSQL database, and exchanges it with an app's by renaming both.
 
 The names hold the state. A database is *loading* until it is complete, and then *staged*. One
-transaction gives it the site's name, and makes the site's database *replaced*, which is dropped, or
+transaction gives it the app's name, and makes the app's database *replaced*, which is dropped, or
 *old*, which stays.
 
-The settings of the site's role belong to the content, too. Those of the staged database wait in the
+The settings of the app's role belong to the content, too. Those of the staged database wait in the
 comment of ood's own role, where the switch leaves those of the old one.
 """
 
@@ -49,7 +49,7 @@ SELECT pg_sleep(0.05);
 
 
 class StagedLoad:
-    """The databases that belong to one site's login."""
+    """The databases that belong to one app's login."""
 
     def __init__(self, superuser: SuperuserSession, login: Login) -> None:
         self._superuser = superuser
@@ -114,7 +114,7 @@ class StagedLoad:
         ]
 
         remarks = await self._create(_wanted_locale(saved, live, summary), live)
-        await self._in_loading(  # the site can't enter before the extensions' scripts have run
+        await self._in_loading(  # the app can't enter before the extensions' scripts have run
             sql.transfer_ownership(replace(login, database=self._loading)),
             *properties.create_admin_objects(additions, login.user),
             properties.set_extension_table_access(login.user, writable=True),
@@ -143,7 +143,7 @@ class StagedLoad:
         return list(dict.fromkeys(remarks))
 
     async def _search_path(self, dump: PostgresDump, summary: DumpSummary) -> list[str]:
-        """Return what makes the site find its tables in the schemas where the dump's role did."""
+        """Return what makes the app find its tables in the schemas where the dump's role did."""
         former, schemas = (
             dump.former_role(summary),
             dump.metadata.schemas if dump.metadata else (),
@@ -183,7 +183,7 @@ class StagedLoad:
         ]
 
     async def _postpone(self, saved: DatabaseProperties | None) -> list[str]:
-        """Try the settings of the site's role, and note them for the switch; return remarks."""
+        """Try the settings of the app's role, and note them for the switch; return remarks."""
         settings = saved.role_settings if saved else ()
         statements = [
             properties.set_setting(setting, role=self._login.user) for setting in settings
@@ -248,7 +248,7 @@ class StagedLoad:
     async def _roles(self, former: str, live: DatabaseProperties | None) -> Mapping[str, str]:
         """Return the present names of the roles that may get access.
 
-        A role of the dump may share its name with another site's on this machine, which only counts
+        A role of the dump may share its name with another app's on this machine, which only counts
         if it has access already.
         """
         query = "SELECT jsonb_agg(rolname) FROM pg_roles"

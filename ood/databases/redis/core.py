@@ -7,7 +7,7 @@ import re
 from ood.model.logins import Login
 
 FORBIDDEN = ("ACL", "CONFIG", "DEBUG", "MODULE", "REPLICAOF", "SHUTDOWN", "SLAVEOF")
-"""Commands with which a site could access others' files, or reconfigure its server."""
+"""Commands with which an app could access others' files, or reconfigure its server."""
 END = "end"
 _DIGESTS = """
 local function sum(total, text)
@@ -75,7 +75,7 @@ _REFUSALS = (
 
 
 def server_configuration(login: Login) -> str:
-    """Return the configuration of a site's server, for a file that only it can read."""
+    """Return the configuration of an app's server, for a file that only it can read."""
     forbidden = (f'rename-command {command} ""' for command in FORBIDDEN)
     return _lines(login, "dir data", "save 300 1 60 1000", "repl-diskless-sync-delay 0", *forbidden)
 

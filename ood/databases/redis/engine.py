@@ -1,6 +1,6 @@
 """Redis, or its fork Valkey.
 
-Each site has its own server. On a shared one, all sites would have to use key prefixes, and could
+Each app has its own server. On a shared one, all apps would have to use key prefixes, and could
 still exhaust each other's memory and processor time.
 """
 
@@ -137,7 +137,7 @@ class RedisEngine:
             self._directory.chmod(GROUP_PASSAGE_MODE)
 
     def _client_user(self, login: Login) -> pwd.struct_passwd | None:
-        """Return the site's user, or else the servers': a client's environment has the password."""
+        """Return the app's user, or else the servers': a client's environment has the password."""
         return client_user(login) if login.system_user else self._user()
 
     # -- servers
@@ -202,7 +202,7 @@ class RedisEngine:
         return new_login(self.name, port, "0", "")
 
     async def create(self, login: Login) -> None:
-        """Create a server for a site."""
+        """Create a server for an app."""
         server_directory, user = self._server_directory(login), self._user()
         if server_directory.exists():
             raise DatabaseExistsError(f"there is already a server on port {login.port}")
@@ -223,13 +223,13 @@ class RedisEngine:
         sync_directory(configuration.parent)
 
     async def set_password(self, login: Login) -> None:
-        """Restart a site's server, which saves its data first: it takes no CONFIG command."""
+        """Restart an app's server, which saves its data first: it takes no CONFIG command."""
         self._configure(login)
         await self._server(login).end()
         await self._ready(login)
 
     async def drop(self, login: Login) -> None:
-        """Remove a site's server, if it exists and was created by ood."""
+        """Remove an app's server, if it exists and was created by ood."""
         if not login.external:
             await self._server(login).end()
             self._servers.pop(login.port, None)
@@ -313,7 +313,7 @@ class RedisEngine:
                 (self._server_directory(login) / name).unlink(missing_ok=True)
 
     async def switch(self, login: Login, *, keep_old: bool) -> str:
-        """Restart a site's server with the staged dump; one rename decides which data it has."""
+        """Restart an app's server with the staged dump; one rename decides which data it has."""
         server_directory = self._server_directory(login)
         staged, data_file = server_directory / STAGED, server_directory / DATA / DATA_FILE
         kept = sorted(server_directory.glob(REPLACED.format("*")))

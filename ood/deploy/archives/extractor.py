@@ -1,4 +1,4 @@
-"""Writes an archive's content, confined to one directory.
+"""Writes an archive's content, sandboxed to one directory.
 
 Symbolic links are made last, so that nothing is ever written through one; then each is resolved,
 and must stay inside the directory.

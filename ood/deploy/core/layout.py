@@ -1,4 +1,4 @@
-"""Tells a release's code from the files that its site may change."""
+"""Tells a release's code from the files that its app may change."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from ood.detect.core.framework_caches import cache_predicate
 from ood.model.data.persistent_files import CODE, DATABASES, MANIFESTS, PACKAGES
 
 PACKAGES_CACHE = f"{PACKAGES}/.cache"
-"""The only place among the packages where a site can create files."""
+"""The only place among the packages where an app can create files."""
 EDITABLE_SUFFIXES = (".md", ".css")
-"""Suffixes of sources that sites rewrite: a wiki's pages, style sheets that Sass compiles."""
+"""Suffixes of sources that apps rewrite: a wiki's pages, style sheets that Sass compiles."""
 READ_ONLY_SUFFIXES = (
     *(suffix for suffix in CODE if suffix not in EDITABLE_SUFFIXES),
     ".node",
@@ -26,7 +26,7 @@ _GENERATED = re.compile(r"(?:^|/)\.(?:next|nuxt|output|svelte-kit)/.*\.(?:json|c
 
 
 class ReleaseLayout(NamedTuple):
-    """:ivar code: the paths that a confined site can't change.
+    """:ivar code: the paths that a sandboxed app can't change.
     :ivar others: paths that it can change, unless they are programs.
     """
 

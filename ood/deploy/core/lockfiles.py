@@ -1,6 +1,6 @@
-"""Reads from the lock file which Node a site's packages require.
+"""Reads from the lock file which Node an app's packages require.
 
-Sites rarely specify it themselves, and new frameworks fail on an old Node in ways that are hard to
+Apps rarely specify it themselves, and new frameworks fail on an old Node in ways that are hard to
 understand.
 """
 
@@ -35,7 +35,7 @@ class NodeRequirement:
 class PackageRequirements:
     """Requirements of packages.
 
-    :ivar direct: requirements of the site's direct dependencies.
+    :ivar direct: requirements of the app's direct dependencies.
     :ivar indirect: requirements of indirect dependencies that are used at run time.
     """
 
@@ -59,7 +59,7 @@ class _Lock(msgspec.Struct):
 def package_requirements(
     package: Mapping[str, Any], read: Callable[[str], bytes | None]
 ) -> PackageRequirements:
-    """:param package: the site's package.json.
+    """:param package: the app's package.json.
     :param read: returns a lock file; None if there is none.
     """
     found = _of_lock(package, read)

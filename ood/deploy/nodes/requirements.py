@@ -30,7 +30,7 @@ from ood.text.encoding import decode_leniently
 VERSION_FILE_BYTES_MAX = 4096
 """Maximum bytes to read from a version file."""
 LOCK_BYTES_MAX = 32 << 20
-"""Maximum bytes to read from a lock file; the largest sites have about 5 MB."""
+"""Maximum bytes to read from a lock file; the largest apps have about 5 MB."""
 NODE_PROGRAMS = frozenset({"node", "npm"})
 """Interpreters that need Node."""
 PNPM_WORKSPACE = "pnpm-workspace.yaml"
@@ -119,7 +119,7 @@ def required_version(
 
 
 def _package_requirements(directory: str) -> PackageRequirements:
-    """Return the requirements of a site's packages, by its own lock file or its workspace's."""
+    """Return the requirements of an app's packages, by its own lock file or its workspace's."""
     path = Path(directory)
     for ancestor in (path, *path.parents[:WORKSPACE_DEPTH_MAX]):
         if ancestor == path or _is_workspace(ancestor):
@@ -159,7 +159,7 @@ def _with_packages(
 
 
 def read_requirements(directory: str) -> list[NodeRequirement]:
-    """Return the requirements in the files of the site in ``directory``, or of its workspace."""
+    """Return the requirements in the files of the app in ``directory``, or of its workspace."""
     path = Path(directory)
     for ancestor in (path, *path.parents[:WORKSPACE_DEPTH_MAX]):
         found = declared_requirements(read_manifest(str(ancestor)), partial(_read, ancestor))
@@ -191,7 +191,7 @@ def _bytes(path: Path, limit: int) -> bytes | None:
 def declared_requirements(
     package: Mapping[str, Any], read: Callable[[str], str | None]
 ) -> list[NodeRequirement]:
-    """Return all requirements in a site's files, the most exact first.
+    """Return all requirements in an app's files, the most exact first.
 
     :param package: its package.json.
     :param read: returns the text of another file; None if it doesn't exist.

@@ -151,7 +151,7 @@ class NodeVersions(TaskService):
         return format_version(machine) if version == SYSTEM and machine else version
 
     def shortcoming(self, version: str) -> str:
-        """Return why a version isn't safe for a site; empty if there is no known reason."""
+        """Return why a version isn't safe for an app; empty if there is no known reason."""
         parsed = parse_version(self.number(version))
         if parsed is None:
             return ""
@@ -277,7 +277,7 @@ class NodeVersions(TaskService):
         """Choose and install the Node for ``app``; fire with the choice, None for the machine's
         own.
 
-        The user's setting has precedence over the site's files.
+        The user's setting has precedence over the app's files.
 
         :param app: the app, with its real working directory.
         :param installs: whether npm is needed, too.
@@ -394,7 +394,7 @@ class NodeVersions(TaskService):
     async def _fallback(
         self, required: RequiredVersion, app: App, offer: _Offer, progress: Progress
     ) -> NodeChoice:
-        """Return the closest available version to the one that the site's files require."""
+        """Return the closest available version to the one that the app's files require."""
         near, major = required.range.widened(), required.range.majors()
         found = self._installed_match(near, app, offer.machine) or await self._fetch(
             near, offer, progress

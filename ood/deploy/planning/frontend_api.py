@@ -1,6 +1,6 @@
 """Decides how a front end reaches an API that it calls on localhost during development.
 
-Browsers use the site's own address. A front end's server uses the port of the API's app.
+Browsers use the app's own address. A front end's server uses the port of the API's app.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ LOCALHOST = f"{EDIT}:localhost"
 class ApiAddress:
     """:ivar developers: the API's port on its developer's machine; 0: unknown.
     :ivar port: its port on this machine.
-    :ivar path: suffix that turns the site's address into the API's.
+    :ivar path: suffix that turns the app's address into the API's.
     """
 
     developers: int
@@ -161,7 +161,7 @@ def route_advice(situation: Situation, use: ApiUse) -> Iterator[Suggestion]:
 
 
 def local_ports(situation: Situation) -> tuple[tuple[int, ...], Plan]:
-    """Return the ports on localhost that stand for the site itself in its built pages.
+    """Return the ports on localhost that stand for the app itself in its built pages.
 
     An app keeps those that it has had; versions without plans replaced every port.
     """

@@ -1,6 +1,6 @@
 """Moves the caches of frameworks from one build to the next. All of this blocks.
 
-They leave a release before it runs, so that nothing that a site writes gets into a build.
+They leave a release before it runs, so that nothing that an app writes gets into a build.
 
 ==================  ==================================================
 ``tree/``           the caches, at their paths in a release

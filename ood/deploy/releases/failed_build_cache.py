@@ -6,7 +6,7 @@
 ==============================================  =========================================
 
 Only root may enter ``apps/.unfinished``. The user of a failed new app is removed, and another
-site's user can get the same uid, but must not be able to change the next attempt's input. Downloads
+app's user can get the same uid, but must not be able to change the next attempt's input. Downloads
 are given to the next attempt's user before they are moved to it.
 """
 

@@ -152,9 +152,9 @@ class ReleaseFiles:
     ) -> None:
         """Seal a release, which then shares files with the newest other one. This blocks.
 
-        :param shipped: its files, apart from the site's data; None if it has never run.
+        :param shipped: its files, apart from the app's data; None if it has never run.
         :param packages: more trees to share files with.
-        :raises ConflictError: the site is writing to its code.
+        :raises ConflictError: the app is writing to its code.
         :raises ReleaseError: that failed.
         """
         others = [other for other in newest_first(self.entries(name)) if other != release]

@@ -163,7 +163,7 @@ class InheritedState:
     def _earlier_lock(self, path: str) -> str:
         """Return the lock file that the repeated release was installed with; blocks on the disk.
 
-        It is empty if the site may have changed the file since, to choose packages for itself.
+        It is empty if the app may have changed the file since, to choose packages for itself.
         """
         if self._repeated is None:
             return ""

@@ -38,7 +38,7 @@ _IGNORED = re.compile(r"^\s*ignore-scripts(\s*=\s*|\s+)\"?true", re.MULTILINE)
 
 @asynccontextmanager
 async def hide(steps: StepRunner, directory: str) -> AsyncIterator[None]:
-    """Hide the install scripts of a confined project within the block."""
+    """Hide the install scripts of a sandboxed project within the block."""
     names = _own_scripts(steps, directory)
 
     async def rename(old: str, new: str) -> None:
@@ -78,12 +78,12 @@ async def run(steps: StepRunner, recipe: BuildRecipe, manager: tuple[str, ...]) 
 
 
 def are_postponed(steps: StepRunner) -> bool:
-    """Whether the project's scripts run after its installation, as those of confined sites do."""
+    """Whether the project's scripts run after its installation, as those of sandboxed apps do."""
     return steps.context.sandbox is not None or steps.reuse.read_only
 
 
 def _own_scripts(steps: StepRunner, directory: str) -> tuple[str, ...]:
-    """Return the scripts that a confined installation would run, in their order."""
+    """Return the scripts that a sandboxed installation would run, in their order."""
     path = Path(steps.context.target, directory)
     files = DiskFiles(path, inside_only=True)
     scripts = read_manifest(str(path)).get("scripts")

@@ -97,7 +97,7 @@ def _allowing_scripts(manager: PackageManager, runtime: NodeRuntime) -> Mapping[
     """Return variables that let all packages run their install scripts.
 
     Newer managers skip these without failing, which leaves packages with native code incomplete.
-    Skipping them wouldn't protect anything: the site runs the same packages as the same user.
+    Skipping them wouldn't protect anything: the app runs the same packages as the same user.
     """
     if manager.name == "npm":
         skips = npm_major(runtime) >= STRICT_NPM

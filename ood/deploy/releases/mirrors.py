@@ -136,7 +136,7 @@ class RegistryMirrors:
         return "\n".join((*variables, *(files.text(name) or "" for name in SETTINGS_FILES)))
 
     async def _try(self, mirror: str, url: str) -> ReleaseError | None:
-        """Download a package with npm, which knows the site's proxy, certificates and logins."""
+        """Download a package with npm, which knows the app's proxy, certificates and logins."""
         steps = self._steps
         cache = os.path.join(steps.context.cache, "mirror")  # an old download would prove nothing
         options = (f"--cache={cache}", "--fetch-retries=0", f"--fetch-timeout={SILENCE_MS_MAX}")

@@ -6,7 +6,7 @@
 ``staging/``        a build's packages, until they are complete
 ==================  =======================================================================
 
-A build gets copies. That of a confined site gets hard links, which it can't change, wherever an
+A build gets copies. That of a sandboxed app gets hard links, which it can't change, wherever an
 earlier build with copies has changed nothing.
 """
 

@@ -66,8 +66,8 @@ class BuildContext:
     :ivar env: environment of the commands.
     :ivar cache: directory of the app's user for downloads.
     :ivar build_seconds: timeout of commands that install or build.
-    :ivar home: the app's own HOME, which a confined build doesn't use.
-    :ivar sandbox: None if the app isn't confined.
+    :ivar home: the app's own HOME, which a sandboxed build doesn't use.
+    :ivar sandbox: None if the app isn't sandboxed.
     :ivar install_names: further variables that package managers get.
     :ivar is_first: whether the app exists only once this build has succeeded.
     :ivar stand_in_names: variables that package managers get with a useless value.
@@ -86,7 +86,7 @@ class BuildContext:
 
     @property
     def install_env(self) -> Mapping[str, str]:
-        """The environment of package managers, which has no secrets of a confined app."""
+        """The environment of package managers, which has no secrets of a sandboxed app."""
         if self.sandbox is None:
             return self.env
         return install_variables(self.env, self.install_names, self.stand_in_names)

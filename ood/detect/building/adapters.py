@@ -1,4 +1,4 @@
-"""Retargets sites that are configured for a cloud platform, so that they build for Node."""
+"""Retargets apps that are configured for a cloud platform, so that they build for Node."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ ADAPTERS = (
 
 
 def node_adapter_edits(project: Project) -> tuple[dict[str, str], str]:
-    """Return the files that make a site build for Node, and the package that they need, if any."""
+    """Return the files that make an app build for Node, and the package that they need, if any."""
     index = index_of(project)
     for adapter in ADAPTERS:
         file = index.configuration(adapter.file)
@@ -93,7 +93,7 @@ def node_adapter_edits(project: Project) -> tuple[dict[str, str], str]:
 
 
 def allowed_hosts_edits(project: Project) -> dict[str, str]:
-    """Astro takes every unlisted host for localhost, and then refuses the site's own forms."""
+    """Astro takes every unlisted host for localhost, and then refuses the app's own forms."""
     file = index_of(project).configuration("astro.config")
     if any(file.words("allowedDomains")) or not any(file.words("@astrojs/node", f"./{FILE}")):
         return {}

@@ -21,13 +21,13 @@ BUILDS = (
     *("build", "build:prod", "build:production", "heroku-postbuild"),
     *((DOCUMENTATION := "docs:build"), "generate", "compile"),
 )
-"""Scripts that build a site."""
+"""Scripts that build an app."""
 _DEEPER = ("*/*", "*/*/*")
 """Patterns for deeper packages, used if there are none higher up."""
 
 
 def app_directory(root: Project, detectors: Sequence[IDetector], answer: str) -> str | Question:
-    """Return the site's directory, or a question."""
+    """Return the app's directory, or a question."""
     answer = answer.strip("/")
     if answer and not root.has_directory(answer):
         candidates = _app_directories(root, detectors)
@@ -88,7 +88,7 @@ def _choice(root: Project, directory: str, detectors: Sequence[IDetector]) -> Ch
 
 
 def _runs_itself(root: Project, detectors: Sequence[IDetector]) -> bool:
-    """Whether the site is in the root directory, regardless of other packages."""
+    """Whether the app is in the root directory, regardless of other packages."""
     if not root.package:
         return root.has("Procfile") or root.has("index.html") or serving.is_server(root)
     if serving.detector_of(root, detectors) is not None and not workspaces.patterns(root):
@@ -100,7 +100,7 @@ def _runs_itself(root: Project, detectors: Sequence[IDetector]) -> bool:
 
 
 def _is_below(root: Project, served: Serving) -> bool:
-    """Whether a file belongs to a nested package that is a site in its own right."""
+    """Whether a file belongs to a nested package that is an app in its own right."""
     script = served.script if isinstance(served, Server) else ""
     return any(
         script.startswith(f"{one}/") and _has_start(Project(root.files, one))
@@ -136,7 +136,7 @@ def _has_database(server: Project) -> bool:
 
 
 def _app_directories(root: Project, detectors: Sequence[IDetector]) -> Sequence[str]:
-    """Return the directories of packages that can be a site, the likeliest first."""
+    """Return the directories of packages that can be an app, the likeliest first."""
     declared = workspaces.packages(root)
     if not declared and not root.package:
         declared = next(filter(None, (workspaces.members(root, (one,)) for one in _DEEPER)), ())

@@ -39,7 +39,7 @@ _PAGES = (
 def find_frontend_with_api(
     root: Project, directories: Sequence[str], detectors: Sequence[IDetector]
 ) -> FrontendWithApi | None:
-    """Return the site formed by two packages; None unless they are a front end and its API."""
+    """Return the app formed by two packages; None unless they are a front end and its API."""
     projects = [Project(root.files, one) for one in directories]
     apis = [one for one in projects if frontends.is_api(one, detectors)]
     pages = [one for one in projects if one not in apis and _renders(one)]

@@ -34,7 +34,7 @@ RENDERING = (
 files.
 """
 MOBILE = ("expo", "react-native", "@capacitor/core", "nativescript", "electron")
-"""Packages that indicate a mobile or desktop app rather than a site."""
+"""Packages that indicate a mobile or desktop app rather than an app."""
 PAGES = ("index.html", "public/index.html", "src/index.html", "app/index.html")
 """Usual locations of a browser app's HTML page."""
 BUNDLERS = ("vite.config", "vue.config", "webpack.config", "rollup.config", "angular")

@@ -34,7 +34,7 @@ _PREPARES = re.compile(
     r"(?!.*(?:test|lint|dev|docker|watch|migrat|seed|hook|post))"
     r".*(?:build|bundle|compile|generate|install|assets).*"
 )
-"""Scripts in a Dockerfile that generate files that the site needs."""
+"""Scripts in a Dockerfile that generate files that the app needs."""
 _BUILDS_ITSELF = re.compile(r"build|bundle|compile")
 _WHOLE_BUILD = re.compile(r"build(?:[:_-](?:prod|production|release|all))?")
 PAGES = ("dist", "build", "dist/client", "build/client")

@@ -42,7 +42,7 @@ def analyse_serving(project: Project, request: AnalysisRequest) -> tuple[Project
 
 
 def expected_serving(project: Project, request: AnalysisRequest, *, builds: bool) -> ServingFacts:
-    """Return the start if the sources settle it; otherwise one without server or site."""
+    """Return the start if the sources settle it; otherwise one without server or app."""
     detector = serving.detector_of(project, detection.detectors())
     title, found = serving.title_of(project, detector), _result(project, request)
     is_chosen = request.start or SCRIPT in request.answers or START_COMMAND in request.commands

@@ -57,7 +57,7 @@ def start_builds(
 
 
 def _bypassed(root: Project, project: Project) -> Iterator[Script]:
-    """Yield what the site's start commands run, unless npm or a shell runs them as they are."""
+    """Yield what the app's start commands run, unless npm or a shell runs them as they are."""
     line = procfile_commands(project).get(main_process(project), "")
     if start_of_command(project, line) is not None or without_builds(project, line) != line:
         yield from _called(root, project, line.rpartition("&&")[0])

@@ -13,7 +13,7 @@ STARTS = (
     *("start:prod", "start:production", "start-prod", "production", "prod"),
     *("serve:ssr", "start", "serve:prod", "preview:prod", "server", "serve", "preview"),
 )
-"""Scripts that start a site, beginning with those for production."""
+"""Scripts that start an app, beginning with those for production."""
 MEMBERS_MAX = 500
 """Maximum number of packages to examine: each costs a file read."""
 
@@ -33,7 +33,7 @@ _DIRECTORIES = re.compile(
 _ACCESSORY = re.compile(
     r"(?:^|[/-])(?:e2e|tests?|docs?|documentation|examples?|storybook|marketing|landing)(?:$|[/-])"
 )
-"""Auxiliary packages, which are rarely the site to deploy."""
+"""Auxiliary packages, which are rarely the app to deploy."""
 _INSTALLS = re.compile(
     r"\b(?:npm|pnpm|yarn|bun)\b[^&|;\n]*?\s(?:install|ci|i)(?![\w:-])|\byarn\s*(?:$|[&;)])", re.M
 )

@@ -77,7 +77,7 @@ class Site:
     fallback: str = ""
 
     def settings(self) -> dict[str, Any]:
-        """Return the site as app settings, omitting defaults."""
+        """Return the app as app settings, omitting defaults."""
         values = {"type": "static", "root": self.directory, "fallback": self.fallback}
         return {key: value for key, value in values.items() if value}
 
@@ -95,7 +95,7 @@ class Question:
 
     :ivar option: name of the answer for :func:`~ood.detect.detection.plan_build`.
     :ivar choices: likely answers, the likeliest first; empty for free text.
-    :ivar site: a site that can be created without an answer.
+    :ivar site: an app that can be created without an answer.
     """
 
     option: str
@@ -164,7 +164,7 @@ class BuildPlan:
     :ivar build: build commands, in order.
     :ivar env: variables for the build.
     :ivar files: content by name of files to create first, relative to ``directory``.
-    :ivar lacking: a program that the site runs on and that is not installed, such as Bun.
+    :ivar lacking: a program that the app runs on and that is not installed, such as Bun.
     :ivar frontend: the directory of a front end that ood has to serve itself.
     :ivar expected: the likely result, as far as it is known before the build.
     :ivar question: has to be answered before anything is done.

@@ -48,7 +48,9 @@ def expand_command(project: Project, command: str, kept: Container[str] = ()) ->
 
 
 def expand_sequence(project: Project, command: str, kept: Container[str] = ()) -> str:
-    """Like :func:`expand_command`, for a line of :data:`COMMAND`; empty if it has conditions or loops."""
+    """Like :func:`expand_command`, for a line of :data:`COMMAND`; empty if it has conditions or
+    loops.
+    """
 
     def calls(series: re.Match[str]) -> str:
         return " && ".join(f"npm run {quote(name)}" for name in series[1].split())
@@ -60,7 +62,7 @@ def expand_sequence(project: Project, command: str, kept: Container[str] = ()) -
 
 
 def start_command(project: Project, interpreter: str, script: str) -> str:
-    """Return the expanded shell command that starts a site; empty if Node runs it directly."""
+    """Return the expanded shell command that starts an app; empty if Node runs it directly."""
 
     def text(path: str) -> str:
         return _SHELL_COMMENT.sub("", project.text(path)[:CHARACTERS_MAX]).strip()

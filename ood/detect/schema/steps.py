@@ -59,7 +59,7 @@ _UNSUITABLE = re.compile(
 )
 """Marks a command that does more than create tables, or does so elsewhere."""
 _ELSEWHERE = re.compile(r"(?:--env[ =]+|\bNODE_ENV=)(?:development|test\w*|local)\b")
-"""Marks a command that takes the developer's settings, whatever the site uses."""
+"""Marks a command that takes the developer's settings, whatever the app uses."""
 _SEQUELIZE_CLI = re.compile(r"(?:\S*/)?sequelize(?:-cli)? db:migrate")
 _ONE_STEP = re.compile(r"\b(?:kysely|knex)\b[^&;|]* migrate[: ]up\b|[:-](?:status|redo|list)\b")
 """Commands that apply only one migration, or none."""

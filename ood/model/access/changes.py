@@ -25,7 +25,7 @@ NAMED_MAX = 5
 
 
 def opened_access_warnings(before: Document, after: Document) -> list[str]:
-    """Describe, in sentences, how the sites of ``before`` are less guarded in ``after``."""
+    """Describe, in sentences, how the apps of ``before`` are less guarded in ``after``."""
     found: list[str] = []
     for name, app in after.apps.items():
         old = before.apps.get(name)

@@ -1,4 +1,4 @@
-"""Who has access to a site at a path, by its settings."""
+"""Who has access to an app at a path, by its settings."""
 
 from __future__ import annotations
 

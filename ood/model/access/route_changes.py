@@ -62,7 +62,7 @@ def _new_routes(name: str, before: App, after: App) -> Iterator[str]:
 
 
 def _uncovered_component(name: str, before: App, after: App, component: str) -> Iterator[str]:
-    """Under its own names, a part has the site's guards for each path that leads to it."""
+    """Under its own names, a part has the app's guards for each path that leads to it."""
     routes = ((prefix, route) for prefix, route in after.routes.items() if route.app == component)
     bases = {_base(prefix, route) for prefix, route in routes} or {""}
     for protected, inner in _routed_paths(before, component):
@@ -73,7 +73,7 @@ def _uncovered_component(name: str, before: App, after: App, component: str) -> 
 
 
 def _routed_paths(parent: App, app: str) -> Iterator[tuple[str, str]]:
-    """Yield the paths to ``app`` at which access may differ: as the site and the app see them."""
+    """Yield the paths to ``app`` at which access may differ: as the app and the app see them."""
     for prefix, route in parent.routes.items():
         if route.app == app:
             below = {path for path in access_rule_paths(parent) if is_within(path, prefix)}
@@ -87,7 +87,7 @@ def _base(prefix: str, route: Route) -> str:
 
 
 def _admits_more(loose: PathAccess, strict: PathAccess) -> bool:
-    """Compare passwords and addresses; a client certificate is for the whole site."""
+    """Compare passwords and addresses; a client certificate is for the whole app."""
     if strict.users and not (loose.users and loose.users <= strict.users):
         return True
     old, new = AddressFilter(strict.allow, strict.deny), AddressFilter(loose.allow, loose.deny)

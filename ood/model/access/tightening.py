@@ -59,7 +59,7 @@ def tighten_value(admin: App, key: str, value: Any) -> Any:
 
 
 def _hides_content(admin: App) -> bool:
-    """Whether some clients may never see some of the app's content; a part's site may say so."""
+    """Whether some clients may never see some of the app's content; a part's app may say so."""
     by_path = any(rule.allow or rule.deny or rule.basic_auth for rule in admin.rules.values())
     passwords = admin.basic_auth or admin.basic_auth_paths
     return any((passwords, admin.allow, admin.deny, admin.client_ca, admin.part_of, by_path))

@@ -1,6 +1,6 @@
 """Finds access rules that are valid, but protect less than they seem to.
 
-Sites run with such settings, so only an administrator's new patterns are refused.
+Apps run with such settings, so only an administrator's new patterns are refused.
 """
 
 from __future__ import annotations

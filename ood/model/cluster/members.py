@@ -58,7 +58,7 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         nothing can be changed.
     :ivar machines: all members, by name.
     :ivar removed: whether the others have removed the machine that was asked.
-    :ivar waiting: whether it has reached no majority since it booted, so that some sites wait.
+    :ivar waiting: whether it has reached no majority since it booted, so that some apps wait.
     """
 
     majority: bool

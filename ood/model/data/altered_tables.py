@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 ATTEMPTS = 3
-"""Dumps to try: a migration ends, but a site may empty or replace a table all the time."""
+"""Dumps to try: a migration ends, but an app may empty or replace a table all the time."""
 
 
 def altered_tables(before: Iterable[str], after: Iterable[str]) -> list[str]:

@@ -100,7 +100,7 @@ class BackedUpApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class BackupSet(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A backup of sites and settings.
+    """A backup of apps and settings.
 
     :ivar name: unique name, which includes the time in UTC.
     :ivar time: RFC 3339 in UTC.
@@ -132,12 +132,12 @@ class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar place: location of the backups; empty for this machine's own.
     :ivar key: their recovery key; empty if this machine has it.
-    :ivar sites: names of sites; empty for all of them, with the settings.
+    :ivar sites: names of apps; empty for all of them, with the settings.
     :ivar at: name of a backup, or a date in the machine's time zone; empty for the newest.
     :ivar until: name of the newest backup to consider, from the plan; empty for no limit.
     :ivar machine: the machine that created the backup; by default this one, or the only one.
-    :ivar directory: directory for one site's files and dumps; the site itself isn't changed.
-    :ivar overwrite: sites that may replace files that aren't theirs, or data without a copy.
+    :ivar directory: directory for one app's files and dumps; the app itself isn't changed.
+    :ivar overwrite: apps that may replace files that aren't theirs, or data without a copy.
     :ivar path: the only file or directory of one app to restore, as the app sees it.
     """
 
@@ -158,8 +158,8 @@ class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class AppToRestore(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar time: time of its backup, RFC 3339 in UTC.
     :ivar bytes: size of its files and dumps.
-    :ivar exists: whether this machine has the site.
-    :ivar part_of: the site to which it belongs; may be empty.
+    :ivar exists: whether this machine has the app.
+    :ivar part_of: the app to which it belongs; may be empty.
     """
 
     name: str
@@ -175,9 +175,9 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar label: the machine that created the backups, as lists name it.
     :ivar machine: with ``until``, makes the restore use these backups, whatever is saved meanwhile.
     :ivar settings: time of the settings' backup; absent if they aren't restored.
-    :ivar missing: sites that have no backup.
-    :ivar done: sites that came back in an earlier attempt, and stay as they are.
-    :ivar other_parts: parts that stay as they are, by site.
+    :ivar missing: apps that have no backup.
+    :ivar done: apps that came back in an earlier attempt, and stay as they are.
+    :ivar other_parts: parts that stay as they are, by app.
     :ivar packages: for each missing server, Debian packages; the first available one is enough.
     """
 
@@ -196,20 +196,20 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Result of a restore.
 
     :ivar time: time of the newest backup that was used, RFC 3339 in UTC.
-    :ivar sites: the restored sites.
+    :ivar sites: the restored apps.
     :ivar failed: reasons why others weren't restored, by name.
-    :ivar replaced: sites that existed before; a copy of their previous data is kept.
-    :ivar times: time of each restored site's backup.
-    :ivar results: notes and undo, by site; a site's undo includes its parts.
+    :ivar replaced: apps that existed before; a copy of their previous data is kept.
+    :ivar times: time of each restored app's backup.
+    :ivar results: notes and undo, by app; an app's undo includes its parts.
     :ivar notes: what the user has to know or do about the settings.
     :ivar gaps: what the backups didn't contain.
     :ivar unrestored: all else that wasn't put back.
-    :ivar done: sites that came back in an earlier attempt, and stayed as they were.
-    :ivar other_parts: parts that stayed as they were, by site.
-    :ivar down: restored sites that should run but don't answer, with their state.
+    :ivar done: apps that came back in an earlier attempt, and stayed as they were.
+    :ivar other_parts: parts that stayed as they were, by app.
+    :ivar down: restored apps that should run but don't answer, with their state.
     :ivar causes: the errors in ``failed`` without their details and remedies.
-    :ivar unsafe: failed sites that need ``overwrite``.
-    :ivar packages: for each server that failed sites need, Debian packages as in the plan.
+    :ivar unsafe: failed apps that need ``overwrite``.
+    :ivar packages: for each server that failed apps need, Debian packages as in the plan.
     """
 
     time: str

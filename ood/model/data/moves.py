@@ -1,7 +1,7 @@
-"""The steps of moving a site to another machine.
+"""The steps of moving an app to another machine.
 
 The old and the new machine don't communicate: the command line requests each step from both, and
-transfers the files. If it is interrupted, the site stays on the old machine.
+transfers the files. If it is interrupted, the app stays on the old machine.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ import msgspec
 from ood.model.data.snapshots import DataGap
 
 COPY, HOLD, LEAVE = "copy", "hold", "leave"
-"""Steps of the old machine: copy the running site, stop it and copy the changes since then, and
+"""Steps of the old machine: copy the running app, stop it and copy the changes since then, and
 forward its visitors to the new machine.
 """
 RECEIVE, CHECK, LOAD, EXPECT, KEEP = "receive", "check", "load", "expect", "keep"
-"""Steps of the new machine: receive files, test the first copy, run the site, expect its transfer
+"""Steps of the new machine: receive files, test the first copy, run the app, expect its transfer
 at any moment, and complete the move.
 """
 ABANDON = "abandon"
@@ -56,11 +56,11 @@ class MoveState(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar directory: path of the new copy, or directory for copies.
     :ivar lists: directory with the lists of changes.
     :ivar size: size of the copy in bytes.
-    :ivar release: the site's release; empty if it ran its own directory.
-    :ivar outside: targets of links to other files of the site, which aren't in the copy.
-    :ivar gaps: all that the site needs, but the copy doesn't contain, or the load left out.
-    :ivar undo: the command that returns the site to the copy.
-    :ivar notes: what the user has to know or do about the site on the new machine.
+    :ivar release: the app's release; empty if it ran its own directory.
+    :ivar outside: targets of links to other files of the app, which aren't in the copy.
+    :ivar gaps: all that the app needs, but the copy doesn't contain, or the load left out.
+    :ivar undo: the command that returns the app to the copy.
+    :ivar notes: what the user has to know or do about the app on the new machine.
     :ivar http_port: this machine's port for HTTP; 0 if disabled.
     :ivar https_port: the same for HTTPS.
     """

@@ -1,4 +1,4 @@
-"""Copies of a site, and what ood reports about saving and replacing its data."""
+"""Copies of an app, and what ood reports about saving and replacing its data."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ import msgspec
 
 
 class DataGap(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Something that a site needs, and that a copy lacks, or that a command has left out.
+    """Something that an app needs, and that a copy lacks, or that a command has left out.
 
-    :ivar app: the site; empty for the service's own settings.
-    :ivar text: what is missing, as a sentence without the site's name.
+    :ivar app: the app; empty for the service's own settings.
+    :ivar text: what is missing, as a sentence without the app's name.
     :ivar hint: the command that helps; may be empty.
     """
 
@@ -22,12 +22,12 @@ class DataGap(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class ReplacementResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Result of replacing a site's data.
+    """Result of replacing an app's data.
 
     :ivar copy: name of the copy with its previous data; empty if it had none.
     :ivar undo: the command that brings that data back; empty if there is no copy.
     :ivar notes: what the user has to know or do, as sentences.
-    :ivar gaps: what the site didn't get; the replacement is complete only without any.
+    :ivar gaps: what the app didn't get; the replacement is complete only without any.
     """
 
     copy: str = ""
@@ -86,20 +86,20 @@ class SnapshotOccasion(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Snapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A copy of a site from before an update, or before its data was replaced.
+    """A copy of an app from before an update, or before its data was replaced.
 
-    :ivar name: its name; the copies that one command makes of a site and its parts share it.
+    :ivar name: its name; the copies that one command makes of an app and its parts share it.
     :ivar time: RFC 3339 in UTC.
     :ivar release: its release; empty if it ran its own directory.
     :ivar size: size in bytes; copies share unchanged files.
-    :ivar outside: targets of links to other files of the site, which aren't included.
+    :ivar outside: targets of links to other files of the app, which aren't included.
     :ivar previous: whether a rollback with data returns to it by default.
     :ivar reason: the command that followed, such as ``the failed update``; empty if unknown.
     :ivar kind: ``update``, ``failed``, ``unstarted``, ``replaced`` or ``manual``.
     :ivar order: sorts copies by age, even if the clock was set back.
-    :ivar apps: the site and those of its parts that it contains.
+    :ivar apps: the app and those of its parts that it contains.
     :ivar partial: whether it contains only a database.
-    :ivar gaps: what the site needs, but it doesn't contain.
+    :ivar gaps: what the app needs, but it doesn't contain.
     :ivar fuller: the first copy with fewer gaps from a retry of its failed update, if any.
     :ivar doubtful: whether it follows a failed migration before which no copy could be made.
     :ivar in_progress: whether its databases are still being dumped.
@@ -129,5 +129,5 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def rollback_command(app: str, snapshot: str) -> str:
-    """Return the command that returns a site to a copy."""
+    """Return the command that returns an app to a copy."""
     return f"ood rollback {quote(app)} --snapshot {quote(snapshot)}"

@@ -52,7 +52,7 @@ def _is_branch(ref: str) -> bool:
 
 
 def preview_name(name: str, app: App, branch: str) -> str:
-    """Name a new preview. The hash keeps ``a/b`` from ``a-b``, and ``www`` from the real site."""
+    """Name a new preview. The hash keeps ``a/b`` from ``a-b``, and ``www`` from the real app."""
     slug = "-".join(re.findall(r"[a-z0-9]+", branch.lower()))[:SLUG_LENGTH_MAX].rstrip("-")
     digest = hashlib.sha256(f"{name} {branch}".encode()).hexdigest()[:6]
     return f"{slug or 'branch'}-{digest}.{app.preview_domain or app.main_host(name)}"

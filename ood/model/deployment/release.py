@@ -186,7 +186,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar current: whether the app runs it.
     :ivar found: the detected configuration, by app key (``script``, ``type``, ``env``, ...);
         users' settings take precedence.
-    :ivar config: the configuration in the site's own file, by the same keys.
+    :ivar config: the configuration in the app's own file, by the same keys.
     :ivar config_file: the name of that file; empty without one.
     :ivar notes: what was detected and done, for people: ``Next.js, standalone``.
     :ivar digest: identifies its sources; empty in releases of older versions.
@@ -279,7 +279,7 @@ def cache_directory(apps: str, name: str, uid: int) -> str:
 
 
 def temporary_directory(apps: str, name: str) -> str:
-    """Return the ``TMPDIR`` of the app ``name``, if it is confined."""
+    """Return the ``TMPDIR`` of the app ``name``, if it is sandboxed."""
     return f"{apps}/{name}/tmp"  # noqa: S108 - not /tmp
 
 

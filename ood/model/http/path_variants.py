@@ -19,7 +19,7 @@ import msgspec
 DECODINGS_MAX = 4
 """Deepest nesting of escapes: a URL in a URL's path has two levels, and each costs a pass."""
 PAGE_SUFFIX = ".html"
-"""Suffix that links may omit, as those of many site generators do."""
+"""Suffix that links may omit, as those of many app generators do."""
 INDEX_PAGE = "index.html"
 """The page that most servers send for a directory."""
 

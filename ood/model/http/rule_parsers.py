@@ -391,7 +391,7 @@ MAINTENANCE = ValueType(
 
 
 OFF = ("off", "none", "false", False)
-"""Values that switch off the site's own setting."""
+"""Values that switch off the app's own setting."""
 _EXTENSION = re.compile(r"\*\.[A-Za-z0-9_-]{1,20}")
 _LIKE_HEADERS = re.compile(r"headers?\.(.+)")
 

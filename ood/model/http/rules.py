@@ -1,4 +1,4 @@
-"""Value types for site rules."""
+"""Value types for app rules."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ RATE_SECONDS: Mapping[str, int] = {"s": 1, "m": 60, "h": 3600}
 BODY_BYTES_MAX = 1 << 40
 """Highest body size limit; anything higher is effectively unlimited."""
 ERROR_PAGES = ("400", "401", "403", "404", "413", "429", "502", "503", "504", "maintenance")
-"""Responses that ood generates, for which a site can have its own page."""
+"""Responses that ood generates, for which an app can have its own page."""
 ERROR_PAGE_BYTES_MAX = 256 << 10
 """Maximum size of an error page: it is kept in memory."""
 HOLD_MS_MAX = 300_000

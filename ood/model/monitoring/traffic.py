@@ -1,4 +1,4 @@
-"""A site's requests of today and of the last seven days."""
+"""An app's requests of today and of the last seven days."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class FailingPath(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class AppTraffic(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Requests of a site. Days begin at midnight in the machine's time zone.
+    """Requests of an app. Days begin at midnight in the machine's time zone.
 
     :ivar week: today and the six days before it.
     :ivar hours: requests in each of the last 24 hours, oldest first; the last is the current one.

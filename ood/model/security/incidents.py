@@ -14,7 +14,7 @@ class DismissedAlerts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RotationResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of renewing a site's secrets. It contains none of them.
+    """The result of renewing an app's secrets. It contains none of them.
 
     :ivar renewed: the secrets that are new, for people.
     :ivar failed: what couldn't be done, and why; the command can be repeated.

@@ -38,8 +38,8 @@ class SandboxStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar ports_fault: why neighbours' ports aren't closed; empty if they are.
     :ivar temporary_fault: why apps get no private /tmp; empty if they do, None if unknown.
     :ivar clones_fault: why the clones here aren't isolated; empty if they are, or there are none.
-    :ivar shares_processors: whether the kernel divides busy processors among sites.
-    :ivar hides_processes: whether sites see only their own processes and arguments.
+    :ivar shares_processors: whether the kernel divides busy processors among apps.
+    :ivar hides_processes: whether apps see only their own processes and arguments.
     :ivar apps: the apps that run programs on this machine.
     """
 

@@ -52,7 +52,7 @@ class Vulnerability(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def is_open(self) -> bool:
-        """Whether it concerns the running site, and nobody has accepted it."""
+        """Whether it concerns the running app, and nobody has accepted it."""
         return not (self.development or self.acknowledged)
 
     @property

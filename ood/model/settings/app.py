@@ -18,7 +18,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
     :ivar node_choice: None for the machine's own Node.
     :ivar answers: see :class:`~ood.model.deployment.release.DeployOrder`.
     :ivar origins: by key or ``KEY.ENTRY``: :data:`~ood.model.document.FOUND`, or the name of the
-        site's own file.
+        app's own file.
     """
 
     maintenance: Annotated[

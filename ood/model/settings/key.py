@@ -73,10 +73,10 @@ class Key:
     :ivar set_by: the commands that set it, if ``ood config`` doesn't.
     :ivar default_doc: describes a default that depends on the app or the machine.
     :ivar types: the types of app that accept it.
-    :ivar for_proxy: whether edges get it; otherwise they see its default. They read untrusted
-        input, so they never get a secret of the app's program or source.
+    :ivar for_proxy: whether proxy processes get it; otherwise they see its default. They read
+        untrusted input, so they never get a secret of the app's program or source.
     :ivar in_project: whether a project's own ``ood.json`` may set it. That requires that it
-        concerns no other site, user or port, and that :mod:`ood.model.access.tightening` keeps it
+        concerns no other app, user or port, and that :mod:`ood.model.access.tightening` keeps it
         from loosening the administrator's guards.
     :ivar for_developers: whether the app's developers may change it. That requires that it only
         affects what runs in the app's sandbox.
@@ -89,15 +89,16 @@ class Key:
     :ivar secret: its value may have a password, so the web page masks it until it is asked for.
     :ivar proxied: a value makes ood proxy every request, so that no connection is handed off.
     :ivar cacheable: it is ``proxied``, but doesn't make responses depend on the client.
-    :ivar restricts_visitors: it restricts visitors, so a user's change during a restore wins over the backup.
+    :ivar restricts_visitors: it restricts visitors, so a user's change during a restore wins over
+        the backup.
     :ivar may_loosen: a release could loosen another key with it; see ``tightening``.
     :ivar by_address: its effect may depend on a visitor's address.
     :ivar has_paths: its values are paths, which a project must keep within its release.
     :ivar chooses_node: it influences the choice of the app's Node.
     :ivar chooses_files: it determines which files have to exist.
     :ivar chooses_owner: it determines the owner of the app's files.
-    :ivar shape: it says what a site is and where its files are, so it is restored with them.
-    :ivar forwarded: it stays in effect while a moved site's requests are forwarded.
+    :ivar shape: it says what an app is and where its files are, so it is restored with them.
+    :ivar forwarded: it stays in effect while a moved app's requests are forwarded.
     """
 
     kind: ValueType

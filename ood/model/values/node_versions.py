@@ -30,7 +30,7 @@ PRELOAD_MAJOR_MIN = 18
 SUPPORTED_YEARS = 3
 """Years for which a release line of Node is supported."""
 SUPPORT_LEFT_MIN = timedelta(days=90)
-"""Support that a line must have left to be chosen for a new site."""
+"""Support that a line must have left to be chosen for a new app."""
 LTS_NAMES = (
     "argon", "boron", "carbon", "dubnium", "erbium", "fermium", "gallium", "hydrogen", "iron",
     "jod", "krypton", "lithium",
@@ -175,7 +175,7 @@ def end_of_life(major: int) -> date:
 
 
 def security_warning(version: Version, safer: Version | None, today: date) -> str:
-    """Return why a version isn't safe for a site; empty if nothing is known.
+    """Return why a version isn't safe for an app; empty if nothing is known.
 
     :param safer: the newest version of the same major, if upgrading brings security fixes.
     """
@@ -204,7 +204,7 @@ def best_version(wanted: VersionRange, versions: Iterable[Version], today: date)
 def preferred_lts_majors(wanted: VersionRange, today: date) -> list[int]:
     """Return the LTS lines in ``wanted`` that stay supported for a while, the oldest first.
 
-    This is the preference order for a site that doesn't pin a version: each new line removes APIs
+    This is the preference order for an app that doesn't pin a version: each new line removes APIs
     that packages in older lock files use, and those packages lack prebuilt native modules for it.
     """
     lasting = supported_lts(today) & supported_lts(today + SUPPORT_LEFT_MIN)

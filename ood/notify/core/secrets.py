@@ -1,4 +1,4 @@
-"""Masks a site's secrets in text that leaves the machine."""
+"""Masks an app's secrets in text that leaves the machine."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _LABELLED = re.compile(
     r"""|\bBearer\s)(?!(?:YES|NO)\))(?:"[^"]*"|'[^']*'|(?:(?:Basic|Bearer)\s)?[^\s&,;]+)""",
     re.IGNORECASE,
 )
-"""Secrets that ood doesn't know, such as those in a site's own files, if they have a label."""
+"""Secrets that ood doesn't know, such as those in an app's own files, if they have a label."""
 _CUT_LOGIN = re.compile(
     rf"(://[^:/@\s]{{0,200}}:)[^/@\s]{{1,200}}?(?={re.escape(TRUNCATION_MARK)})"
 )
@@ -37,9 +37,9 @@ _CUT_LOGIN = re.compile(
 
 
 def secrets_to_mask(variables: Iterable[tuple[str, str]], public: Collection[str] = ()) -> set[str]:
-    """Return the texts to mask for a site's variables: all that aren't known to be harmless.
+    """Return the texts to mask for an app's variables: all that aren't known to be harmless.
 
-    :param public: values that are no secret, such as the site's names.
+    :param public: values that are no secret, such as the app's names.
     """
     found: set[str] = set()
     for name, value in variables:
@@ -62,7 +62,7 @@ def _spellings(value: str) -> Iterator[str]:
 def mask(text: str, secrets: Iterable[str]) -> str:
     """Hide secrets, including the beginning of one at which the text was cut.
 
-    A text may have been cut long before, even in the site's own process.
+    A text may have been cut long before, even in the app's own process.
     """
     for secret in sorted(secrets, key=len, reverse=True):
         text = _without_beginnings(text.replace(secret, HIDDEN), secret)

@@ -53,7 +53,7 @@ class FileChanges(WrittenPaths):
     :ivar data: the files that the next release needs, whether ``persistent`` or ``along``.
     :ivar unfinished: files that it gets if they are still there when the workers have ended.
     :ivar aside: files that it mustn't get, because they would hide its code or block it.
-    :ivar planted: those of them that it would load, if the app is confined.
+    :ivar planted: those of them that it would load, if the app is sandboxed.
     :ivar packages: directories of packages that the app has installed; each release does so again.
     """
 

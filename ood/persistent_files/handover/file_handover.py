@@ -2,7 +2,7 @@
 
 A path that the admin or a framework's table has *declared* is passed on as a whole, in place of
 what the release ships there. One that ood has *found* written never hides a release's own code,
-nor adds to the code of a confined site.
+nor adds to the code of a sandboxed app.
 """
 
 from __future__ import annotations
@@ -173,7 +173,8 @@ def _names_directory(path: str) -> bool:
 class FileHandover:
     """Shares data between a new release and the previous one, whose workers are still running.
 
-    A path that was taken out of the setting ``persistent`` counts as found, so the app keeps its data.
+    A path that was taken out of the setting ``persistent`` counts as found, so the app keeps its
+    data.
 
     :param persistent: the setting ``persistent``; ``earlier`` is its value for the old release.
     """

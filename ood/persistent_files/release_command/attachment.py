@@ -1,4 +1,4 @@
-"""Lets a release command, such as a migration, work on the files that the site has written.
+"""Lets a release command, such as a migration, work on the files that the app has written.
 
 The release isn't complete yet, so it has the links to them only while that command runs.
 """
@@ -87,7 +87,7 @@ def copy_from_own_directory(new: ReleaseTree, app: App) -> dict[str, bool]:
 def link_app_files(new: ReleaseTree, keys: Mapping[str, bool], app: App) -> None:
     """Link shared paths, and the other files that ``app`` has written, into a release.
 
-    :param keys: whether each was declared, and so may hold code of a confined site.
+    :param keys: whether each was declared, and so may hold code of a sandboxed app.
     """
     links = {}
     closed: Container[str] = CodeLoadPaths(new.tree.files()) if new.app_files.sandboxed else ()
@@ -138,7 +138,7 @@ def _vacated(new: ReleaseTree, place: str) -> Iterator[None]:
         if new.tree.status(place) is not None:
             new.tree.move_from(new.tree, place, f"{STAGING}/{place}")
         yield
-    except FileNotFoundError:  # the site has just deleted its file
+    except FileNotFoundError:  # the app has just deleted its file
         _put_back(new, place)
     except OSError as error:
         if error.errno not in BLOCKED:
@@ -238,7 +238,7 @@ def _renamed_links(new: ReleaseTree, attached: AttachmentRecord) -> dict[str, st
 
 
 def unlink_app_files(new: ReleaseTree, app: App) -> None:
-    """Give a release its own files back, in place of the site's.
+    """Give a release its own files back, in place of the app's.
 
     :raises ReleaseError: see :func:`apply_replacements`.
     """

@@ -1,1 +1,1 @@
-"""Sources that watch sites, databases and the machine."""
+"""Sources that watch apps, databases and the machine."""

@@ -17,7 +17,7 @@ K = TypeVar("K")
 T = TypeVar("T")
 
 ANSWER_SECONDS = 10.0
-"""Time after which a site, a server or a disk counts as not answering."""
+"""Time after which an app, a server or a disk counts as not answering."""
 SHARED_MACHINE = "OOD_SHARED_MACHINE"
 """Environment variable for tests, with paths as in ``PATH``. The state of their disks, and of the
 machine's memory and processors, is then not a problem: it depends on what else runs.

@@ -1,4 +1,4 @@
-"""Watches the servers of the sites' databases."""
+"""Watches the servers of the apps' databases."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ PACKAGED = {
 """The units and data directories of Debian's packages."""
 SYSTEMD = Path("/run/systemd/system")
 REFUSED = re.compile(r"\bERROR (1044|1045|1049|4151) ")
-"""MariaDB refuses or has locked one site's login, or lacks its database; the server works."""
+"""MariaDB refuses or has locked one app's login, or lacks its database; the server works."""
 
 _Key = tuple[str, str, int]
 
@@ -187,7 +187,7 @@ class DatabaseProbe(PeriodicProbe):
         logs = () if login.external else (shared / str(login.port) / LOG, shared / LOG)
         own = next((log.parent for log in logs if log.exists()), None)
         server = _Server(self._databases.engine(login.engine).title, login, own)
-        # The site's password may only leave the machine in the way that its URL says.
+        # The app's password may only leave the machine in the way that its URL says.
         may_need_tls = login.engine != "postgres" and login.options and not server.is_local
         is_socket = login.host.startswith(("/", "%")) or "host=" in login.options
         # Its URL may ask for TLS from the first byte on, or lead to several servers.

@@ -96,7 +96,7 @@ class _Level(NamedTuple):
 
 
 def _levels(disk: os.statvfs_result) -> tuple[_Level, _Level]:
-    """Return the levels for the sites' users. Without a limit, the total is 0."""
+    """Return the levels for the apps' users. Without a limit, the total is 0."""
     space = _Level(BYTES, disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize)
     return space, _Level(INODES, disk.f_favail, disk.f_files)
 

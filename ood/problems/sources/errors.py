@@ -1,4 +1,4 @@
-"""Finds sites whose visitors get errors."""
+"""Finds apps whose visitors get errors."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ LOOK_SECONDS = 10.0
 CAUSES = frozenset(
     {"app", "crash", "data", "database", "deployment", "disk", "memory", "spin", "upstream"}
 )
-"""Kinds of problems that make a site fail; the errors end with one, if the home page works."""
+"""Kinds of problems that make an app fail; the errors end with one, if the home page works."""
 ACQUAINT_SECONDS = 120.0
-"""Time after its first visitor at which a site's home page is requested, if it has never worked."""
+"""Time after its first visitor at which an app's home page is requested, if it has never worked."""
 HOME_FAILS = " Its home page fails."
 """Part of a cause. After a restart of ood, only then does a working home page show a repair."""
 MAYBE_A_BOT = (
@@ -54,7 +54,7 @@ OF_WORKERS = (HANDOFF, PIPE, TCP)
 
 
 def count_responses(traffic: AppRequestStats, app: App) -> ResponseCounts:
-    """Return a site's responses since ood's start. Errors include ood's own pages."""
+    """Return an app's responses since ood's start. Errors include ood's own pages."""
     served = refused = failed = 0
     for via, tally in traffic.tallies.items():
         if via in OF_WORKERS or (app.type == STATIC and via != PAGE):
@@ -66,13 +66,13 @@ def count_responses(traffic: AppRequestStats, app: App) -> ResponseCounts:
 
 
 def _behind(name: str, app: App) -> tuple[str, ...]:
-    """Return the apps to which a site passes requests on; their errors count as its own."""
+    """Return the apps to which an app passes requests on; their errors count as its own."""
     return tuple(sorted({route.app for route in app.routes.values()} - {name}))
 
 
 @dataclass
 class _Suspect:
-    """A site with recent errors.
+    """An app with recent errors.
 
     :ivar others: kind and subject of the problems that may cause the errors.
     :ivar relieved: whether one of these has just ended.
@@ -194,7 +194,7 @@ class HttpErrorProbe(PeriodicProbe):
         """Judge the paths since the last look; also return how many failures are doubtful.
 
         Those are requests that were given up, and errors for scanners' paths, which may be real
-        pages of a site in PHP.
+        pages of an app in PHP.
         """
         errors, given_up, slow, scanned = [], [], [], 0
         for path, status, count in traffic.notable.take():
@@ -227,13 +227,13 @@ class HttpErrorProbe(PeriodicProbe):
         suspect.others = others
 
     def _is_closed(self, name: str) -> bool:
-        """Whether the admin wants a site's visitors to get errors."""
+        """Whether the admin wants an app's visitors to get errors."""
         document = self._store.document
         apps = (document.apps[app] for app in (name, *document.components(name)))
         return not document.apps[name].running or any(app.maintenance for app in apps)
 
     async def _home_works(self, name: str) -> bool | None:
-        """Request a site's home page; None if it can't be asked now."""
+        """Request an app's home page; None if it can't be asked now."""
         app = self._store.document.apps.get(name)
         if app is None or not app.serves_http:
             return None

@@ -1,4 +1,4 @@
-"""Finds running sites whose ``healthPath`` fails. Edges check the servers of proxy apps."""
+"""Finds running apps whose ``healthPath`` fails. Proxy processes check the servers of proxy apps."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class HealthPathProbe(PeriodicProbe):
         )
 
     async def _survey(self) -> list[Trouble]:
-        """Ask each worker. A problem stays while its site can't be asked, as when it sleeps."""
+        """Ask each worker. A problem stays while its app can't be asked, as when it sleeps."""
         paths = {
             name: app.health_path
             for name, app in self._store.document.apps.items()

@@ -35,7 +35,7 @@ MARGIN = 1.5
 BUSY_SHARE, STILL_BUSY_SHARE = 0.85, 0.7
 """Shares of the processors at which requests begin to queue, and at which that is over."""
 APPS_SECONDS = 60.0
-"""Time for which the sites themselves must keep the processors busy."""
+"""Time for which the apps themselves must keep the processors busy."""
 OTHERS_SECONDS = 900.0
 """The same for other programs: an upgrade of the system takes minutes."""
 

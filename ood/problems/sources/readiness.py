@@ -1,4 +1,4 @@
-"""Finds sites that show their pages, but can't save anything."""
+"""Finds apps that show their pages, but can't save anything."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ LEAD = " is not ready: "
 class ReadinessProbe(PeriodicProbe):
     """Reports the verdicts of commands, and renews them.
 
-    A site that was ready is only looked at after a visitor has got an error.
+    An app that was ready is only looked at after a visitor has got an error.
 
     :param mask_secrets: returns a text without an app's secrets.
     """

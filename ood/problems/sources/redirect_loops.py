@@ -1,4 +1,4 @@
-"""Explains the redirect loops that edges report."""
+"""Explains the redirect loops that proxy processes report."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from ood.traffic.traffic import Traffic
 
 KIND = "redirect-loop"
 CALM_SECONDS = 60.0
-"""A site that has served visitors, and had no loop for this long, was fixed at its proxy."""
+"""An app that has served visitors, and had no loop for this long, was fixed at its proxy."""
 
 
 @dataclass(frozen=True)
 class _Loop:
     """:ivar proxy: the address to trust; empty if trusting it wouldn't help.
-    :ivar served: the site's successful responses until then.
+    :ivar served: the app's successful responses until then.
     :ivar earlier: how an earlier run of ood has described it.
     """
 
@@ -45,7 +45,7 @@ class RedirectLoopSource:
         }
 
     def add(self, name: str, proxy: str) -> None:
-        """Record a loop of a site; see :class:`ood.proxy.ipc.messages.RedirectLoop`."""
+        """Record a loop of an app; see :class:`ood.proxy.ipc.messages.RedirectLoop`."""
         try:
             address = str(ip_address(proxy.partition("%")[0]))
         except ValueError:

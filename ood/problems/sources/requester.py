@@ -1,4 +1,4 @@
-"""Requests to sites that neither wake them nor keep them awake."""
+"""Requests to apps that neither wake them nor keep them awake."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ood.procmon.workers.worker import Worker
 from ood.traffic.traffic import Traffic
 
 AFTER_VISIT_SECONDS = 90.0
-"""A site that may sleep is asked for this long after a request: long enough to find a problem."""
+"""An app that may sleep is asked for this long after a request: long enough to find a problem."""
 SILENT_SECONDS = 15.0
 """A worker that has missed three heartbeats is blocked; requests to it would only pile up."""
 TIMEOUT_SECONDS = ANSWER_SECONDS - 1
@@ -43,7 +43,7 @@ class AppRequester:
         self._visits: dict[str, tuple[int, float]] = {}
 
     def workers(self, name: str, *, failing: bool) -> list[Worker]:
-        """Return the workers of a site that may be asked now."""
+        """Return the workers of an app that may be asked now."""
         app = self._program(name)
         if app is None or app.restarting or not self._may_disturb(name, app.settings, failing):
             return []
@@ -54,7 +54,7 @@ class AppRequester:
         ]
 
     def _may_disturb(self, name: str, app: App, failing: bool) -> bool:
-        """Whether a request can't keep a site awake, as through the timers that it sets."""
+        """Whether a request can't keep an app awake, as through the timers that it sets."""
         if not app.may_sleep:
             self._visits.pop(name, None)
             return True
@@ -72,7 +72,7 @@ class AppRequester:
         )
 
     async def ask_port(self, name: str, app: App, path: str) -> list[int | None]:
-        """Ask a site without workers; return each request's status. They count as a visitor's."""
+        """Ask an app without workers; return each request's status. They count as a visitor's."""
 
         def connect() -> BackendConnection | None:
             sock = connect_local(app.port)

@@ -1,4 +1,4 @@
-"""Finds the file systems that ood, the sites, their databases and local backups write to."""
+"""Finds the file systems that ood, the apps, their databases and local backups write to."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from ood.model.data.engines import TITLES
 
 @dataclass(frozen=True)
 class AppFacts:
-    """Facts about a site at the time of a worker's death.
+    """Facts about an app at the time of a worker's death.
 
     :ivar user: the app's user.
     :ivar script: the app's program.
@@ -90,7 +90,7 @@ class AppFacts:
 NO_APP_FACTS = AppFacts()
 
 Advise = Callable[[AppFacts, str], str]
-"""``advise(site, about)``: ``subject`` is the module, file or variable in the error."""
+"""``advise(app, about)``: ``subject`` is the module, file or variable in the error."""
 
 TYPESCRIPT = (".ts", ".mts", ".cts", ".tsx", ".jsx")
 """File extensions that Node supports only partly or not at all."""
@@ -114,7 +114,7 @@ def newer_node_command(facts: AppFacts) -> str:
 
 
 def advise_newer_node(facts: AppFacts, _: str) -> str:
-    """Suggest a newer Node, regardless of the version that the site's files specify."""
+    """Suggest a newer Node, regardless of the version that the app's files specify."""
     return f"switch to a newer version: {newer_node_command(facts)}"
 
 
@@ -262,7 +262,7 @@ def package_type_advisor(kind: str) -> Callable[[AppFacts, str], str]:
 
 
 def advise_on_typescript(facts: AppFacts, _: str) -> str:
-    """Suggest running TypeScript with the site's own tools."""
+    """Suggest running TypeScript with the app's own tools."""
     if facts.commands:
         command = f"ood config -a {{app}} -s interpreter {shlex.quote(facts.commands[0])}{RESTART}"
         return f"run the app with its bundled {facts.commands[0]}: {command}"
@@ -349,7 +349,7 @@ def advise_on_unset_variables(facts: AppFacts) -> str:
 
 
 def explain_missing_database(facts: AppFacts) -> tuple[str, str]:
-    """Return the explanation and the advice for a site without the database that it needs."""
+    """Return the explanation and the advice for an app without the database that it needs."""
     engine = facts.missing_database
     return (
         f"it needs {TITLES[engine]}, but has no database",
@@ -401,7 +401,7 @@ def advise_on_refused_connection(facts: AppFacts, address: str) -> str:
 
 
 def _new_database(engine: str) -> str:
-    """Suggest a database of ood's own, for a site whose variables name none."""
+    """Suggest a database of ood's own, for an app whose variables name none."""
     command = f"ood database add {{app}} {shlex.quote(engine)}{RESTART}"
     return f"check its database settings; for a new, empty database on this server: {command}"
 

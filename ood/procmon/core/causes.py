@@ -85,7 +85,7 @@ class ExitFacts:
     :ivar thrown: the exception, if the guard has seen it.
     :ivar oom_killed: whether the kernel killed a process for lack of memory at that time.
     :ivar hung: whether its event loop was blocked.
-    :ivar app_facts: the site that it ran.
+    :ivar app_facts: the app that it ran.
     :ivar refused: whether it ran a new release, which was removed with it.
     """
 

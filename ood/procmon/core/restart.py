@@ -7,7 +7,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 DELAY_MAX_SECONDS = 15.0
-"""Maximum restart delay, which bounds how long a repaired site stays down."""
+"""Maximum restart delay, which bounds how long a repaired app stays down."""
 DELAY_MIN_SECONDS = 0.01
 """Shortest pause after an early death, to prevent a busy loop."""
 LOOP_SECONDS = 15.0

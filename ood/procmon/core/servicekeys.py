@@ -11,7 +11,7 @@ _SERVICE_KEY = re.compile(
     r"(?!.*(?:WEBHOOK|JWT|SESSION))(?=.*(?:ID|KEY|SECRET)\Z)\w*?(?:CLIENT|CONSUMER|OAUTH|GOOGLE"
     r"|GITHUB|FACEBOOK|FB_|TWITTER|LINKEDIN|DISCORD|STRIPE|RESEND)"
 )
-"""Variables that a site shows to a service; none that lets anybody into the site itself."""
+"""Variables that an app shows to a service; none that lets anybody into the app itself."""
 
 
 def advise_on_service_keys(facts: AppFacts, _: str) -> str:

@@ -1,4 +1,4 @@
-"""Collects facts about a site after a worker's death, for specific advice."""
+"""Collects facts about an app after a worker's death, for specific advice."""
 
 from __future__ import annotations
 
@@ -184,7 +184,7 @@ def _lts_lines() -> set[int]:
 
 
 def _other_node(node: Version | None, unavailable: str) -> str:
-    """Return the oldest other supported line, if possible one that the site accepts."""
+    """Return the oldest other supported line, if possible one that the app accepts."""
     others = _lts_lines() - set((node or ())[:1])
     return str(min(others & {int(major) for major in _MAJOR.findall(unavailable)} or others))
 

@@ -28,7 +28,7 @@ class CrashFacts:
     :ivar stack: its stack when it hung.
     :ivar err: its last lines on stderr.
     :ivar log: its last lines.
-    :ivar app_facts: the site that it ran.
+    :ivar app_facts: the app that it ran.
     """
 
     release: str = ""

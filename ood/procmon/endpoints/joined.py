@@ -100,7 +100,8 @@ class JoinedEndpoint(HandoffEndpoint):
         self._send(join.WORK)
 
     def request_channel(self, number: int, callback: ChannelCallback) -> None:
-        """Ask the process for another socket, through which an edge can hand over connections.
+        """Ask the process for another socket, through which a proxy process can hand over
+        connections.
 
         :param number: unique among all sockets into this app's processes.
         :param callback: called with the socket, unless the process ends first.

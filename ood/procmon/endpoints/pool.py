@@ -1,4 +1,4 @@
-"""The endpoints of one app, which are reported to the edges."""
+"""The endpoints of one app, which are reported to the proxy processes."""
 
 from __future__ import annotations
 

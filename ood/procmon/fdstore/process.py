@@ -87,8 +87,8 @@ class _Entry:
 
 
 class FdStoreProcess:
-    """Keeps descriptors, but doesn't parse their descriptions, because edges are forked from this
-    process.
+    """Keeps descriptors, but doesn't parse their descriptions, because proxy processes are forked
+    from this process.
     """
 
     def __init__(self) -> None:

@@ -58,7 +58,7 @@ def _with_descriptors(worker: SavedWorker, kept: m.Kept, descriptors: list[int])
 def _name(token: str) -> str:
     """Return a worker's name in the store.
 
-    Edges inherit the store's memory, so the name must not reveal the token.
+    Proxy processes inherit the store's memory, so the name must not reveal the token.
     """
     return hashlib.sha256(token.encode()).hexdigest()
 
@@ -162,7 +162,9 @@ class FdStore:
         self._previous = socket.socket(fileno=previous)
 
     def recover_after_crash(self, run: Path) -> UpgradeState:
-        """Return what a killed service left behind; :meth:`become_current` takes over from its store."""
+        """Return what a killed service left behind; :meth:`become_current` takes over from its
+        store.
+        """
         left, sock = UpgradeState(), socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         sock.settimeout(ANSWER_SECONDS)
         try:

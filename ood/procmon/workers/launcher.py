@@ -51,7 +51,7 @@ NODE_HEAP_MB_MIN = 256
 ENV = "/usr/bin/env"
 """Looks an administrator's command up in the app's PATH, with the app's rights."""
 BLOCKED_PRELOAD, BLOCKED_FILE = "blocked.cjs", "blocked"
-"""The module that lists a confined site's blocked programs, and the list beside its sockets."""
+"""The module that lists a sandboxed app's blocked programs, and the list beside its sockets."""
 FILES_PRELOAD = "files.cjs"
 """The module that reports which files a worker loads and writes."""
 REALPATHS_PRELOAD = "realpaths.cjs"

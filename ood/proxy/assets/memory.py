@@ -35,7 +35,9 @@ from ood.proxy.downstream import Downstream
 from ood.proxy.paused import PausedRequest
 
 FETCHES_MAX: Final = 32
-"""Maximum number of assets that an edge fetches at once; a later visitor brings up the others."""
+"""Maximum number of assets that a proxy process fetches at once; a later visitor brings up the
+others.
+"""
 FETCH_SECONDS: Final = 10.0
 """Timeout for an asset's whole response."""
 CODING: Final = b"accept-encoding"
@@ -260,7 +262,7 @@ async def _compressed(
 
 
 def _as_anonymous(request: CacheableRequest, own: AppFieldsRecorder) -> RoutedRequest:
-    """Return the same request with nothing of its visitor, but with the site's own fields."""
+    """Return the same request with nothing of its visitor, but with the app's own fields."""
     routed, head, peer = request.routed, request.routed.request, request.routed.peer
     replaced = request.context.cached_apps.replaced_fields.get(routed.host_app, frozenset())
     lines = [

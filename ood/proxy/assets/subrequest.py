@@ -1,4 +1,4 @@
-"""Requests that ood makes to learn how a site answers."""
+"""Requests that ood makes to learn how an app answers."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The cache for apps' responses, which all edges share."""
+"""The cache for apps' responses, which all proxy processes share."""

@@ -33,7 +33,7 @@ class CachedApps:
 
     :ivar default_lifetimes: by app, the lifetime in seconds of responses that don't specify any.
     :ivar client_independent: the apps without rules that depend on the client.
-    :ivar replaced_fields: by site, the credentials of clients that its rules overwrite or remove.
+    :ivar replaced_fields: by app, the credentials of clients that its rules overwrite or remove.
     :ivar resting: the apps that have no worker because they sleep or are waking up.
     """
 
@@ -108,7 +108,7 @@ def _replaced_fields(app: App) -> frozenset[bytes]:
 
 
 def _fingerprint(name: str, app: App) -> bytes:
-    """Return a fingerprint of a site's name and the settings that affect its responses.
+    """Return a fingerprint of an app's name and the settings that affect its responses.
 
     It is the same in all processes.
     """

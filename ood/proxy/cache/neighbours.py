@@ -1,21 +1,22 @@
-"""Shares stored responses between edges.
+"""Shares stored responses between proxy processes.
 
-Each edge has a copy of all stored responses, and tells the others what it adds and removes. The
-alternatives were measured, in microseconds per response:
+Each proxy process has a copy of all stored responses, and tells the others what it adds and
+removes. The alternatives were measured, in microseconds per response:
 
 ==========================  =======  ========  =========
 Size                        2,000 B  20,000 B  200,000 B
 ==========================  =======  ========  =========
-in the edge's own memory    0.1      0.1       0.1
+in the proxy process's own memory    0.1      0.1       0.1
 in shared memory            0.8      2         21
-fetched from another edge   110      75        240
-copied to one more edge     2        2         98
+fetched from another proxy process   110      75        240
+copied to one more proxy process     2        2         98
 ==========================  =======  ========  =========
 
-Responses are read far more often than they are stored, and there are four edges at most by default.
-Asking a neighbour costs more than all the rest of a request. Shared memory would hold four times as
-much, but takes an allocator that survives the death of any edge in the middle of a write. With a
-copy each, losing an edge loses no responses, so the others can still cover for an app that is down.
+Responses are read far more often than they are stored, and there are four proxy processes at most
+by default. Asking a neighbour costs more than all the rest of a request. Shared memory would hold
+four times as much, but takes an allocator that survives the death of any proxy process in the
+middle of a write. With a copy each, losing a proxy process loses no responses, so the others can
+still cover for an app that is down.
 """
 
 from __future__ import annotations
@@ -35,7 +36,8 @@ from ood.proxy.core.caching.stored import StoredResponse
 MEMORY_SHARE: Final = 16
 """By default the caches share the machine's memory divided by this; apps need the rest."""
 SYNC_BATCH_BYTES: Final = 1 << 20
-"""Stored responses sent to a new edge at once; visitors' requests are served in between."""
+"""Stored responses sent to a new proxy process at once; visitors' requests are served in between.
+"""
 SYNC_PAUSE_SECONDS: Final = 0.02
 """Pause between those batches."""
 UNUSED_SECONDS: Final = 60.0
@@ -45,7 +47,9 @@ COPIED_MAX: Final = 4_096
 
 
 class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True, gc=False):
-    """Base of messages between edges. Times are on the monotonic clock, which all edges share."""
+    """Base of messages between proxy processes. Times are on the monotonic clock, which all proxy
+    processes share.
+    """
 
 
 class Kept(_Message, frozen=True):
@@ -63,7 +67,7 @@ class Dropped(_Message, frozen=True):
 
 
 class FlightBegan(_Message, frozen=True):
-    """The sender started a fetch; other edges may wait for the response."""
+    """The sender started a fetch; other proxy processes may wait for the response."""
 
     key: bytes
 
@@ -83,9 +87,9 @@ _DECODER: msgspec.msgpack.Decoder[_Event] = msgspec.msgpack.Decoder(_Event)
 
 
 class CacheReplicator:
-    """Keeps an edge's cache in sync with those of the other edges.
+    """Keeps a proxy process's cache in sync with those of the other proxy processes.
 
-    :param number: this edge's number.
+    :param number: this proxy process's number.
     """
 
     def __init__(
@@ -101,15 +105,15 @@ class CacheReplicator:
         cache.neighbours = self
 
     def resize(self, size: int | None) -> None:
-        """Set the total size of all edges' caches; None means a default that depends on the
-        machine.
+        """Set the total size of all proxy processes' caches; None means a default that depends on
+        the machine.
         """
         self._size = size
         total = psutil.virtual_memory().total // MEMORY_SHARE if size is None else size
         self._cache.resize(total // (1 + len(self._links)))
 
     def add(self, number: int, sock: socket.socket) -> None:
-        """Start sharing with the edge at the other end of ``sock``."""
+        """Start sharing with the proxy process at the other end of ``sock``."""
         link: MessageLink[_Event, _Event] = MessageLink(
             self._reactor,
             self._clock,
@@ -126,7 +130,7 @@ class CacheReplicator:
             self._send_all(link, iter([*self._cache]))
 
     def _send_all(self, link: MessageLink[_Event, _Event], left: Iterator[StoredResponse]) -> None:
-        """Send all stored responses to a new edge, in batches."""
+        """Send all stored responses to a new proxy process, in batches."""
         size = 0
         for stored in left:
             link.send(Kept(stored, stored.created + stored.freshness.age))
@@ -174,7 +178,7 @@ class CacheReplicator:
     def flight_ended(self, key: bytes, *, shared: bool) -> None:
         self._broadcast(FlightEnded(key, shared))
 
-    # Events from other edges.
+    # Events from other proxy processes.
 
     def _received(self, number: int, message: _Event) -> None:
         cache = self._cache

@@ -97,7 +97,7 @@ class RepeatedResponses:
         found = self.by_request.get(id(request))
         if (
             found is None
-            and request.host in self._hosts  # other sites must not become slower
+            and request.host in self._hosts  # other apps must not become slower
             and not request.length
             and not request.upgrade
         ):

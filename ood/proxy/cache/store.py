@@ -30,7 +30,7 @@ PARSED_MAX: Final = 256
 
 
 class CacheReplicas(Protocol):
-    """The other edges' caches, which are told of each change to this one."""
+    """The other proxy processes' caches, which are told of each change to this one."""
 
     def kept(self, stored: StoredResponse, requested_at: float) -> None: ...
 
@@ -44,7 +44,7 @@ class CacheReplicas(Protocol):
 class InFlightFetch:
     """A fetch in progress, onto which requests for the same key are coalesced.
 
-    :ivar proxy_number: number of the other edge that sent it; 0 for this one.
+    :ivar proxy_number: number of the other proxy process that sent it; 0 for this one.
     :ivar waiting: fire when the response has arrived.
     :ivar done: whether the response has arrived, or failed.
     :ivar failure: ood's error page, if the app couldn't be reached.
@@ -117,7 +117,7 @@ class CacheStore:
     :ivar incoming: size of incomplete bodies.
     :ivar flights: requests in progress, by key.
     :ivar stats: statistics by app.
-    :ivar neighbours: the other edges' caches; None if this is the only one.
+    :ivar neighbours: the other proxy processes' caches; None if this is the only one.
     """
 
     def __init__(self, size_max: int = 0) -> None:
@@ -176,12 +176,12 @@ class CacheStore:
     # Changes.
 
     def add(self, stored: StoredResponse, requested_at: float) -> None:
-        """Store a response here and in all other edges; see :meth:`put`."""
+        """Store a response here and in all other proxy processes; see :meth:`put`."""
         if self.put(stored, requested_at) and self.neighbours is not None:
             self.neighbours.kept(stored, requested_at)
 
     def remove(self, key: bytes, now: float) -> None:
-        """Invalidate the responses for a URL in all edges."""
+        """Invalidate the responses for a URL in all proxy processes."""
         self.drop(key, now)
         if self.neighbours is not None:
             self.neighbours.dropped(key, now)
@@ -236,7 +236,7 @@ class CacheStore:
                 self._entries[key] = kept
 
     def drop(self, key: bytes, now: float) -> None:
-        """Invalidate the responses for a URL in this edge only."""
+        """Invalidate the responses for a URL in this proxy process only."""
         for entry in self._entries.pop(key, []):
             self._remove(entry)
         self._dropped[key] = max(now, self._dropped.pop(key, self._dropped_before))

@@ -76,7 +76,7 @@ def pick_at_random(servers: Sequence[S], chance: float) -> S:
 
 
 def pick_by_hash(servers: Sequence[W], key: bytes) -> W:
-    """Weighted rendezvous hashing: every edge and machine maps ``key`` to the same server.
+    """Weighted rendezvous hashing: every proxy process and machine maps ``key`` to the same server.
 
     When a server is removed only its own keys move, and they move back when it returns.
     """

@@ -84,7 +84,7 @@ def find_worker(secret: bytes, workers: Sequence[Backend], wanted: bytes) -> Bac
 
 
 def is_cross_site(fields: bytes, host: bytes) -> bool:
-    """Whether a request was made by a page of another site.
+    """Whether a request was made by a page of another app.
 
     Browsers that don't say so, such as Safari before 16.4, send the page's origin.
     """

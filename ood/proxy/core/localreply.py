@@ -47,7 +47,7 @@ _HTML_ACCEPTED = re.compile(rb"(?:^|,)[ \t]*(?:text/(?:html|\*)|\*/\*)")
 _PROTECTED_IF_CACHEABLE = frozenset(
     ("content-type", "date", "retry-after", "location", "www-authenticate")
 )
-"""Fields of a page that a site's own headers don't replace."""
+"""Fields of a page that an app's own headers don't replace."""
 _PROTECTED = _PROTECTED_IF_CACHEABLE | {"cache-control"}
 """Likewise for a page that must not be cached."""
 
@@ -61,9 +61,9 @@ class LocalReply(msgspec.Struct, frozen=True):
     :ivar shows_reason: whether the client may see both.
     :ivar retry_after: seconds after which to try again; 0 if that is useless.
     :ivar fields: additional fields, each with its line end.
-    :ivar name: name of the site's own page for it; by default its status.
-    :ivar html: the site's own page; empty for ood's.
-    :ivar own_fields: fields that the site adds to all responses.
+    :ivar name: name of the app's own page for it; by default its status.
+    :ivar html: the app's own page; empty for ood's.
+    :ivar own_fields: fields that the app adds to all responses.
     :ivar raw: body for programs; empty for a page for people.
     :ivar cacheable: whether browsers and caches may store it.
     """
@@ -118,7 +118,7 @@ def key_authorization(value: bytes) -> LocalReply:
 
 
 def https_only() -> LocalReply:
-    """Return the page for plain HTTP to an HTTPS-only site when no HTTPS port is open."""
+    """Return the page for plain HTTP to an HTTPS-only app when no HTTPS port is open."""
     return LocalReply(
         403,
         "This site is only available over HTTPS.",
@@ -128,7 +128,7 @@ def https_only() -> LocalReply:
 
 
 def misdirected() -> LocalReply:
-    """Return the page for a site that requires a separate connection."""
+    """Return the page for an app that requires a separate connection."""
     return LocalReply(421, "This connection was opened for a different site.")
 
 
@@ -155,7 +155,7 @@ def not_from_trusted_proxy() -> LocalReply:
 def no_client_certificate(*, asked: bool) -> LocalReply:
     """Return the page for a client without a certificate.
 
-    :param asked: whether a certificate was requested. If not, the client used another site's
+    :param asked: whether a certificate was requested. If not, the client used another app's
         connection or no TLS, and 421 makes browsers open a new connection.
     """
     return LocalReply(403 if asked else 421, "This site requires a client certificate.")
@@ -191,7 +191,7 @@ def not_tls() -> LocalReply:
 
 
 def too_large(longest: int) -> LocalReply:
-    """Return the page for a body that exceeds the site's limit."""
+    """Return the page for a body that exceeds the app's limit."""
     size = re.sub(r"([KMG])$", r" \1B", format_size_bytes(longest))
     return LocalReply(413, f"This upload is too large. This site accepts at most {size}.")
 

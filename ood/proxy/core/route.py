@@ -62,7 +62,7 @@ class HostTable:
     unless they are among an app's ``domains``, or of the default app, which any Host reaches.
     Use :meth:`for_client` to route a visitor.
 
-    :param web_domain: the site of ood's web interface, which doesn't count as the only app.
+    :param web_domain: the app of ood's web interface, which doesn't count as the only app.
         Nor does a clone.
     :ivar apps: the names of all apps.
     :ivar default: the app for unknown hosts.

@@ -48,7 +48,7 @@ LOOP_REPORTED_SECONDS = 60.0
 
 
 class UpstreamDependencies(Protocol):
-    """Shared by all external servers of an edge; ``ExternalApps`` describes the attributes."""
+    """Shared by all external servers of a proxy process; ``ExternalApps`` describes the attributes."""
 
     reactor: Any
     clock: IReactorTime
@@ -218,7 +218,7 @@ class ExternalBackend(Backend):
             if not self.addresses:
                 self._checked(f"its name {self.where.host} can't be resolved")
             elif not before:
-                if self._deps.checks:  # else the result of another edge's checks stands
+                if self._deps.checks:  # else the result of another proxy process's checks stands
                     self.health = HealthState()
                 self.update_accepting()
                 self.start_checks()
@@ -236,7 +236,7 @@ class ExternalBackend(Backend):
     async def _check_regularly(self) -> None:
         while True:
             seconds = self._owner.app.health_interval / 1000
-            if self._deps.checks:  # may change: the checking edge may exit
+            if self._deps.checks:  # may change: the checking proxy process may exit
                 first = self.health.checked is None
                 self._checked(await self._check())
                 if first:
@@ -273,7 +273,7 @@ class ExternalBackend(Backend):
         self._set_health(self.health.after_check(failure, self._owner.app.max_fails))
 
     def _set_health(self, health: HealthState) -> None:
-        """Update the health; notify other edges if the server's availability changes."""
+        """Update the health; notify other proxy processes if the server's availability changes."""
         before, self.health = self.health, health
         if _availability(before) != _availability(health):
             self._deps.send(m.ServerHealth(self.app, self.server.address, health))

@@ -36,7 +36,7 @@ class LoadBalancer:
     """The servers of one app of type proxy.
 
     :ivar app: its settings.
-    :ivar deps: what all such apps of the edge share.
+    :ivar deps: what all such apps of the proxy process share.
     """
 
     def __init__(self, deps: UpstreamDependencies, name: str, app: App) -> None:
@@ -71,7 +71,7 @@ class LoadBalancer:
         self.converge(msgspec.structs.replace(self.app, running=False))
 
     def update_health(self, address: str, health: HealthState) -> None:
-        """Apply another edge's result of a health check."""
+        """Apply another proxy process's result of a health check."""
         if address in self._servers:
             self._servers[address].health = health
             self._servers[address].update_accepting()
@@ -196,7 +196,7 @@ class ExternalApps(Service):
     :ivar secret: makes the marks that identify returning requests.
     :ivar opener: opens files and sockets for which this process lacks the rights.
     :ivar chance: returns a random number from 0 to 1.
-    :ivar checks: whether this edge checks the servers' health; one does it for all.
+    :ivar checks: whether this proxy process checks the servers' health; one does it for all.
     """
 
     def __init__(

@@ -29,7 +29,7 @@ class MisroutedStream(ClientConnection):
     """A stream of one client's requests, which begins with the client's socket.
 
     Guards of the last release send ``X-Ood-Peer`` instead of a socket, and use one stream for
-    several clients. The site's code could forge that field, so it is only trusted for the site
+    several clients. The app's code could forge that field, so it is only trusted for the app
     itself.
 
     :param app: the app of the worker.

@@ -1,7 +1,7 @@
 """HTTP/2 framing without I/O, as the connection sees it.
 
-It is implemented with ngh2 (:mod:`ood.proxy.http2.nghttp2`), and in tests also with hyper-h2. No other
-part of ood depends on either library.
+It is implemented with ngh2 (:mod:`ood.proxy.http2.nghttp2`), and in tests also with hyper-h2. No
+other part of ood depends on either library.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""An edge's copy of the certificates that the service sends."""
+"""A proxy process's copy of the certificates that the service sends."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reports an edge's counts and access log lines to the service."""
+"""Reports a proxy process's counts and access log lines to the service."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ REPORT_SECONDS = 0.1
 requests.
 """
 HEARTBEAT_SECONDS = 1.0
-"""Interval at which an edge without requests reports that it is alive."""
+"""Interval at which a proxy process without requests reports that it is alive."""
 LINES_MAX = 20_000
 """Maximum buffered lines of one app's access log; any more in a tenth of a second are dropped."""
 
@@ -55,10 +55,11 @@ class AccessLogBuffer:
 class TrafficReporter:
     """Reports counts to the service, soon after they change.
 
-    The service keeps the sums: an edge counts an app's requests from zero after each report.
+    The service keeps the sums: a proxy process counts an app's requests from zero after each
+    report.
 
     :param on_report: called with each report, so that other parts can send theirs.
-    :ivar traffic: where the edge counts its requests.
+    :ivar traffic: where the proxy process counts its requests.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Messages between the service and its edges; some come with a descriptor."""
+"""Messages between the service and its proxy processes; some come with a descriptor."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ ToProxy = _Order | Update
 class Begin(_Order, frozen=True):
     """The first message.
 
-    :ivar number: the edge's number, starting at 1.
+    :ivar number: the proxy process's number, starting at 1.
     :ivar secret: key for sticky cookies and loop marks.
     :ivar ports: for HTTP and for HTTPS; 0 where nothing listens.
-    :ivar open_files: how many descriptors the edge may have.
+    :ivar open_files: how many descriptors the proxy process may have.
     """
 
     number: int
@@ -42,7 +42,7 @@ class Begin(_Order, frozen=True):
 
 
 class Allow(_Message, frozen=True):
-    """Tells the fork server which files edges may open; the descriptor holds the list."""
+    """Tells the fork server which files proxy processes may open; the descriptor holds the list."""
 
 
 class Adopt(_Order, frozen=True):
@@ -88,7 +88,7 @@ class Ping(_Order, frozen=True):
 
 
 class Pause(_Order, frozen=True):
-    """Pause accepting, leaving visitors to other edges; answer with :class:`Done`."""
+    """Pause accepting, leaving visitors to other proxy processes; answer with :class:`Done`."""
 
     number: int
 
@@ -122,7 +122,7 @@ class ClearCache(_Order, frozen=True):
 
 
 class RunHealthChecks(_Order, frozen=True):
-    """Check the servers of apps of type proxy, for all edges."""
+    """Check the servers of apps of type proxy, for all proxy processes."""
 
 
 class Retire(_Order, frozen=True):
@@ -134,7 +134,7 @@ class Stop(_Order, frozen=True):
 
 
 class FromProxy(_Message, frozen=True):
-    """A message from an edge."""
+    """A message from a proxy process."""
 
 
 class Done(FromProxy, frozen=True):
@@ -149,7 +149,7 @@ class Done(FromProxy, frozen=True):
 
 
 class Drained(FromProxy, frozen=True):
-    """A worker that stopped accepting has acknowledged every connection from this edge."""
+    """A worker that stopped accepting has acknowledged every connection from this proxy process."""
 
     number: int
 
@@ -167,7 +167,7 @@ class Wake(FromProxy, frozen=True):
 
 
 class RedirectLoop(FromProxy, frozen=True):
-    """A proxy in front brings a site's visitors back to its redirect to HTTPS.
+    """A proxy in front brings an app's visitors back to its redirect to HTTPS.
 
     :ivar proxy: its address; empty if trusting its headers wouldn't end the loop.
     """
@@ -184,7 +184,7 @@ class Misbehaved(FromProxy, frozen=True):
 
 
 class Use(FromProxy, frozen=True):
-    """How the edge uses a process; see :class:`~ood.interfaces.Backend`."""
+    """How the proxy process uses a process; see :class:`~ood.interfaces.Backend`."""
 
     number: int
     pipes: int
@@ -217,7 +217,7 @@ class AppCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class ProxyTotals(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Counts since the start of the edge.
+    """Counts since the start of the proxy process.
 
     The names are those of :class:`~ood.proxy.reporting.counters.ProxyCounters` and
     :class:`~ood.proxy.reporting.counters.TlsCounters`.
@@ -243,7 +243,7 @@ class Counted(FromProxy, frozen=True):
 
 
 class CacheUse(FromProxy, frozen=True):
-    """An app's :class:`~ood.proxy.cache.store.AppCacheStats` since the edge began."""
+    """An app's :class:`~ood.proxy.cache.store.AppCacheStats` since the proxy process began."""
 
     app: str
     hits: int
@@ -284,7 +284,9 @@ class Log(FromProxy, frozen=True):
 
 
 class ServerHealth(FromProxy, frozen=True):
-    """An edge's health result for an external server, to be passed to the other edges."""
+    """A proxy process's health result for an external server, to be passed to the other proxy
+    processes.
+    """
 
     app: str
     address: str

@@ -22,12 +22,12 @@ ANSWER_BYTES_MAX = 4200
 
 OpenKind = Literal["site", "socket", "tls"]
 Allowlist = Mapping[OpenKind, Set[str]]
-"""Files for edges: the roots of static apps, unix sockets, and files for TLS."""
+"""Files for proxy processes: the roots of static apps, unix sockets, and files for TLS."""
 OpenedFile = tuple[int, bytes]
 """A descriptor, and :attr:`OpenReplyMessage.path`."""
 ANSWER_SECONDS = 2.0
-"""Timeout of the answer, which blocks the edge: twice the time for opening, because there are other
-edges.
+"""Timeout of the answer, which blocks the proxy process: twice the time for opening, because there
+are other proxy processes.
 """
 
 RECENT_SECONDS = 1.0
@@ -57,7 +57,7 @@ class OpenReplyMessage(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The helper's reply to a :class:`OpenRequestMessage`.
 
     :ivar error: why there is no descriptor, an ``errno``; 0 if there is one.
-    :ivar path: where a site's file is below its root, without symbolic links.
+    :ivar path: where an app's file is below its root, without symbolic links.
     """
 
     number: int
@@ -71,7 +71,7 @@ decode_answer = msgspec.msgpack.Decoder(OpenReplyMessage).decode
 
 
 class OpenerClient:
-    """Asks the helper to open files and sockets for sites. Calls block, but only briefly.
+    """Asks the helper to open files and sockets for apps. Calls block, but only briefly.
 
     Each method returns a descriptor, which belongs to the caller, or raises an ``OSError``.
     """
@@ -129,9 +129,9 @@ def _error(number: int) -> OSError:
 
 
 class RecentFiles:
-    """Caches site files that the helper recently opened or found missing.
+    """Caches app files that the helper recently opened or found missing.
 
-    :param ask: opens a file by a site's root and its path below that.
+    :param ask: opens a file by an app's root and its path below that.
     """
 
     def __init__(self, clock: IReactorTime, ask: Callable[[str, bytes], OpenedFile]) -> None:

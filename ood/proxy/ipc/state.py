@@ -1,4 +1,4 @@
-"""The edges' state: keyed sections, whose changes the service sends."""
+"""The proxy processes' state: keyed sections, whose changes the service sends."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ class Availability(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class RuleFiles(msgspec.Struct, frozen=True, dict=True):
-    """The contents of a site's files.
+    """The contents of an app's files.
 
     :ivar error_pages: by their status or name.
     :ivar redirects: None if it has no list.
@@ -129,11 +129,11 @@ class ClusterState(msgspec.Struct, frozen=True):
 
 
 class ProxyState(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """The whole state of an edge; in an update, only the changed parts.
+    """The whole state of a proxy process; in an update, only the changed parts.
 
     :ivar settings: those that the proxy needs.
     :ivar sites: apps by name, without the secrets of their programs and sources.
-    :ivar files: those that sites' rules name, by app; without a name, those for all sites.
+    :ivar files: those that apps' rules name, by app; without a name, those for all apps.
     :ivar pushes: the targets at which forges announce pushes, by app.
     :ivar certificates: by fingerprint.
     :ivar names: fingerprints, or :data:`SIGNED`, by the names that are served.
@@ -145,8 +145,8 @@ class ProxyState(msgspec.Struct, kw_only=True, omit_defaults=True):
     :ivar availability: by app.
     :ivar workers: by a number that is never reused.
     :ivar loads: how many connections workers have open.
-    :ivar peers: the other edges, each with a socket to it.
-    :ivar caches: those of the other edges, each with a socket to it.
+    :ivar peers: the other proxy processes, each with a socket to it.
+    :ivar caches: those of the other proxy processes, each with a socket to it.
     :ivar ports: each with its socket, by a number that no other open one has.
     :ivar assets: the public hashed files of the apps that have any.
     """
@@ -184,7 +184,7 @@ class ProxyState(msgspec.Struct, kw_only=True, omit_defaults=True):
 
 
 class Update(msgspec.Struct, frozen=True, tag=True, array_like=True):
-    """Changes of an edge's state.  A socket that comes along belongs to the only key.
+    """Changes of a proxy process's state.  A socket that comes along belongs to the only key.
 
     :ivar removed: keys by section; a key that is also in ``changed`` has moved in the order.
     """
@@ -231,7 +231,7 @@ def diff_states(old: ProxyState, new: ProxyState) -> Update:
 def _moved(old: dict[Any, Any], new: dict[Any, Any]) -> frozenset[Any]:
     """Return the keys that must be reinserted to match the order of ``new``.
 
-    Of two sites with the same host, the first gets its requests.
+    Of two apps with the same host, the first gets its requests.
     """
     kept = [key for key in old if key in new]
     settled = [*map(eq, kept, new), False].index(False)

@@ -1,4 +1,4 @@
-"""The apps' workers as seen by an edge: which ones can take connections, and how."""
+"""The apps' workers as seen by a proxy process: which ones can take connections, and how."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from ood.proxy.ipc.state import Availability, Update, WorkerState
 REFUSED_RETRY_SECONDS = 0.1
 """Retry interval for a port that refused connections."""
 SETTLE_SECONDS_MAX = 2.0
-"""Time for workers to accept connections from an edge that exits; they need 5 ms."""
+"""Time for workers to accept connections from a proxy process that exits; they need 5 ms."""
 SETTLE_PAUSE_SECONDS = 0.01
 
 Send = Callable[[m.FromProxy], None]
@@ -40,7 +40,7 @@ _pipes = attrgetter("pipes")
 class WorkerBackend(Backend):
     """A process of an app.
 
-    It either listens on a port or receives connections over a channel from this edge.
+    It either listens on a port or receives connections over a channel from this proxy process.
 
     :ivar channel: that channel; None if there is none yet, or the worker uses a port.
     """
@@ -385,7 +385,7 @@ class WorkerPools:
         self._apps = {name: self._pool(name) for name in programs}
 
     def _pool(self, app: str) -> WorkerPool:
-        """Return an app's pool. Its workers keep it while the app is no site: it may become one."""
+        """Return an app's pool. Its workers keep it while the app is no app: it may become one."""
         pools = (worker.pool for worker in self._workers.values() if worker.app == app)
         return self._apps.get(app) or next(pools, None) or WorkerPool(app, self._clock, self._send)
 

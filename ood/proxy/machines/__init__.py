@@ -2,7 +2,7 @@
 
 Not imported on a standalone machine.
 
-The machine that receives a request applies all rules of the site, once: limits, passwords,
+The machine that receives a request applies all rules of the app, once: limits, passwords,
 maintenance, the access log. If it has no worker for the app, or the client has a session with a
 worker of another machine, it forwards the request to that machine (chosen by
 :mod:`~ood.proxy.machines.registry`), which passes it to a worker, wakes the app or declines it, and

@@ -1,4 +1,4 @@
-"""Entry point of an edge process, which is unprivileged and has its own reactor."""
+"""Entry point of a proxy process process, which is unprivileged and has its own reactor."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from ood.proxy.process.runtime import ProxyRuntime
 def run_proxy_process(
     sock: socket.socket, begin: m.Begin, opener_sock: socket.socket | None
 ) -> None:
-    """Run an edge until the service stops it, or exits.
+    """Run a proxy process until the service stops it, or exits.
 
     :param sock: connects to the service.
-    :param opener_sock: connects to the opener of files and sockets; None if the edge has the service's
-        rights.
+    :param opener_sock: connects to the opener of files and sockets; None if the proxy process has
+        the service's rights.
     """
     drop_privileges(proxy_user())
     sys.modules.pop("twisted.internet.reactor", None)  # exists if another program embeds ood

@@ -1,4 +1,4 @@
-"""Drops all rights that an edge doesn't need, to limit the damage if it is compromised."""
+"""Drops all rights that a proxy process doesn't need, to limit the damage if it is compromised."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ood.common import landlock
 from ood.common.system import PROXY_USER
 
 NOBODY = "nobody"
-"""Fallback user for edges if ood's own user doesn't exist."""
+"""Fallback user for proxy processes if ood's own user doesn't exist."""
 
 _PR_SET_DUMPABLE = 4
 
@@ -18,7 +18,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def proxy_user() -> pwd.struct_passwd | None:
-    """Return the edges' user; None: the service's own."""
+    """Return the proxy processes' user; None: the service's own."""
     if os.geteuid() != 0:
         return None
     for name in (PROXY_USER, NOBODY):

@@ -1,4 +1,4 @@
-"""Connects an edge's reverse proxy to the service by messages."""
+"""Connects a proxy process's reverse proxy to the service by messages."""
 
 from __future__ import annotations
 
@@ -33,8 +33,9 @@ class ProxyRuntime:
 
     :param sock: connects to the service.
     :param begin: the initial message.
-    :param ended: called once the edge has stopped, on request or because the service exited.
-    :param opener: opens files and sockets for which an edge lacks the rights.
+    :param ended: called once the proxy process has stopped, on request or because the service
+        exited.
+    :param opener: opens files and sockets for which a proxy process lacks the rights.
     :ivar send: sends the service a message.
     """
 
@@ -123,7 +124,7 @@ class ProxyRuntime:
         self._stop()
 
     def _lost(self) -> None:
-        """Exit when the service has ended, unless this edge should outlast an upgrade."""
+        """Exit when the service has ended, unless this proxy process should outlast an upgrade."""
         if not self._retiring:
             self._stop()
 
@@ -174,7 +175,7 @@ class ProxyRuntime:
             self._use_socket(update.changed, sock)
 
     def _use_socket(self, owner: ProxyState, sock: socket.socket) -> None:
-        """Use the socket of a port, a worker or another edge."""
+        """Use the socket of a port, a worker or another proxy process."""
         for port in owner.ports.values():
             if port.scheme == MACHINES:
                 self._proxy.listen_for_machines(sock)

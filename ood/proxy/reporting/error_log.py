@@ -40,7 +40,7 @@ class ErrorLog:
         }
 
     def add(self, app: str, page: LocalReply, request: Request | None) -> None:
-        """Report why ``request`` was answered with ``page``, if the site is the cause."""
+        """Report why ``request`` was answered with ``page``, if the app is the cause."""
         if page.status < 500 or not page.reason or app not in self._apps:
             return
         throttle = self._throttles.get(app)

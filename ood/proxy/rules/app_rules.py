@@ -96,7 +96,7 @@ class AppRules:
     """The compiled rules of one app.
 
     :ivar app: the app's settings.
-    :ivar parent: the site whose guards cover the app too; empty if there are none.
+    :ivar parent: the app whose guards cover the app too; empty if there are none.
     :ivar restricts_paths: access depends on the path, or may do so through ``parent``.
     :ivar by_address: access depends on the client's address.
     :ivar every_request: some rule must see every request of the app.
@@ -105,8 +105,8 @@ class AppRules:
     :ivar response_seconds: timeout for the beginning of the app's response.
     :ivar rate: counts requests; shared with the paths that inherit the limit.
     :ivar listed: redirects read from a file.
-    :ivar certification: the mark of connections whose client certificate the site accepts.
-    :ivar error_pages: the site's own pages by status, or ``maintenance``.
+    :ivar certification: the mark of connections whose client certificate the app accepts.
+    :ivar error_pages: the app's own pages by status, or ``maintenance``.
     """
 
     def __init__(
@@ -237,7 +237,7 @@ class AppRules:
             asked = peer.certified == UNCERTIFIED + self.certification
             return self.customize_page(localreply.no_client_certificate(asked=asked))
         if self.by_address and not (has_address and peer.sender in ("", self.name)):
-            return localreply.misdirected()  # don't trust another site's report of the client
+            return localreply.misdirected()  # don't trust another app's report of the client
         if self.rate is not None and not counted and not self._unlimited.find(peer.address):
             late = self.rate.take(peer.address, now)
             if late:
@@ -258,7 +258,7 @@ class AppRules:
     ) -> tuple[str, LocalReply | PendingLogin | None]:
         """Return the authenticated user, and the refusal or pending password check, if any.
 
-        :param paths: every path by which the request reaches the site.
+        :param paths: every path by which the request reaches the app.
         """
         if self._basic_auth is None or not self._basic_auth.protects(paths):
             return "", None
@@ -345,7 +345,7 @@ class AppRules:
         return normalise_host(host or b"") in self.redirected_hosts
 
     def decide_uniform(self, request: Request, peer: Peer) -> RoutedRequest | LocalReply | None:
-        """Return the verdict if the site's rules are the same for all requests; else None."""
+        """Return the verdict if the app's rules are the same for all requests; else None."""
         if not self.needs_rules(request.host):
             return RoutedRequest(self.name, request, peer)
         if not self.uniform or is_preflight(request):
@@ -362,7 +362,7 @@ class AppRules:
         )
 
     def customize_page(self, page: LocalReply) -> LocalReply:
-        """Apply the site's error page and headers to a local reply."""
+        """Apply the app's error page and headers to a local reply."""
         html = self.error_pages.get(page.name or str(page.status), b"")
         return msgspec.structs.replace(page, html=html, own_fields=self.app.headers)
 

@@ -1,6 +1,6 @@
 """Applies the guards of a piece of content to requests that reach it by another way in.
 
-A site's guards cover its parts under any host name, and a file's guards cover every URL for which
+An app's guards cover its parts under any host name, and a file's guards cover every URL for which
 that file is sent.
 """
 
@@ -23,7 +23,7 @@ from ood.proxy.rules.app_rules import AppRules, MaintenanceHold, RuleContext, Ve
 
 RulesByApp = Mapping[str, AppRules]
 ContentLocation = tuple[AppRules, UrlPath]
-"""A site, and the path that some content has there."""
+"""An app, and the path that some content has there."""
 
 _ROOT = read_target(b"/")
 _UNSHARED = HeaderChange({"Cache-Control": "private, no-store"})
@@ -32,7 +32,7 @@ _UNSHARED = HeaderChange({"Cache-Control": "private, no-store"})
 def check_component_access(
     by_app: RulesByApp, routed: RoutedRequest, original: Request, context: RuleContext
 ) -> Verdict:
-    """Apply the guards of the sites to which the requested apps belong as parts.
+    """Apply the guards of the apps to which the requested apps belong as parts.
 
     :param original: the request as the client sent it.
     """
@@ -99,7 +99,7 @@ def _locations(
 def _enclosing(
     by_app: RulesByApp, routed: RoutedRequest, name: str, path: UrlPath, below: tuple[str, ...] = ()
 ) -> Iterator[ContentLocation]:
-    """Yield the places that a path of the part ``name`` has in the sites above it.
+    """Yield the places that a path of the part ``name`` has in the apps above it.
 
     :param below: the parts on the way here, since ``partOf`` may go round in a circle.
     """
@@ -107,9 +107,9 @@ def _enclosing(
     if app_rules is None or name in below:
         return
     if app_rules.name == routed.host_app and not below:
-        return  # the request came through that site
+        return  # the request came through that app
     if name == routed.host_app and routed.peer.local:
-        return  # the site's own server calls the part's port, and has no password
+        return  # the app's own server calls the part's port, and has no password
     routes = (
         (prefix, route) for prefix, route in app_rules.app.routes.items() if route.app == name
     )
@@ -117,7 +117,7 @@ def _enclosing(
     own = b"/" if path.sent == b"*" else path.sent + path.rest
     paths = [read_target(prefix.encode("ascii") + own) for prefix in sorted(prefixes)]
     if any(app_rules.route_of(outer).app != name for outer in paths):
-        paths.append(_ROOT)  # what the site opens at this path is something else
+        paths.append(_ROOT)  # what the app opens at this path is something else
     for outer in paths:
         yield app_rules, outer
         yield from _enclosing(by_app, routed, app_rules.name, outer, (*below, name))

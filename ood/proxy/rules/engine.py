@@ -1,4 +1,4 @@
-"""Holds the sites' rules and evaluates them for the proxy."""
+"""Holds the apps' rules and evaluates them for the proxy."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _PEM_CONTENT = re.compile(rb"-----BEGIN [A-Z0-9 ]+-----([^-]+)")
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class RuleEngine:
-    """The rules of all sites, and the state that they share.
+    """The rules of all apps, and the state that they share.
 
     :ivar client_cas: the CAs of the certificates that clients need, by app.
     :ivar renamed: apps by their former names, which waiting requests and open connections have.
@@ -96,14 +96,14 @@ class RuleEngine:
         try:
             return AppRules(name, app, before, parent)
         except Exception:
-            # Otherwise this site would be open, and no other would get its rules.
+            # Otherwise this app would be open, and no other would get its rules.
             self.log.failure(
                 "{app} refuses all requests because its rules can't be loaded", app=name
             )
             return AppRules(name, CLOSED)
 
     def use_files(self, files: Mapping[str, RuleFiles]) -> None:
-        """Use the contents of the sites' files, by app."""
+        """Use the contents of the apps' files, by app."""
         self._files, before = files, self.client_cas
         self.client_cas = {
             app: entry.client_ca for app, entry in self._files.items() if entry.client_ca
@@ -194,7 +194,7 @@ class RuleEngine:
         return RuleContext(self._clock.seconds(), self._verdicts, secrets.token_hex, again)
 
     def customize_page(self, page: LocalReply, app: str) -> LocalReply:
-        """Apply a site's error page and headers to a local reply; ``app`` may be empty."""
+        """Apply an app's error page and headers to a local reply; ``app`` may be empty."""
         rules = self._by_app.get(app)
         if rules is not None:
             return rules.customize_page(page)

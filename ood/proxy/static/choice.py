@@ -120,7 +120,7 @@ class _Choice:
         if all(known.path == name for known in found.names):
             return structs.replace(found, names=())
         if found.file is not None:
-            found.file.close()  # the site has put a link in its place
+            found.file.close()  # the app has put a link in its place
         return None
 
     def _from_site(self, site: StaticSite) -> Handler:

@@ -1,4 +1,4 @@
-"""Opens files below a site's root, and no others.
+"""Opens files below an app's root, and no others.
 
 This process may be root, and the files' owner may create symbolic links at any time. So a name is
 first resolved to an unreadable handle (``O_PATH``, which opens no device and doesn't wait for a
@@ -214,7 +214,7 @@ def _is_hidden(path: bytes) -> bool:
 
 
 def _has_settings(file: StaticFile) -> bool:
-    """Whether it is the site's ``package.json``, with settings that may include secrets."""
+    """Whether it is the app's ``package.json``, with settings that may include secrets."""
     return file.path == b"package.json" and (
         file.size > PACKAGE_BYTES_MAX
         or _SETTINGS_KEY.search(os.pread(file.descriptor, file.size, 0)) is not None
@@ -233,7 +233,7 @@ def is_world_accessible(path: str, real: bytes) -> bool:
     """Whether links in ``path`` only led through directories that everybody may enter.
 
     The app's user may have created them, which must not publish what only root can reach. Nor
-    may those in a release leave the app's directory: ood isn't confined as the site is.
+    may those in a release leave the app's directory: ood isn't sandboxed as the app is.
 
     :param real: the directory at ``path``, without links.
     """

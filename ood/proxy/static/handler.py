@@ -64,7 +64,7 @@ class StaticHandler(Handler):
             self._send(self._found)
 
     def _page(self, page: LocalReply) -> None:
-        """Send an error page, the site's own if it has one."""
+        """Send an error page, the app's own if it has one."""
         host_app = self._routed.host_app or self._routed.app
         self._downstream.page(self._context.rules.customize_page(page, host_app))
 

@@ -112,7 +112,7 @@ class FilePolicy(msgspec.Struct, frozen=True):
 
     :ivar compresses: tells whether to compress a file of the given size.
     :ivar is_hashed: tells whether the file at a path never changes.
-    :ivar audience: ``public``, or ``private`` if the site doesn't admit everybody.
+    :ivar audience: ``public``, or ``private`` if the app doesn't admit everybody.
     """
 
     compresses: Callable[[int], bool] = lambda _: False
@@ -178,7 +178,7 @@ def find_response(
 def _preflight(request: Request) -> FileResponse:
     """Allow cross-origin requests for files.
 
-    Browsers only show them the answer if the site's ``headers`` have Access-Control-Allow-Origin.
+    Browsers only show them the answer if the app's ``headers`` have Access-Control-Allow-Origin.
     """
     wanted = _REQUEST_HEADERS.search(b"\n" + request.fields)
     fields = b"Access-Control-Allow-Methods: GET, HEAD\r\n"

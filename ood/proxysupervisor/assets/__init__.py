@@ -1,1 +1,1 @@
-"""Finds the hashed files of each release, and tells edges which of them are public."""
+"""Finds the hashed files of each release, and tells proxy processes which of them are public."""

@@ -32,7 +32,7 @@ _NOT_HTTP = Response(502, b"", b"", 0)
 
 
 class AssetSurveyor:
-    """:param host: the name by which visitors reach the site."""
+    """:param host: the name by which visitors reach the app."""
 
     def __init__(
         self, reactor: IReactorFDSet, clock: IReactorTime, endpoint: Endpoint, host: str

@@ -31,9 +31,9 @@ from ood.proxysupervisor.assets.hashed_files import find_program_assets, find_st
 from ood.proxysupervisor.assets.survey import AssetSurveyor
 
 RECORD_BYTES_MAX = 32 << 20
-"""Longest file with a site's surveys: several times that of five of the largest releases."""
+"""Longest file with an app's surveys: several times that of five of the largest releases."""
 ACCESS_KEYS = ("basicAuth", "basicAuthPaths", "allow", "deny", "clientCa")
-"""The keys with which a project refuses visitors, for the site or in a rule."""
+"""The keys with which a project refuses visitors, for the app or in a rule."""
 NO_ASSETS = AppAssets()
 
 
@@ -44,7 +44,7 @@ class SurveyRecord(msgspec.Struct, frozen=True):
 
 
 class _AppState:
-    """:ivar surveys: like those of ``file``, which isn't created for a site without assets.
+    """:ivar surveys: like those of ``file``, which isn't created for an app without assets.
     :ivar rules_digest: see :attr:`AssetSurvey.guards`; those of the document's release.
     :ivar in_force: see :func:`_rules_in_force`.
     :ivar outdated: the numbers of the processes that a restart is replacing.
@@ -73,9 +73,9 @@ class _AppState:
 
 
 class AssetTracker:
-    """:param directory: has a file with the surveys of each site.
+    """:param directory: has a file with the surveys of each app.
     :param endpoints: returns the endpoints of an app's workers.
-    :param changed: called with a site whose assets have changed.
+    :param changed: called with an app whose assets have changed.
     """
 
     log = Logger()
@@ -105,7 +105,7 @@ class AssetTracker:
         return NO_ASSETS if state is None else state.assets
 
     def roots(self) -> set[str]:
-        """Return the directories from which edges may send kept files."""
+        """Return the directories from which proxy processes may send kept files."""
         surveys = (
             survey
             for state in self._states.values()
@@ -149,7 +149,7 @@ class AssetTracker:
             }
 
     def refresh(self, name: str) -> None:
-        """Start the survey that a site needs, and report the change of its assets, if any."""
+        """Start the survey that an app needs, and report the change of its assets, if any."""
         state = self._states.get(name)
         if state is None:
             return
@@ -267,7 +267,7 @@ class AssetTracker:
 
 
 def _rules_in_force(document: Document) -> dict[str, list[object]]:
-    """Return, by app, the settings that refuse its visitors: its own, and of the sites in front."""
+    """Return, by app, the settings that refuse its visitors: its own, and of the apps in front."""
     own = {name: _access_settings(app) for name, app in sorted(document.apps.items())}
     found: dict[str, list[object]] = {name: [own[name]] if own[name] else [] for name in own}
     for name, access_rules in own.items():

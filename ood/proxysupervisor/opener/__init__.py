@@ -1,6 +1,7 @@
-"""Opens files and sockets for edges, which lack the rights, like OpenSSH's monitor for its child.
+"""Opens files and sockets for proxy processes, which lack the rights, like OpenSSH's monitor for
+its child.
 
-An edge sends requests (:mod:`ood.proxy.ipc.opener`) over a socket that it has inherited. The helper
-(``server``) checks whether the service allows them. A separate process (``opening``) opens the
-files, because a disk may hang.
+A proxy process sends requests (:mod:`ood.proxy.ipc.opener`) over a socket that it has inherited.
+The helper (``server``) checks whether the service allows them. A separate process (``opening``)
+opens the files, because a disk may hang.
 """

@@ -46,7 +46,7 @@ def _number(error: OSError) -> int:
 def _static_file(request: OpenRequestMessage) -> OpenedFile:
     """Open a world-readable file.
 
-    Links are safe, because the opened file must be in the site, and accessible to everybody.
+    Links are safe, because the opened file must be in the app, and accessible to everybody.
     """
     try:
         return _public_file(request)

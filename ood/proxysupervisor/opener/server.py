@@ -1,4 +1,4 @@
-"""The helper's side: checks edges' requests, and handles disks that hang."""
+"""The helper's side: checks proxy processes' requests, and handles disks that hang."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ OPEN_SECONDS = 1.0
 STUCK_MAX = 4
 """Maximum number of processes stuck on a disk; then nothing is opened until one recovers.
 
-Each has blocked both the requesting edge and the helper for :data:`OPEN_SECONDS`.
+Each has blocked both the requesting proxy process and the helper for :data:`OPEN_SECONDS`.
 """
 
 
 class OpenerServer:
-    """Opens files and sockets for edges.
+    """Opens files and sockets for proxy processes.
 
     :ivar openable: files and sockets that are allowed.
     """
@@ -45,14 +45,14 @@ class OpenerServer:
         self._stuck: dict[str, socket.socket] = {}
 
     def admit(self) -> socket.socket:
-        """Return the socket on which a new edge sends its requests."""
+        """Return the socket on which a new proxy process sends its requests."""
         ours, theirs = _pair()
         ours.setblocking(False)
         self._clients.append(ours)
         return theirs
 
     def wait(self, *others: socket.socket) -> list[tuple[socket.socket, bytes]]:
-        """Wait for requests from edges; return at most one per edge.
+        """Wait for requests from proxy processes; return at most one per proxy process.
 
         :param others: also return when any of these becomes readable.
         """
@@ -74,7 +74,7 @@ class OpenerServer:
         client.close()
 
     def answer(self, client: socket.socket, asked: bytes) -> None:
-        """Send an edge the descriptor that it requested, or an error."""
+        """Send a proxy process the descriptor that it requested, or an error."""
         try:
             request = decode_request(asked)
         except msgspec.MsgspecError:  # the process has exited, or sent an invalid answer
@@ -87,7 +87,7 @@ class OpenerServer:
             data = encode(OpenReplyMessage(request.number, error.errno or errno.ETIMEDOUT))
         try:
             socket.send_fds(client, [data], descriptors)
-        except OSError:  # the edge has exited, or doesn't read its answers
+        except OSError:  # the proxy process has exited, or doesn't read its answers
             self._forget(client)
         close_all(descriptors)
 

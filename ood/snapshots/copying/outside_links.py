@@ -1,4 +1,4 @@
-"""Finds the links that lead a site to files that its copies don't contain."""
+"""Finds the links that lead an app to files that its copies don't contain."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ def outside_link_target(
 ) -> str | None:
     """Return the real path of a link's target, if that has content and is in none of ``roots``.
 
-    :param user: the site's user, with whose rights the link is followed.
+    :param user: the app's user, with whose rights the link is followed.
     """
     try:
         with acting_as(user):
             found = os.open(name, os.O_PATH | os.O_CLOEXEC, dir_fd=directory)
-    except OSError:  # its target is missing, or the site can't reach it
+    except OSError:  # its target is missing, or the app can't reach it
         return None
     try:
         status, path = os.fstat(found), os.readlink(f"/proc/self/fd/{found}")

@@ -44,10 +44,10 @@ _READING = os.O_RDONLY | os.O_CLOEXEC
 class ReadAccess:
     """The identity that determines which files may be copied.
 
-    :ivar user: the site's user.
-    :ivar owners: users all of whose files belong to the site.
+    :ivar user: the app's user.
+    :ivar owners: users all of whose files belong to the app.
     :ivar roots: directories to copy.
-    :ivar workers: the site's processes, which are paused to copy files that must be consistent.
+    :ivar workers: the app's processes, which are paused to copy files that must be consistent.
     :ivar is_live: False if no program uses the files any more.
     """
 
@@ -96,7 +96,7 @@ class RegularFileCopier:
         afterwards.
     :param left_out: names to skip in any directory.
     :param excluded: relative paths to skip, unless they are symlinks.
-    :param ahead: whether another pass will follow. This one then never disturbs the site: it skips
+    :param ahead: whether another pass will follow. This one then never disturbs the app: it skips
         databases that are in use, and leaves half of the free space to the build.
     :param is_stored: whether a file with this path and status is saved elsewhere, and is skipped.
     :param written: called with each file and directory that has to be synced.
@@ -122,7 +122,7 @@ class RegularFileCopier:
         self._reader = reader
         self._earlier, self._before = earlier or ReusableFiles(), before or FileIndex()
         self._owner = owner
-        self._spent = spent and reader is None  # a site could swap a file before it is linked
+        self._spent = spent and reader is None  # an app could swap a file before it is linked
         self._left_out, self._excluded = left_out, excluded
         self._ahead = ahead
         self._is_stored = is_stored
@@ -173,7 +173,7 @@ class RegularFileCopier:
         status, version = entry.status, version_to_record(entry.status)
         if self._ahead and (not is_alone or seconds_since(status.st_mtime) < IDLE_SECONDS):
             return
-        # SQLite would replay a stale log into a set-aside file, which a site may still use.
+        # SQLite would replay a stale log into a set-aside file, which an app may still use.
         is_stale = not is_alone and status.st_nlink > 1 and ASIDE in entry.path.split("/")
         is_online_copy = not is_stale and _is_database(source) and self._copy_online(entry, target)
         if not is_online_copy:
@@ -218,7 +218,7 @@ class RegularFileCopier:
         return False
 
     def _copy_online(self, entry: OpenEntry, target: str) -> bool:
-        """Let SQLite copy a database while the site runs; return whether it could."""
+        """Let SQLite copy a database while the app runs; return whether it could."""
         assert self._reader is not None, "only live files are copied as databases"
         if not self._reader.is_live:
             return False
@@ -238,7 +238,7 @@ class RegularFileCopier:
         return True
 
     def _copy_at_rest(self, entry: OpenEntry, source: int, target: str) -> None:
-        """Copy a database with its sidecar files while the site is paused.
+        """Copy a database with its sidecar files while the app is paused.
 
         This is for one that is locked, encrypted or damaged. The copy is what a crash would leave,
         from which SQLite recovers.
@@ -264,11 +264,11 @@ class RegularFileCopier:
                 self._file(entry, target + end)
 
     def _is_own(self, status: os.stat_result) -> bool:
-        """Whether a file belongs to the site, which could therefore make it readable."""
+        """Whether a file belongs to the app, which could therefore make it readable."""
         return self._reader is None or not self._root or status.st_uid in self._reader.owners
 
     def _open(self, entry: OpenEntry, flags: int) -> int | None:
-        """Open an entry; return None if the site can't read it."""
+        """Open an entry; return None if the app can't read it."""
         path = f"/proc/self/fd/{entry.fd}"
         try:
             if self._reader is None or self._is_own(entry.status):
@@ -327,7 +327,7 @@ class RegularFileCopier:
 
     @contextmanager
     def _app_paused(self) -> Iterator[None]:
-        """Pause the site, unless it is paused already."""
+        """Pause the app, unless it is paused already."""
         if self._reader is None or self._is_paused:
             yield
             return

@@ -1,6 +1,6 @@
-"""Copies SQLite databases while a site writes to them.
+"""Copies SQLite databases while an app writes to them.
 
-A separate program reads them as the site's user. Each call blocks until that program exits.
+A separate program reads them as the app's user. Each call blocks until that program exits.
 """
 
 from __future__ import annotations

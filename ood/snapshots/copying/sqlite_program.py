@@ -26,7 +26,7 @@ DISK_FULL = "database or disk is full"
 LOCKED_STATUS = frozenset({5, 6})
 """SQLITE_BUSY and SQLITE_LOCKED, which Python 3.10 doesn't name."""
 LOCKED_SECONDS = 0.1
-"""Retry interval while the site locks its database."""
+"""Retry interval while the app locks its database."""
 IMMUTABLE = "immutable=1"
 """Opens a database without the files that SQLite would create beside it."""
 UNKNOWN_SYNTAX = "malformed database schema"
@@ -140,7 +140,7 @@ def _check(database: sqlite3.Connection) -> None:
     database.execute("PRAGMA ignore_check_constraints=ON")
     try:
         (result,) = database.execute("PRAGMA quick_check(1)").fetchone()
-    except sqlite3.OperationalError:  # it needs a module or collation of the site's program
+    except sqlite3.OperationalError:  # it needs a module or collation of the app's program
         return
     except sqlite3.DatabaseError as error:
         if str(error).startswith(UNKNOWN_SYNTAX):

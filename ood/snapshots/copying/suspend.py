@@ -1,4 +1,4 @@
-"""Suspends a site's processes, so that several of its files can be copied at the same moment."""
+"""Suspends an app's processes, so that several of its files can be copied at the same moment."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Copies directories while a site writes to them.
+"""Copies directories while an app writes to them.
 
 A copy has the owners, modes and times of the original, and only ood's user can access it. Whatever
-links a site creates, root copies only files that the site itself could read. The sealed files of a
+links an app creates, root copies only files that the app itself could read. The sealed files of a
 release never change, so they are hard-linked instead.
 """
 
@@ -42,7 +42,7 @@ LISTINGS_MAX = 4
 
 
 class UnreadableFilesError(OodError):
-    """Some of a site's files can't be copied."""
+    """Some of an app's files can't be copied."""
 
     code = "unreadable"
     http_status = 409
@@ -231,7 +231,7 @@ class TreeCopier(RegularFileCopier):
             listing.done.update(name + end for end in sqlite.SIDECAR_SUFFIXES)  # any would be newer
 
     def _refresh(self, listing: DirectoryListing) -> None:
-        """Recopy a directory's files that have changed since, while the site is paused."""
+        """Recopy a directory's files that have changed since, while the app is paused."""
         removed, databases = set(), self.index.databases
         for name in os.listdir(listing.target):
             path, target = listing.prefix + name, f"{listing.target}/{name}"

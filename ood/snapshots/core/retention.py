@@ -1,4 +1,4 @@
-"""Decides which copies of a site are kept, and which one undoes an update.
+"""Decides which copies of an app are kept, and which one undoes an update.
 
 All functions take the copies newest first.
 """
@@ -23,7 +23,8 @@ DAYS_KEPT = 3
 
 
 def _series(snapshots: Iterable[Snapshot], snapshot: Snapshot) -> list[Snapshot]:
-    """Return the failed updates of the app of ``snapshot``, until a command has settled all its data.
+    """Return the failed updates of the app of ``snapshot``, until a command has settled all its
+    data.
 
     One that has changed only a database, or only a part, may have left the damage as it was.
     """
@@ -38,7 +39,7 @@ def snapshot_before_failures(snapshots: Sequence[Snapshot], snapshot: Snapshot) 
     """Return the copy from before the first of the failed updates that ``snapshot`` continues.
 
     A retry copies what the first attempt has damaged. A copy of only a part can't stand for one of
-    its site.
+    its app.
     """
     if snapshot.kind not in {FAILED, UNSTARTED}:
         return snapshot
@@ -49,7 +50,8 @@ def snapshot_before_failures(snapshots: Sequence[Snapshot], snapshot: Snapshot) 
 
 
 def more_complete_snapshot(snapshots: Sequence[Snapshot], snapshot: Snapshot) -> Snapshot | None:
-    """Return the first copy that lacks less than ``snapshot`` among the failed updates that follow it.
+    """Return the first copy that lacks less than ``snapshot`` among the failed updates that follow
+    it.
 
     An attempt that fails because a database is down has no dump of it, and hasn't changed it.
     """

@@ -19,7 +19,7 @@ SEEDING_SECONDS = 2.0
 
 
 class StartupLossWatch:
-    """Compares a site's rows before and after its start, if it has the means to empty tables."""
+    """Compares an app's rows before and after its start, if it has the means to empty tables."""
 
     def __init__(self, saver: AppSaver, name: str) -> None:
         self._saver, self._name = saver, name

@@ -1,7 +1,7 @@
 """The steps of a replacement that need only its journal, and so also run after a crash.
 
-A paused site is marked as stopped in its settings, which the journal later restores. If this
-service is killed, the next one therefore doesn't start the site with incomplete data.
+A paused app is marked as stopped in its settings, which the journal later restores. If this
+service is killed, the next one therefore doesn't start the app with incomplete data.
 """
 
 from __future__ import annotations
@@ -114,18 +114,18 @@ class DataReplacer:
     log = Logger()
 
     def with_present_state(self, name: str, work: RestoreJournal) -> RestoreJournal:
-        """Record whether commands have started or stopped a site, which pausing it would hide."""
+        """Record whether commands have started or stopped an app, which pausing it would hide."""
         present = self.store.document.apps.get(name)
         if work.before is None or present is None:
             return work
         state: dict[str, Any] = {"running": present.running, "maintenance": present.maintenance}
         before, after = parse_app_settings(name, work.before), parse_app_settings(name, work.after)
-        if before.type != PROXY or after.type == PROXY:  # else it only stood in for the site
+        if before.type != PROXY or after.type == PROXY:  # else it only stood in for the app
             after = replace(after, **state)
         return replace(work, before=to_plain(replace(before, **state)), after=to_plain(after))
 
     async def pause(self, name: str, maintenance: Maintenance | None = HELD) -> None:
-        """Stop a site, and hold its requests."""
+        """Stop an app, and hold its requests."""
 
         def change(document: Document) -> Document:
             app = replace(document.app(name), running=False, maintenance=maintenance)
@@ -160,9 +160,9 @@ class DataReplacer:
         await loads.switch(work)
 
     async def restart(self, name: str, work: RestoreJournal) -> list[str]:
-        """Run the site on its new content; return why it doesn't start, if so."""
+        """Run the app on its new content; return why it doesn't start, if so."""
         notes: list[str] = []
-        try:  # the site may have been confined when it was saved and not now, or the reverse
+        try:  # the app may have been sandboxed when it was saved and not now, or the reverse
             await self.data.seal(name, parse_app_settings(name, work.after))
             if work.directories:
                 await self.releases.repair(name, parse_app_settings(name, work.after))
@@ -217,7 +217,7 @@ class DataReplacer:
     async def empty_again(self, name: str, work: RestoreJournal) -> None:
         """Undo the loads into external databases that had no tables, and so have no copy.
 
-        The next attempt would take the tables for the site's data, and keep them. A database
+        The next attempt would take the tables for the app's data, and keep them. A database
         without any may be untouched, and keeps its other objects.
         """
         for login in self.databases.of(name):
@@ -255,7 +255,7 @@ class DataReplacer:
     async def _resume_app(
         self, name: str, work: RestoreJournal, wanted: Mapping[str, Any]
     ) -> list[str]:
-        """Start a site if it should run, then admit its visitors; return why it doesn't start.
+        """Start an app if it should run, then admit its visitors; return why it doesn't start.
 
         :param wanted: its settings, apart from changes that commands have made meanwhile.
         """

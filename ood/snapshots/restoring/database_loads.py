@@ -1,4 +1,4 @@
-"""Loads a saved site's dumps: beside the live database where the engine can, otherwise in place."""
+"""Loads a saved app's dumps: beside the live database where the engine can, otherwise in place."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ def is_remote(login: Login) -> bool:
 class DatabaseLoad:
     """A dump, and the database that it goes into.
 
-    :ivar login: None until the site has that database.
+    :ivar login: None until the app has that database.
     :ivar dump: None if the database keeps its content.
-    :ivar is_new: whether the site gets the database only now.
+    :ivar is_new: whether the app gets the database only now.
     :ivar lost: the external database that a new one stands in for.
     :ivar saved_name: what the database was called when it was dumped.
     :ivar arrived: whether the database is known to have the dump's content, or to get it with the
@@ -58,9 +58,9 @@ class DatabaseLoad:
 
 @dataclass
 class DatabaseLoads:
-    """The loads of one site.
+    """The loads of one app.
 
-    :ivar moving: whether the dumps are of the databases that the site has used until now.
+    :ivar moving: whether the dumps are of the databases that the app has used until now.
     :ivar risks: why the user has to confirm them.
     :ivar notes: what the user has to know.
     :ivar sharers: the other apps that use its databases, by engine.
@@ -104,7 +104,7 @@ class DatabaseLoads:
         )
 
     async def _add_present(self, login: Login, external: Login | None, dump: Path) -> None:
-        """Plan the load into a database that the site has, or had before it moved away.
+        """Plan the load into a database that the app has, or had before it moved away.
 
         :param external: the saved database, if it was given by its URL.
         """
@@ -149,7 +149,7 @@ class DatabaseLoads:
             ) from None
 
     async def _add_external(self, login: Login, dump: Path) -> bool:
-        """Plan to use the external database that a saved site had; return whether it exists."""
+        """Plan to use the external database that a saved app had; return whether it exists."""
         try:
             has_content = bool(await self.databases.engine_of(login).counts(login))
         except MissingPackagesError:
@@ -168,11 +168,11 @@ class DatabaseLoads:
         return True
 
     def stays_after_move(self, login: Login) -> bool:
-        """Whether a moving site's database is at an address that other machines can share."""
+        """Whether a moving app's database is at an address that other machines can share."""
         return self.moving and is_remote(login)
 
     def refuse_namesakes(self) -> None:
-        """Keep a site that moves here from going on with another database of the same URL.
+        """Keep an app that moves here from going on with another database of the same URL.
 
         :raises ConflictError: a URL leads to another server here, whose content would stay.
         """
@@ -386,7 +386,7 @@ class DatabaseLoads:
                 await engine.unstage(login)
 
     def require(self, engine: str) -> Login:
-        """:raises NotFoundError: the site has no such database."""
+        """:raises NotFoundError: the app has no such database."""
         login = self.login(engine)
         if login is None:
             raise NotFoundError(f"{self.name} has no {engine} database")

@@ -1,6 +1,6 @@
 """Finds the apps that lost access to a shared database when it was recreated.
 
-A new database has a new password, which only its own site gets through placeholders.
+A new database has a new password, which only its own app gets through placeholders.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ async def find_locked_out_apps(
     *,
     is_new: bool,
 ) -> list[DataGap]:
-    """Name the apps that can't reach a restored site's databases, and those that it can't reach.
+    """Name the apps that can't reach a restored app's databases, and those that it can't reach.
 
     :param restored: the apps of the same command; some may come back only later.
-    :param is_new: whether the site has its saved variables; others may lead elsewhere on purpose.
+    :param is_new: whether the app has its saved variables; others may lead elsewhere on purpose.
     """
     name, apps = loads.name, saver.store.document.apps
     locked_out: set[tuple[str, str]] = set()

@@ -43,7 +43,7 @@ def has_content(path: str, spared: Collection[str] = ()) -> bool:
 class DirectoryOwnership:
     """:param home: ood's home.
     :param files: directory with all apps' files.
-    :param loaded: each site's last complete replacement.
+    :param loaded: each app's last complete replacement.
     """
 
     def __init__(
@@ -69,7 +69,7 @@ class DirectoryOwnership:
         )
 
     def tenants(self, name: str) -> list[str]:
-        """Return the other apps whose ``cwd`` is in the data directory or a release of a site."""
+        """Return the other apps whose ``cwd`` is in the data directory or a release of an app."""
         home = os.path.realpath(self._files / name)
         return sorted(
             other
@@ -78,11 +78,11 @@ class DirectoryOwnership:
         )
 
     def mounts(self, name: str) -> list[str]:
-        """Return the mount points in the data directory or a release of a site."""
+        """Return the mount points in the data directory or a release of an app."""
         return mounts_below(self._files / name)
 
     def users(self, name: str, directory: str = "") -> dict[str, str]:
-        """Return the other programs that name or link to a site's files, each with such a path.
+        """Return the other programs that name or link to an app's files, each with such a path.
 
         Blocks on the disk.
 
@@ -149,7 +149,7 @@ class DirectoryOwnership:
     def inner_app_directories(self, path: str, apps: Iterable[str]) -> tuple[str, ...]:
         """Return the directories inside ``path`` of apps that get their own saved files.
 
-        The outer directory's copy of them may be older, and its owners are mapped for another site.
+        The outer directory's copy of them may be older, and its owners are mapped for another app.
         """
         real, present = os.path.realpath(path), self._store.document.apps
         running_there = (present[app] for app in apps if app in present)
@@ -157,7 +157,7 @@ class DirectoryOwnership:
         return tuple(inner for inner in paths if inner != real and is_within(inner, real))
 
     def backup_location(self) -> tuple[str, ...]:
-        """Return the real path of this machine's backups, which keep their content in any site."""
+        """Return the real path of this machine's backups, which keep their content in any app."""
         repository = self._store.document.settings.backup_to or ""
         return () if is_remote_repository(repository) else (os.path.realpath(repository),)
 

@@ -1,4 +1,4 @@
-"""Plans the restoration of a saved site: its settings, user, release and directories."""
+"""Plans the restoration of a saved app: its settings, user, release and directories."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ REBUILDING = "rebuilding"
 """Directory with a copy of the saved release, and with the :data:`SOURCES` to rebuild it from."""
 SOURCES = "sources"
 SHAPE = fields_where(App, lambda key: key.shape)
-"""Settings that say what a site is, and where its files are."""
+"""Settings that say what an app is, and where its files are."""
 INCIDENTAL = frozenset(
     {"running", "maintenance", "port", "user", "group", "machines"}
     | {"release", "origins", "shared", "nodeChoice", "accessId", "formerNames", "clonedSource"}
@@ -70,7 +70,7 @@ AdoptApp = Callable[[App, bool], App]
 
 
 class AppRestorePlan(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar app: the site's new settings.
+    """:ivar app: the app's new settings.
     :ivar trees: paths of its directory trees, by name.
     :ivar records: ood's records about its release, by path.
     """
@@ -81,14 +81,14 @@ class AppRestorePlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def is_new_here(present: App | None) -> bool:
-    """Whether this machine doesn't have a site, or only forwards its visitors."""
+    """Whether this machine doesn't have an app, or only forwards its visitors."""
     return present is None or present.type == PROXY
 
 
 @dataclass(frozen=True)
 class RestorePlanner:
     """:ivar apps: directory with all apps' files.
-    :ivar merged: keeps the settings of an existing site.
+    :ivar merged: keeps the settings of an existing app.
     """
 
     apps: Path
@@ -102,7 +102,7 @@ class RestorePlanner:
     adopted: AdoptApp
 
     def directory(self, name: str, saved: SavedAppDirectory) -> str:
-        """Return where a saved site's own directory is restored; empty if it has none."""
+        """Return where a saved app's own directory is restored; empty if it has none."""
         if not saved.tree(CWD).is_dir():
             return ""
         saved_app, present = saved.read_info(), self.store.document.apps.get(name)
@@ -118,7 +118,7 @@ class RestorePlanner:
     async def plan(
         self, name: str, saved: SavedAppDirectory, directory: str, notes: list[str]
     ) -> AppRestorePlan:
-        """Prepare this machine for a saved site, and return the plan.
+        """Prepare this machine for a saved app, and return the plan.
 
         :param directory: where its own directory goes; empty if that isn't replaced.
         :param notes: collects what the user has to know.
@@ -154,7 +154,7 @@ class RestorePlanner:
         return planned
 
     def _over(self, name: str, present: App, app: App, saved: SavedAppDirectory) -> App:
-        """Return the settings of an existing site once it has the saved files."""
+        """Return the settings of an existing app once it has the saved files."""
         if not _has_shape(present, app):
             shape = {key: getattr(app, key) for key in SHAPE}
             present = msgspec.structs.replace(self.merged(name, present, None), **shape)
@@ -174,7 +174,7 @@ class RestorePlanner:
         return bool(saved_app.release) and saved_app.platform not in {"", platform()}
 
     async def check(self, name: str, saved: SavedAppDirectory) -> None:
-        """Install the Node that a saved site needs.
+        """Install the Node that a saved app needs.
 
         :raises InvalidError: the settings refer to something that this machine lacks.
         """
@@ -184,7 +184,7 @@ class RestorePlanner:
         await self._with_node(app, saved, is_new=True)
 
     async def _with_node(self, app: App, saved: SavedAppDirectory, *, is_new: bool) -> App:
-        """Install a saved site's Node; return its settings with that version."""
+        """Install a saved app's Node; return its settings with that version."""
         version = app.node_version()
         if not app.is_program or version in self.nodes.present():
             return app
@@ -200,7 +200,7 @@ class RestorePlanner:
         return msgspec.structs.replace(app, node_choice=choice)
 
     def leftover_settings(self, name: str, former: App | None, planned: App) -> App:
-        """Return settings that describe the files that a deleted or moved site has left here.
+        """Return settings that describe the files that a deleted or moved app has left here.
 
         :param former: its last settings, if they are known.
         """
@@ -212,7 +212,7 @@ class RestorePlanner:
         return msgspec.structs.replace(app, user=planned.user, group=planned.group)
 
     async def make_owners(self, saved: SavedAppDirectory, apps: Iterable[str]) -> None:
-        """Create the users of the ``apps`` that come later, if they own files of a saved site."""
+        """Create the users of the ``apps`` that come later, if they own files of a saved app."""
         names = {
             app: {*candidate_usernames(app, data_directory(str(self.apps), app))}
             for app in apps
@@ -224,7 +224,7 @@ class RestorePlanner:
                 await self.data.make_user(owners[0])
 
     async def remove_user(self, name: str) -> None:
-        """Remove the user that was created for a site, unless another app runs as it."""
+        """Remove the user that was created for an app, unless another app runs as it."""
         user = user_with_home(data_directory(str(self.apps), name))
         if user and all(app.user != user for app in self.store.document.apps.values()):
             await self.data.remove_user(name, user)
@@ -232,7 +232,7 @@ class RestorePlanner:
     async def _moved(
         self, name: str, app: App, document: Document, saved: SavedAppDirectory
     ) -> App:
-        """Adapt a site's settings to a machine without its user and port."""
+        """Adapt an app's settings to a machine without its user and port."""
         user, group = app.user, app.group
         if os.geteuid() != 0:
             user = group = None
@@ -344,7 +344,7 @@ def _fixes(saved: SavedAppDirectory) -> tuple[PackageFix, ...]:
 
 
 def _neighbours_user(app: App, document: Document, saved: SavedAppDirectory) -> str | None:
-    """Return the user of an app in a site's directory, if the site owned that app's files."""
+    """Return the user of an app in an app's directory, if the app owned that app's files."""
     for other in document.apps.values() if app.cwd and not app.release else ():
         if other.cwd and other.user and is_within(other.cwd, app.cwd):
             with suppress(OSError):
@@ -356,14 +356,14 @@ def _neighbours_user(app: App, document: Document, saved: SavedAppDirectory) -> 
 
 
 def _port(name: str, app: App, document: Document) -> int:
-    """Return the site's port, if it has one, or another if that is in use on this machine."""
+    """Return the app's port, if it has one, or another if that is in use on this machine."""
     others = document.without_app(name)
     taken = {other.port for other in others.apps.values()}
     return free_port(others) if app.port and app.port in taken else app.port
 
 
 def _has_shape(present: App, saved: App) -> bool:
-    """Whether an existing site is of the same kind as a saved one, so that its settings suit it."""
+    """Whether an existing app is of the same kind as a saved one, so that its settings suit it."""
     kinds = [(app.type, bool(app.cwd), app.source is None) for app in (present, saved)]
     return kinds[0] == kinds[1]
 
@@ -380,7 +380,7 @@ def _with_directory_of_release(name: str, app: App, notes: list[str]) -> App:
 
 
 def _remarks(name: str, app: App, saved: SavedAppDirectory) -> Iterator[str]:
-    """Yield what a site that is new on this machine still needs."""
+    """Yield what an app that is new on this machine still needs."""
     if any(certificate.startswith("file") for certificate in saved.certificates()):
         yield (
             "its certificate came from a file that ood doesn't watch on this server; copy the "
@@ -410,7 +410,7 @@ def _remarks(name: str, app: App, saved: SavedAppDirectory) -> Iterator[str]:
 def unwritable_directory_gaps(
     name: str, app: App, saved: SavedAppDirectory, directory: str, inner: Iterable[str]
 ) -> Iterator[DataGap]:
-    """Name the directories of static sites inside a new site's, which were its own and are root's.
+    """Name the directories of static sites inside a new app's, which were its own and are root's.
 
     They come first, when no user exists for their files.
     """
@@ -429,7 +429,7 @@ def unwritable_directory_gaps(
 
 
 def unrestored_settings(name: str, app: App, saved: SavedAppDirectory) -> Iterator[str]:
-    """Name the saved settings that an existing site doesn't get, but no values: some are secret."""
+    """Name the saved settings that an existing app doesn't get, but no values: some are secret."""
     now, then = to_plain(app), to_plain(saved.read_settings(saved.read_info().name))
     keys = [key for key in then if key not in {*INCIDENTAL, "env"} and then[key] != now.get(key)]
     keys += (

@@ -100,7 +100,7 @@ class PreviousData:
             if not any(includes_database(other, login) for other in restored)
         ]
         becomes_proxy = is_new_here(plan.app) and not is_new_here(target.before)
-        if not plan.trees and not becomes_proxy:  # only a whole copy brings a site's kind back
+        if not plan.trees and not becomes_proxy:  # only a whole copy brings an app's kind back
             loaded = [login for login in old if login.engine in work.staged]
             return Inventory(trees={}, databases=loaded)
         trees = {tree: path for tree, path in inventory.trees.items() if tree != CWD}
@@ -183,7 +183,7 @@ class PreviousData:
 
 
 def _has_data(trees: Mapping[str, str], is_new: bool) -> bool:
-    """Whether there are files to keep; a new site's directories were just created."""
+    """Whether there are files to keep; a new app's directories were just created."""
     if not is_new:
         return bool(trees)
     return any(has_content(trees[tree]) for tree in (RELEASE, CWD, DATA) if tree in trees)

@@ -32,8 +32,8 @@ PENDING_SECONDS = 3600.0
 
 
 class RestoreRecovery:
-    """:param alert: tells the administrator of a site that needs help.
-    :ivar locks: exclude other work on each site's data.
+    """:param alert: tells the administrator of an app that needs help.
+    :ivar locks: exclude other work on each app's data.
     """
 
     log = Logger()
@@ -88,7 +88,7 @@ class RestoreRecovery:
             self._retrying.discard(name)
 
     async def _attempt(self, name: str) -> bool:
-        """Go on with a site's replacement, if it has one; return whether nothing is left to try."""
+        """Go on with an app's replacement, if it has one; return whether nothing is left to try."""
         work = self._journals.read(name)
         if work is not None and work.state == ABANDONED:
             self._faults[name] = _abandoned(name, work)
@@ -179,20 +179,20 @@ class RestoreRecovery:
             self._alert(name, f"{name}: {self._faults[name]}")
 
     async def settle(self, name: str) -> None:
-        """End an interrupted replacement before other work on the site; call it under the lock.
+        """End an interrupted replacement before other work on the app; call it under the lock.
 
-        :raises ConflictError: the site's data is still half replaced.
+        :raises ConflictError: the app's data is still half replaced.
         """
         if not await self._attempt(name) and name in self._faults:
             raise ConflictError(f"{name}: {self._faults[name]}")
 
     def is_pending(self, name: str) -> bool:
-        """Whether a site has a replacement that may keep it paused."""
+        """Whether an app has a replacement that may keep it paused."""
         work = self._journals.read(name)
         return work is not None and work.state != CLEANING
 
     def dismiss(self, name: str) -> None:
-        """Forget an abandoned replacement, because the administrator goes on with the site."""
+        """Forget an abandoned replacement, because the administrator goes on with the app."""
         if self._faults.pop(name, None) is not None:
             self._journals.remove(name)
 

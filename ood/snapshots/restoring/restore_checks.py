@@ -1,4 +1,4 @@
-"""Checks that a saved site can be restored, by restoring it into temporary locations."""
+"""Checks that a saved app can be restored, by restoring it into temporary locations."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ TEMPORARY = ".check-"
 
 
 class DamagedSavedAppError(OodError):
-    """A saved site can't be restored."""
+    """A saved app can't be restored."""
 
     code = "damaged"
 
 
 def check_saved_files(saved: SavedAppDirectory, scratch: Path, interrupt: Event) -> None:
-    """Copy a saved site's directories, and open its SQLite databases; blocks on the disk.
+    """Copy a saved app's directories, and open its SQLite databases; blocks on the disk.
 
     :param scratch: temporary directory for the copy, which is made of hard links if possible.
     """

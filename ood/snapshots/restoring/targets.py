@@ -24,7 +24,7 @@ from ood.snapshots.store import SnapshotStore
 
 @dataclass(frozen=True)
 class RestoreDependencies:
-    """:ivar loaded: each site's last complete replacement, which a failed move takes back."""
+    """:ivar loaded: each app's last complete replacement, which a failed move takes back."""
 
     planner: RestorePlanner
     ownership: DirectoryOwnership

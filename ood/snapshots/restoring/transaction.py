@@ -196,7 +196,7 @@ class RestoreTransaction:
                     await target.loads.add(database, target.saved.dump(number))
             target.loads.skip_restored(self._restored_databases(target))
             await target.loads.test_risky_dumps()
-            for login in target.loads.replaced():  # also one that the site gets only now
+            for login in target.loads.replaced():  # also one that the app gets only now
                 await self._sharers(target, login)
             shared = target.loads.sharing_risks(self._replaced)
             self._risks += (*target.loads.risks, *shared)
@@ -402,7 +402,7 @@ class RestoreTransaction:
             )
 
     def _has_to_close(self, target: RestoreTarget, saved: SavedAppDirectory, app: App) -> bool:
-        """Whether a new site's directory lacks the private parent that protected its files."""
+        """Whether a new app's directory lacks the private parent that protected its files."""
         path, apps = target.directory, self._replacer.store.document.apps
         if (
             not is_new_here(target.before)
@@ -443,7 +443,7 @@ class RestoreTransaction:
             if login.engine in before.created and await target.loads.is_empty(login):
                 target.record(
                     self._journals, overwritten=before.overwritten
-                )  # later tables are the site's
+                )  # later tables are the app's
 
     def _commit(self, targets: Sequence[RestoreTarget]) -> None:
         """Decide for the new content; if a journal can't be written, for none of them."""
@@ -499,7 +499,7 @@ class RestoreTransaction:
         with track_progress("starting the app"):
             target.notes += await self._replacer.restart(target.name, work)
         if target.saved is not None and work.directories:
-            # Certificates that came as files are only stored for existing sites.
+            # Certificates that came as files are only stored for existing apps.
             await self._saver.certificates.restore(target.saved.certificates())
 
     def _result(self) -> ReplacementResult:
@@ -530,13 +530,13 @@ class RestoreTransaction:
         return [*unsaved, *unloaded, *unchanged, *self._borrowed(target), *target.gaps]
 
     def _borrowed(self, target: RestoreTarget) -> list[DataGap]:
-        """Name the databases that a site uses, but that belong to apps that aren't restored."""
+        """Name the databases that an app uses, but that belong to apps that aren't restored."""
         names = {*self._occasion.apps, *(other.name for other in self._targets)}
         borrowed = {} if target.saved is None else target.saved.read_info().borrowed
         return borrowed_database_gaps(target.name, borrowed, names)
 
     def _unchanged(self, target: RestoreTarget) -> list[str]:
-        """Name the databases that a whole saved site doesn't contain."""
+        """Name the databases that a whole saved app doesn't contain."""
         if target.plan is None or not target.plan.trees:
             return []
         loaded = {load.engine for load in target.loads.loads}
@@ -551,6 +551,6 @@ class RestoreTransaction:
 
 
 def _lacking_directory(saved: SavedAppDirectory) -> str:
-    """Return a saved site's own directory if it was missing, which an earlier ood accepted."""
+    """Return a saved app's own directory if it was missing, which an earlier ood accepted."""
     app = saved.read_settings(saved.read_info().name)
     return "" if app.release is not None or saved.tree(CWD).is_dir() else app.cwd

@@ -1,4 +1,4 @@
-"""Saves all that a site's inventory lists into a directory."""
+"""Saves all that an app's inventory lists into a directory."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def _refuse_files(error: OodError) -> DataGap:
 
 
 def _login_in(placeholders: Mapping[str, str], engine: str) -> Login:
-    """Return where a site reaches a database on another machine."""
+    """Return where an app reaches a database on another machine."""
     host, port, database = (
         placeholders.get(f"{{{engine}.{key}}}", "") for key in ("host", "port", "database")
     )
@@ -93,7 +93,7 @@ def _login_in(placeholders: Mapping[str, str], engine: str) -> Login:
 @dataclass(frozen=True)
 class AppSaver:
     """:ivar apps: directory with all apps' files.
-    :ivar workers: returns the processes of a site, which may be suspended.
+    :ivar workers: returns the processes of an app, which may be suspended.
     """
 
     apps: Path
@@ -170,10 +170,10 @@ class AppSaver:
         stored: Path | None = None,
         skipped: OnCopyError = _refuse_files,
     ) -> list[DataGap]:
-        """Bring the copies of a site's directory trees up to date; return what they lack.
+        """Bring the copies of an app's directory trees up to date; return what they lack.
 
         :param earlier: a snapshot whose unchanged files are shared.
-        :param aside: open directories with the former content of trees, which the site no longer
+        :param aside: open directories with the former content of trees, which the app no longer
             uses. They are read instead.
         :param stored: see :class:`SaveTreesJob`, as for ``ahead``.
         """
@@ -212,7 +212,7 @@ class AppSaver:
         stored: Path | None = None,
         options: DumpOptions | None = None,
     ) -> SavedAppInfo:
-        """Save a site, and return its description, which :meth:`complete` writes.
+        """Save an app, and return its description, which :meth:`complete` writes.
 
         :param target: empty, except for trees that were copied ahead.
         :raises OodError: something can't be saved.
@@ -249,7 +249,7 @@ class AppSaver:
         undumped: OnDumpError = _refuse,
         options: DumpOptions | None = None,
     ) -> SavedAppInfo:
-        """Add a dump to a saved site; return its new description."""
+        """Add a dump to a saved app; return its new description."""
         directory, before = target.dump(len(saved_app.databases)), target.dump_bytes()
         try:
             dumper = DatabaseDumper(self.databases, self.clock)
@@ -317,7 +317,7 @@ class AppSaver:
         target: SavedAppDirectory,
         gaps: Sequence[DataGap] = (),
     ) -> SavedAppInfo:
-        """Describe a saved site, without its databases.
+        """Describe a saved app, without its databases.
 
         :param gaps: what it lacks besides the inventory's gaps and the targets of its links.
         """
@@ -366,7 +366,7 @@ class AppSaver:
 def _open_trees(
     stack: ExitStack, name: str, inventory: Inventory, reader: ReadAccess, aside: Mapping[str, int]
 ) -> list[LiveTree]:
-    """Open those of a site's trees that exist."""
+    """Open those of an app's trees that exist."""
     former = (f"/proc/self/fd/{directory}" for directory in aside.values())
     roots = tuple(map(os.path.realpath, (*inventory.trees.values(), *former, *reader.roots)))
     trees = []

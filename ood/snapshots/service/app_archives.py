@@ -1,4 +1,4 @@
-"""Saves and restores complete sites, for backups and moves."""
+"""Saves and restores complete apps, for backups and moves."""
 
 from __future__ import annotations
 

@@ -86,7 +86,7 @@ class AppSnapshots(SnapshotTaker):
         await self._pause(name)
 
     async def _pause(self, name: str) -> App:
-        """Lock and stop a site until :meth:`release`; return its previous settings."""
+        """Lock and stop an app until :meth:`release`; return its previous settings."""
         self._interrupt_backup(name)
         await self._locks[name].acquire()
         try:
@@ -131,7 +131,7 @@ class AppSnapshots(SnapshotTaker):
 
     @asynccontextmanager
     async def exclusive_access(self, name: str) -> AsyncIterator[None]:
-        """Finish all work on a site's data, and begin none during the block."""
+        """Finish all work on an app's data, and begin none during the block."""
         async with self._locked(name):
             self._recovery.require_complete(name)
             if self._replacer.journals.read(name) is not None:
@@ -139,7 +139,7 @@ class AppSnapshots(SnapshotTaker):
             yield
 
     async def suspend(self, name: str) -> None:
-        """Stop a site and hold its requests; unlike after :meth:`pause`, the caller resumes it."""
+        """Stop an app and hold its requests; unlike after :meth:`pause`, the caller resumes it."""
         await self._replacer.pause(name)
 
     async def resumed(self, app: str) -> None:

@@ -51,7 +51,7 @@ S = TypeVar("S", bound=TaskService)
 P = ParamSpec("P")
 
 JOURNALS, LOADED = ".replacing", ".loaded"
-"""Directories for journals, beside the copies of sites; site names never begin with a dot."""
+"""Directories for journals, beside the copies of apps; app names never begin with a dot."""
 
 
 def shielded(
@@ -76,11 +76,11 @@ def shielded(
 class SnapshotServiceBase(TaskService):
     """Runs one operation at a time on each app's data, and recovers from interrupted ones.
 
-    :param directory: directory for copies of sites on this machine, in ood's home.
+    :param directory: directory for copies of apps on this machine, in ood's home.
     :param files: directory with all apps' files.
     :param merged: returns an existing app with another release.
-    :param workers: returns the processes of a site, which may be suspended.
-    :param alert: tells the administrator of a site that needs help.
+    :param workers: returns the processes of an app, which may be suspended.
+    :param alert: tells the administrator of an app that needs help.
     """
 
     def __init__(
@@ -186,7 +186,7 @@ class SnapshotServiceBase(TaskService):
 
     @asynccontextmanager
     async def _locked(self, *names: str, dumps_max: int = 0) -> AsyncIterator[None]:
-        """Exclude other work on the data of sites, none of which is half replaced.
+        """Exclude other work on the data of apps, none of which is half replaced.
 
         :param dumps_max: the number of background dumps of each that may go on meanwhile.
         """
@@ -259,6 +259,6 @@ class SnapshotServiceBase(TaskService):
                         self._snapshots.prune(target.name)
 
     def _interrupt_backup(self, name: str) -> None:
-        """Abort a site's running backup while visitors wait; the backup can be redone."""
+        """Abort an app's running backup while visitors wait; the backup can be redone."""
         if name in self._saving:
             self._saving[name].set()

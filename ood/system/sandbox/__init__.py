@@ -1,1 +1,1 @@
-"""Keeps the programs of a site to its own files and ports; see docs/reference/sandbox.md."""
+"""Keeps the programs of an app to its own files and ports; see docs/reference/sandbox.md."""

@@ -1,4 +1,4 @@
-"""Confines the calling process, between its fork and the start of a site's program."""
+"""Confines the calling process, between its fork and the start of an app's program."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def mount(sandbox: Sandbox, account: SystemUser) -> None:
 def enter(sandbox: Sandbox, *, own_links: bool) -> None:
     """Apply ``sandbox`` for good, as far as the kernel can.
 
-    :param own_links: whether to follow this user's symbolic links to the granted paths. A site
+    :param own_links: whether to follow this user's symbolic links to the granted paths. An app
         could otherwise replace such a path with a link, and gain its rights anywhere.
     :raises OSError: the kernel refused something that it supports.
     """

@@ -1,4 +1,4 @@
-"""What a confined process may do. All other access to files is refused."""
+"""What a sandboxed process may do. All other access to files is refused."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class Sandbox:
     File modes still apply: nothing here gives a user access that it wouldn't have otherwise.
 
     :ivar system: may be read and executed, except for ``hidden`` and ``write`` below them.
-    :ivar hidden: the directories of ood and of other sites.
+    :ivar hidden: the directories of ood and of other apps.
     :ivar read: may be read.
     :ivar write: may be read and changed.
     :ivar run: may be read and executed.
@@ -46,7 +46,7 @@ class Sandbox:
     preloads: tuple[str, ...] = ()
 
     def environment(self, env: Mapping[str, str]) -> dict[str, str]:
-        """Return ``env`` with the variables of a confined process."""
+        """Return ``env`` with the variables of a sandboxed process."""
         env = {**env, **self.env}
         if self.preloads:
             options = (word for module in self.preloads for word in ("--require", module))

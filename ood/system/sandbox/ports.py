@@ -31,10 +31,10 @@ _DEBUGGER_ADDRESS = re.compile(r"--inspect(?:-brk|-wait|-port)?=(?:.*:)?([0-9]{1
 class FirewallSubject:
     """A running worker or build.
 
-    :ivar user: its user id; None if that isn't a site's own, so that a rule would affect others.
+    :ivar user: its user id; None if that isn't an app's own, so that a rule would affect others.
     :ivar port: the port that ood has assigned to it, if any.
     :ivar friends: the apps that it may connect to, if the document doesn't have its app yet.
-    :ivar debugger: the port of its inspector, which runs any code, so no site may connect to it.
+    :ivar debugger: the port of its inspector, which runs any code, so no app may connect to it.
     :ivar outgoing: its ``allowOutgoing``, which holds while the document doesn't have its app.
     :ivar clone_of: its original, likewise.
     :ivar registries: the ports of the registries and proxies that a clone is installing from.
@@ -75,8 +75,8 @@ def debugger_port(app: App) -> int | None:
 class AppFirewall:
     """Keeps the kernel's rules in line with the document and the running processes.
 
-    A site is restricted once a confined process of it starts. So turning ``confine`` on leaves the
-    old workers alone, and the restart shows whether the site works without its neighbours.
+    An app is restricted once a sandboxed process of it starts. So turning ``confine`` on leaves the
+    old workers alone, and the restart shows whether the app works without its neighbours.
 
     :param home: tells this ood's table from that of another one on the machine.
     :param user_of: returns the user id of an app, as in :class:`FirewallSubject`.
@@ -113,7 +113,7 @@ class AppFirewall:
         self._apply()
 
     def stop(self) -> None:
-        """Remove the rules; call this when no site runs any more."""
+        """Remove the rules; call this when no app runs any more."""
         self._table.remove()
         self.outgoing.stop()
         self._started = False
@@ -292,7 +292,7 @@ class AppFirewall:
         return {(name, user) for name, user in found if user is not None}
 
     def _ports(self) -> Mapping[str, set[int]]:
-        """Return each app's ports. A site can't name them, or it could close any port to others."""
+        """Return each app's ports. An app can't name them, or it could close any port to others."""
         ports = defaultdict[str, set[int]](set)
         public = self._document.settings.ports(root=True)
         for name, app in self._document.apps.items():
@@ -302,7 +302,7 @@ class AppFirewall:
         for subject in self._subjects.values():
             if subject.port is not None:
                 ports[subject.app].add(subject.port)
-        # A site chooses its additional ports, and a neighbour may have one on another address.
+        # An app chooses its additional ports, and a neighbour may have one on another address.
         taken = {0, *public}.union(*ports.values())
         for name in self._additional.keys() & self._document.apps.keys():
             ports[name] |= set(self._additional[name]) - taken

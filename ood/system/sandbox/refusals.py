@@ -23,10 +23,10 @@ from ood.system.sandbox.policy import Sandbox, host_path, is_within
 
 @dataclass(frozen=True)
 class RefusalExaminer:
-    """Compares what has failed with a process's rights. The site has chosen all its input.
+    """Compares what has failed with a process's rights. The app has chosen all its input.
 
     :ivar app: the settings; ``cwd`` is the process's working directory.
-    :ivar data: the site's data directory.
+    :ivar data: the app's data directory.
     :ivar code: the directory of its release.
     :ivar neighbour_at: returns the app whose port is closed to it.
     :ivar is_production_port: whether a port is that of a database which is closed to a clone.

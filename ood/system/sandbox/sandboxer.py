@@ -48,27 +48,27 @@ SYSTEM = (
 )
 """The system's programs, settings and data. resolv.conf may be a link to anywhere."""
 APP_LINK_ROOTS = ("/opt", "/var/lib", "/var/cache", "/usr/local", "/usr/share", "/usr/src")
-"""Where a link to a site's directory hides its target: its owner must not hide the system."""
+"""Where a link to an app's directory hides its target: its owner must not hide the system."""
 KERNEL_FILES = (
     *(f"/dev/{name}" for name in ("null", "zero", "full", "random", "urandom")),
     *("/dev/tty", "/dev/ptmx", "/dev/pts", "/dev/dri", "/proc"),
 )
 """Written by ordinary programs, and nothing is stored there. Chrome's sandbox needs /proc."""
 CERTIFICATE_VARIABLES = ("NODE_EXTRA_CA_CERTS", "SSL_CERT_FILE", "SSL_CERT_DIR")
-"""Variables of the service that name files for all sites."""
+"""Variables of the service that name files for all apps."""
 SSH_SETTINGS = "/etc/ssh/ssh_config"
 BROWSERS = "node_modules/.browsers"
-"""Where in a release packages download browsers: in the site's home, it couldn't run them."""
+"""Where in a release packages download browsers: in the app's home, it couldn't run them."""
 BROWSER_VARIABLES = ("PUPPETEER_CACHE_DIR", "PLAYWRIGHT_BROWSERS_PATH")
 TEMPORARY_VARIABLES = ("TMPDIR", "XDG_RUNTIME_DIR")
 """Without the second, pnpm 12 keeps its locks in /tmp."""
 RENAMES = "renames.cjs"
 TASKS_MIN = 2048
-"""Default limit on a site's processes and threads: a dozen browsers fit, a fork bomb doesn't."""
+"""Default limit on an app's processes and threads: a dozen browsers fit, a fork bomb doesn't."""
 TASKS_PER_WORKER = 64
 """Raises the default for many workers: Node has a dozen threads, and a restart doubles them."""
 UMASK = 0o027
-"""Keeps a site's new files from other users, also in directories that they share."""
+"""Keeps an app's new files from other users, also in directories that they share."""
 PASSAGE_MODE, PRIVATE_MODE = 0o711, 0o700
 _FILE_URL = re.compile(r"(?:git\+)?file://[^/]*(/.*)")
 
@@ -80,8 +80,8 @@ class BuildSandboxes:
     :ivar fetching: for ood's commands that copy the sources, which may be anywhere.
     :ivar installing: for package managers, and so for the install scripts of dependencies.
     :ivar building: for the project's own commands, which may use its data.
-    :ivar env: variables that keep commands from the settings in the site's home, with which a
-        site that was broken into could put its code into the next release.
+    :ivar env: variables that keep commands from the settings in the app's home, with which an
+        app that was broken into could put its code into the next release.
     :ivar examiner: explains the errors of the project's own commands.
     :ivar open_ports: lets a clone's package managers connect to further ports within a block.
     """
@@ -105,7 +105,7 @@ def allowed_paths(apps: str, name: str, app: App, paths: Iterable[str]) -> tuple
 
 
 def build_home(cache: str) -> str:
-    """Return the ``HOME`` of a confined app's builds, given its directory for downloads."""
+    """Return the ``HOME`` of a sandboxed app's builds, given its directory for downloads."""
     return f"{cache}/home"
 
 
@@ -114,11 +114,11 @@ def task_limit(app: App) -> int:
 
 
 class Sandboxer:
-    """Makes the confinement of each process of a site.
+    """Makes the confinement of each process of an app.
 
     :param apps: the directory with all apps' files.
     :param home: ood's home.
-    :param inherited: the service's environment. A site's variables never grant anything.
+    :param inherited: the service's environment. An app's variables never grant anything.
     :ivar modules: directory of the modules for Node to preload, once they are installed.
     """
 
@@ -154,7 +154,7 @@ class Sandboxer:
         return self.ports.outgoing.clone_fault() or overlayroot.unavailable_reason()
 
     def is_own(self, account: SystemUser) -> bool:
-        """Whether ood made this user for a site, so that a limit on it affects nothing else."""
+        """Whether ood made this user for an app, so that a limit on it affects nothing else."""
         return account.other and is_within(account.home, (self.apps,))
 
     def _user_of(self, app: App) -> int | None:
@@ -316,7 +316,7 @@ class Sandboxer:
     # -- both
 
     def _base(self, name: str, app: App, account: SystemUser, node: str = "") -> Sandbox:
-        """Return the rights that every process of a site has."""
+        """Return the rights that every process of an app has."""
         inherited = self._inherited
         nodes = self._home / NODES_DIRECTORY
         directories = [*inherited.get("PATH", "").split(":"), node, str(nodes / KEPT_NODE / "bin")]
@@ -338,7 +338,7 @@ class Sandboxer:
         )
 
     def _with_settings(self, name: str, app: App, base: Sandbox) -> Sandbox:
-        """Add a site's data directory, and the exceptions in its settings."""
+        """Add an app's data directory, and the exceptions in its settings."""
         read, write, run = (
             allowed_paths(self.apps, name, app, paths)
             for paths in (app.allow_read, app.allow_write, app.allow_run)
@@ -353,7 +353,7 @@ class Sandboxer:
         )
 
     def _neighbours(self, name: str) -> Iterator[str]:
-        """Yield the directories of other sites that lie among the system's."""
+        """Yield the directories of other apps that lie among the system's."""
         if self._hidden is None:  # most changes start no process, and this looks at the disk
             apps = self._configured.apps.items()
             self._hidden = {other: tuple(_among_system(app)) for other, app in apps}

@@ -1,1 +1,1 @@
-"""How machines join and leave a cluster without interrupting their sites."""
+"""How machines join and leave a cluster without interrupting their apps."""

@@ -1,4 +1,4 @@
-"""Stand-in for the cluster part if its files are damaged: sites run, but changes are refused."""
+"""Stand-in for the cluster part if its files are damaged: apps run, but changes are refused."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ def catalog_query(database: str) -> str:
     """Return the queries for a :class:`Catalog`; they work on MySQL too.
 
     The server can run a view's functions to describe it. So no query of the views, tables or
-    columns in ``information_schema`` may have more rights than the site.
+    columns in ``information_schema`` may have more rights than the app.
     """
     name = _text(database)
     columns = f"information_schema.columns WHERE table_schema = {name}"
@@ -72,7 +72,7 @@ def catalog_query(database: str) -> str:
 
 
 def charset_query(database: str) -> str:
-    """Return the query for :attr:`Catalog.charset`, which opens none of the site's objects."""
+    """Return the query for :attr:`Catalog.charset`, which opens none of the app's objects."""
     return (
         "SELECT 'charset', HEX(default_character_set_name), HEX(default_collation_name) "
         f"FROM information_schema.schemata WHERE schema_name = {_text(database)};\n"

@@ -44,7 +44,7 @@ PROBES = {
 }
 """The privileges that every dump needs. The server checks them before it misses the table."""
 SPARE_CONNECTIONS = 100
-"""Connections that remain for other sites and for ood when a site has all of its own."""
+"""Connections that remain for other apps and for ood when an app has all of its own."""
 USUAL_CONNECTIONS = 151
 """The default of ``max_connections``."""
 
@@ -60,9 +60,9 @@ def literal(value: str) -> str:
 
 
 def auxiliary_name(login: Login, purpose: str) -> str:
-    """Return the name of a database or user that ood keeps beside a site's.
+    """Return the name of a database or user that ood keeps beside an app's.
 
-    The names of sites' databases have no ``$``, and their grants have no wildcards.
+    The names of apps' databases have no ``$``, and their grants have no wildcards.
     """
     digest = hashlib.sha256(login.database.encode()).hexdigest()[:10]
     return f"ood${login.database[:32]}${digest}${purpose}"
@@ -106,7 +106,7 @@ def create_owner(login: Login) -> str:
 
 
 def copy_read_grants(login: Login, user: str) -> str:
-    """Return the statements that let a user read what a site may read in other databases."""
+    """Return the statements that let a user read what an app may read in other databases."""
     name, own = literal(login.user), literal(_pattern(login.database))
     database, table = (f"'`', REPLACE({column}, '`', '``'), '`'" for column in ("db", "table_name"))
     return f"""\
@@ -129,8 +129,8 @@ DELIMITER ;
 def create_dump_users(login: Login, of_routines: str) -> str:
     """Return the statements that set up two users that can dump a database, and change nothing.
 
-    Describing a view can run its functions, so the first has no right that the site lacks. The text
-    of routines takes the right to read those of all sites, so the second sees no table or view.
+    Describing a view can run its functions, so the first has no right that the app lacks. The text
+    of routines takes the right to read those of all apps, so the second sees no table or view.
     """
     privileges = "SELECT, SHOW VIEW, EXECUTE, TRIGGER, EVENT, LOCK TABLES, CREATE TEMPORARY TABLES"
     return (
@@ -151,7 +151,7 @@ def drop_databases(databases: Iterable[str], users: Iterable[str] = ()) -> str:
 
 
 def list_auxiliary_databases(login: Login) -> str:
-    """Return a query for the databases that ood keeps beside a site's."""
+    """Return a query for the databases that ood keeps beside an app's."""
     return (
         "SELECT schema_name FROM information_schema.schemata "
         f"WHERE LOCATE(BINARY {literal(auxiliary_name(login, ''))}, schema_name) = 1;\n"

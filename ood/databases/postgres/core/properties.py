@@ -34,7 +34,7 @@ class Locale(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Extension(msgspec.Struct, frozen=True):
-    """:ivar of_site: whether the site created it, and one of the administrator's requires it."""
+    """:ivar of_site: whether the app created it, and one of the administrator's requires it."""
 
     name: str
     schema: str
@@ -67,7 +67,7 @@ class AdminObjects(msgspec.Struct, frozen=True, kw_only=True):
 
 class DatabaseProperties(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar settings: the role and ``name=value`` of each setting in the database.
-    :ivar role_settings: ``name=value`` of the site's role in all databases.
+    :ivar role_settings: ``name=value`` of the app's role in all databases.
     :ivar slots: replication slots, which can't be carried over.
     """
 
@@ -83,9 +83,9 @@ class DatabaseProperties(msgspec.Struct, frozen=True, kw_only=True):
 class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True):
     """The file beside a dump.
 
-    :ivar role: the site's role when the dump was made.
+    :ivar role: the app's role when the dump was made.
     :ivar properties: None for an external database, whose administrator isn't this machine's.
-    :ivar schemas: the search path that the site had in an external database.
+    :ivar schemas: the search path that the app had in an external database.
     """
 
     role: str
@@ -202,7 +202,7 @@ def merge_admin_objects(additions: Iterable[AdminObjects]) -> AdminObjects:
 
 
 def create_admin_objects(additions: AdminObjects, role: str) -> Iterator[str]:
-    """Yield statements for a database in which the site has created nothing yet."""
+    """Yield statements for a database in which the app has created nothing yet."""
     owner = identifier(role)
     for extension in additions.extensions:
         schema = identifier(extension.schema)

@@ -22,9 +22,9 @@ RESERVED_PREFIX = "pg_"
 """Names that PostgreSQL refuses for roles."""
 OWN_ROLE = "for"
 OWN_CONNECTIONS_MAX = 5
-"""Limit for ood's work on one site: a dump, a load and a query may overlap."""
+"""Limit for ood's work on one app: a dump, a load and a query may overlap."""
 CONNECTIONS_PERCENT = 85
-"""A site's share of the server's connections. Of the usual 100 it leaves enough for eight workers
+"""An app's share of the server's connections. Of the usual 100 it leaves enough for eight workers
 with the usual pool of 10, and 15 for all others.
 """
 SESSION = {
@@ -35,7 +35,7 @@ SESSION = {
     "standard_conforming_strings": "on",
     "array_nulls": "on",
 }
-"""Settings of ood's sessions, whatever a site has set for its database."""
+"""Settings of ood's sessions, whatever an app has set for its database."""
 ADMINISTRATION = {
     **SESSION,
     "search_path": "pg_catalog",
@@ -44,7 +44,7 @@ ADMINISTRATION = {
     "local_preload_libraries": "",
     "lock_timeout": "0",
 }
-"""Settings of the superuser's sessions, which must never find a site's functions."""
+"""Settings of the superuser's sessions, which must never find an app's functions."""
 
 TAKEN = """\
 SELECT datname FROM pg_database UNION SELECT rolname FROM pg_roles;
@@ -67,7 +67,7 @@ GRANT_SCHEMA = """\
 ALTER SCHEMA public OWNER TO {name};
 REVOKE CREATE ON SCHEMA public FROM PUBLIC;
 """
-"""Gives the site's role its schema, which the administrator owns before PostgreSQL 15."""
+"""Gives the app's role its schema, which the administrator owns before PostgreSQL 15."""
 
 _KEPT = """\
 WITH RECURSIVE extensions(id) AS (
@@ -83,7 +83,7 @@ WITH RECURSIVE extensions(id) AS (
 )
 """
 """Extensions that an administrator has created, those that they need, and the schemas of these or
-of other roles. A load in place keeps them, because the site's role may be unable to create them.
+of other roles. A load in place keeps them, because the app's role may be unable to create them.
 """
 
 KEPT_TABLES = f"""{_KEPT}\
@@ -140,7 +140,7 @@ FROM pg_roles, (SELECT current_setting('max_connections')::int
     - current_setting('superuser_reserved_connections')::int AS usable) AS server
 WHERE rolname = {role} AND rolconnlimit = -1 \\gexec
 """
-"""Sets a limit unless there is one; a site that uses more at the moment keeps these if it can."""
+"""Sets a limit unless there is one; an app that uses more at the moment keeps these if it can."""
 
 SIZE = "SELECT pg_catalog.pg_database_size(pg_catalog.current_database());\n"
 IDENTITY = "SELECT system_identifier FROM pg_catalog.pg_control_system();\n"
@@ -186,15 +186,15 @@ def literal(text: str) -> str:
 
 
 def auxiliary_name(purpose: str, name: str) -> str:
-    """Return the name of a role or database of ood's that belongs to the site's ``name``.
+    """Return the name of a role or database of ood's that belongs to the app's ``name``.
 
-    No site's name has a hyphen, and the hash tells apart long names that begin alike.
+    No app's name has a hyphen, and the hash tells apart long names that begin alike.
     """
     return f"ood-{purpose}-{name[:28]}-{hashlib.sha256(name.encode()).hexdigest()[:10]}"
 
 
 def maintenance_role(login: Login) -> str:
-    """Return the role for ood's work. It has the site's rights and password, but connections of its
+    """Return the role for ood's work. It has the app's rights and password, but connections of its
     own.
     """
     return auxiliary_name(OWN_ROLE, login.user)
@@ -211,7 +211,7 @@ def create_role_if_missing(role: str, options: str) -> str:
 
 
 def prepare_roles(login: Login, verifier: str) -> str:
-    """Return the statements that limit a site's connections, and set up :func:`maintenance_role`."""
+    """Return the statements that limit an app's connections, and set up :func:`maintenance_role`."""
     role, own = identifier(login.user), identifier(maintenance_role(login))
     options = f"LOGIN CONNECTION LIMIT {OWN_CONNECTIONS_MAX} PASSWORD '{verifier}'"
     limit = LIMIT_CONNECTIONS.format(
@@ -242,14 +242,14 @@ def create_database(name: str, locale: str) -> str:
 
 
 def transfer_ownership(login: Login) -> str:
-    """Return the statements, to be run in a new database, that give it to its site."""
+    """Return the statements, to be run in a new database, that give it to its app."""
     role = identifier(login.user)
     owner = f"ALTER DATABASE {identifier(login.database)} OWNER TO {role};\n"
     return GRANT_SCHEMA.format(name=role) + owner
 
 
 def drop_database(name: str) -> str:
-    """Return statements that also work if the site has made its database a template."""
+    """Return statements that also work if the app has made its database a template."""
     ordinary = literal(f"ALTER DATABASE {identifier(name)} IS_TEMPLATE false")
     return (
         f"SELECT {ordinary} FROM pg_database WHERE datname = {literal(name)} AND datistemplate"  # noqa: S608 - quoted

@@ -1,10 +1,10 @@
-"""Decides when a site fails, and when it works again.
+"""Decides when an app fails, and when it works again.
 
-A request is served, fails, or shows nothing. A site fails when a share of its requests has failed
-for a while. A failure that may be normal for the site needs evidence to count:
+A request is served, fails, or shows nothing. An app fails when a share of its requests has failed
+for a while. A failure that may be normal for the app needs evidence to count:
 
 - an error among a majority of refusals, as a scanner causes: the same page has failed before;
-- a request that was given up: the same, and the site is known to answer ood;
+- a request that was given up: the same, and the app is known to answer ood;
 - ood's own request for the home page: it has worked before.
 """
 
@@ -21,17 +21,17 @@ LASTING_SECONDS = 40.0
 SHARE_MIN = 0.05
 """Share of errors from which visitors notice them: most visits take about twenty requests."""
 SHARE_GOING_ON = 0.02
-"""The same for a site that fails already, so that chance doesn't end the problem."""
+"""The same for an app that fails already, so that chance doesn't end the problem."""
 PERIODS_MIN = 3
-"""Periods with errors that make a site without any success a failing one."""
+"""Periods with errors that make an app without any success a failing one."""
 PERIODS_AMONG_SUCCESSES_MIN = 5
 """The same if it has successes, too: more than a burst of errors and a single one."""
 PERIODS_SHARE_MIN = 0.25
 """Their share of all periods with successes or errors."""
 CALM_SECONDS = 20.0
-"""Time without errors before a site counts as working."""
+"""Time without errors before an app counts as working."""
 CHANCE_MAX = 0.001
-"""A site works again when its successes would be this unlikely if it still failed."""
+"""An app works again when its successes would be this unlikely if it still failed."""
 SERVED_MIN = 10
 """Successes that this takes at least, about one page: a few may be for what never failed."""
 SERVED_DESPITE_HOME = 500
@@ -39,7 +39,7 @@ SERVED_DESPITE_HOME = 500
 
 
 class ResponseCounts(NamedTuple):
-    """:ivar served: with a status below 400, by the site itself.
+    """:ivar served: with a status below 400, by the app itself.
     :ivar refused: with a status of 400 to 499, or to a scanner; these show nothing about it.
     :ivar failed: with a status of 500 or more, or without a response.
     :ivar repeated: those of ``failed`` whose page has failed before.
@@ -58,7 +58,7 @@ class ResponseCounts(NamedTuple):
 
 
 class FailureDetector:
-    """The recent errors of one site.
+    """The recent errors of one app.
 
     :param failing: whether an earlier run of ood has found it failing.
     :param home_fails: whether its home page failed then.

@@ -38,7 +38,7 @@ MARIADB_QUIT = b"\x01\x00\x00\x00\x01"
 MARIADB_UNABLE = frozenset({1040, 1053, 1129, 1135})
 """Too many connections; shutting down; this host is blocked; no thread."""
 MARIADB_USER_LIMITS = frozenset({1203, 1226})
-"""The site uses all of its connections; the server works."""
+"""The app uses all of its connections; the server works."""
 MONGODB_MESSAGE = struct.pack("<I", 2013)
 """The operation OP_MSG."""
 MONGODB_HELLO = b"\x10isMaster\0\1\0\0\0\x02$db\0\6\0\0\0admin\0\0"

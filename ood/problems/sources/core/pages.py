@@ -1,4 +1,4 @@
-"""Follows the pages of a site that fail, to tell a fault from what only looks like one.
+"""Follows the pages of an app that fail, to tell a fault from what only looks like one.
 
 A scanner tries each path once, whereas visitors return to a broken page. Clients also give up on a
 long poll, but unlike a page that hangs, it is sometimes answered after a long time.
@@ -16,7 +16,7 @@ from ood.problems.sources.core.failures import WINDOW_SECONDS
 SLOW_MEMORY_SECONDS = 3600.0
 """How long a slow answer excuses a page: a long poll may have no news for many minutes."""
 PAGES_MAX = 200
-"""Pages of one site to remember: several looks at a scanner."""
+"""Pages of one app to remember: several looks at a scanner."""
 
 _ID = re.compile(r"(?<=.)/[^/\d]*\d[^/]*")
 """A segment with a digit, other than the first: all products' pages run the same code."""

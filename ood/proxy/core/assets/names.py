@@ -1,6 +1,6 @@
 """Recognises assets by their names.
 
-A file that is wrongly taken for hashed stays in browsers for a year, and on the site after its
+A file that is wrongly taken for hashed stays in browsers for a year, and on the app after its
 deletion. One that is overlooked only costs a revalidation. So a doubtful name doesn't count.
 """
 

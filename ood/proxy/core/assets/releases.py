@@ -1,4 +1,4 @@
-"""Decides which hashed files of a site's releases ood may send."""
+"""Decides which hashed files of an app's releases ood may send."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class AssetSurvey(msgspec.Struct, frozen=True):
 
 
 class AppAssets(msgspec.Struct, frozen=True):
-    """A site's public hashed files, for edges.
+    """An app's public hashed files, for proxy processes.
 
     :ivar current: those of the releases that answer now.
     :ivar kept: those that ood sends, because a worker, or the current release, lacks them.
@@ -64,7 +64,7 @@ class AppAssets(msgspec.Struct, frozen=True):
 def static_site_assets(
     surveys: Mapping[str, AssetSurvey], current: str, rules_digest: str
 ) -> AppAssets:
-    """Return the assets of a site whose files ood serves itself.
+    """Return the assets of an app whose files ood serves itself.
 
     :param surveys: by release, oldest first.
     :param rules_digest: see :attr:`AssetSurvey.guards`; those in force.
@@ -80,7 +80,7 @@ def program_assets(
     *,
     has_workers: bool,
 ) -> AppAssets:
-    """Return the assets of a site whose workers decide who gets a file.
+    """Return the assets of an app whose workers decide who gets a file.
 
     A file is kept if its own release gave it to a stranger, and no running release withholds
     another version of it. That of an earlier release also needs a running one that gives out files

@@ -56,5 +56,5 @@ def is_immutable(fields: Mapping[bytes, bytes]) -> bool:
 
 
 def is_own_origin(origin: bytes | None, host: bytes | None) -> bool:
-    """Whether a request comes from the site's own pages, so that CORS doesn't concern it."""
+    """Whether a request comes from the app's own pages, so that CORS doesn't concern it."""
     return origin is None or origin.partition(b"://")[2] == host

@@ -21,7 +21,7 @@ BROWSER_FIELDS = frozenset(
     b" sec-fetch-dest sec-fetch-mode sec-fetch-site sec-fetch-user sec-fetch-storage-access"
     b" sec-ch-ua sec-ch-ua-mobile sec-ch-ua-platform".split()
 )
-"""Fields that browsers send to any site, unasked and without a login."""
+"""Fields that browsers send to any app, unasked and without a login."""
 UNKEYED = frozenset(
     b"* forwarded x-forwarded-for x-real-ip x-request-id traceparent tracestate cdn-loop".split()
 )

@@ -75,14 +75,14 @@ def compute_freshness(
 ) -> Freshness | str:
     """Return how a response to GET may be used, or why it must not be stored.
 
-    A site's ``headers`` may give a lifetime to a response that any visitor could have got. They
+    An app's ``headers`` may give a lifetime to a response that any visitor could have got. They
     can't make a response less private than the app did.
 
     :param request_fields: the client's fields that the app got, parsed by
         :func:`~ood.proxy.core.caching.fields.fields_by_name`.
     :param response_fields: the fields that the client gets.
     :param default_lifetime: the lifetime if the response specifies none.
-    :param own_fields: the fields that the app sent, if the site's rules may have changed them.
+    :param own_fields: the fields that the app sent, if the app's rules may have changed them.
     """
     if status not in STORABLE:
         return f"status-{status}"

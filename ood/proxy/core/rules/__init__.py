@@ -1,1 +1,1 @@
-"""The kinds of site rules; :mod:`ood.proxy.rules.app_rules` applies them in order."""
+"""The kinds of app rules; :mod:`ood.proxy.rules.app_rules` applies them in order."""

@@ -1,4 +1,4 @@
-"""Header rules: a site's own fields, restoring stripped path prefixes, and request IDs."""
+"""Header rules: an app's own fields, restoring stripped path prefixes, and request IDs."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class FieldChange:
 
 
 class HeaderChange:
-    """Changes the fields of a site's responses.
+    """Changes the fields of an app's responses.
 
     Fields that allow caching aren't added to errors, which would be cached just as long.
     """

@@ -153,7 +153,7 @@ class FileRedirects:
     """Redirects from a file, which may have many thousands.
 
     Such files contain URLs, not rules: a final slash makes no difference, a path may include its
-    query, and a redirect to itself, on the host to which the site has moved, is ignored.
+    query, and a redirect to itself, on the host to which the app has moved, is ignored.
 
     :param redirects: by path, some with a query, and some with a host before the path.
     """

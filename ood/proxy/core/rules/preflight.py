@@ -1,4 +1,4 @@
-"""CORS preflights: browsers' requests for permission before a page sends data to another site."""
+"""CORS preflights: browsers' requests for permission before a page sends data to another app."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def is_preflight(request: Request) -> bool:
     """Whether the request is a CORS preflight.
 
     Browsers send no credentials with it (Fetch standard, CORS-preflight fetch), so requiring some
-    would exclude pages of other sites.
+    would exclude pages of other apps.
     """
     return (
         request.method == b"OPTIONS"
@@ -50,7 +50,7 @@ def has_preflight_filter(routed: RoutedRequest) -> bool:
 class PreflightGrant:
     """Grants a preflight that the app doesn't handle.
 
-    Many apps only know GET and POST; which requests are allowed is in the site's ``headers``.
+    Many apps only know GET and POST; which requests are allowed is in the app's ``headers``.
     """
 
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
@@ -66,5 +66,5 @@ def _needed(fields: bytes) -> bytes:
 
 
 def grants_preflights(headers: Iterable[str]) -> bool:
-    """Whether a site's own headers specify what pages of other sites may send."""
+    """Whether an app's own headers specify what pages of other apps may send."""
     return not _GRANTS.isdisjoint(name.lower() for name in headers)

@@ -19,7 +19,7 @@ from ood.model.http.urlpath import parse_path
 from ood.model.values.hostnames import parse_host, parse_url
 
 STATUS_DEFAULT = 301
-"""Such files are written when a site has moved permanently, and most programs have this default."""
+"""Such files are written when an app has moved permanently, and most programs have this default."""
 ERRORS_MAX = 5
 """Maximum number of reported errors; more than that usually share one cause."""
 

@@ -1,4 +1,4 @@
-"""Maps a request's target to a file below a site's root."""
+"""Maps a request's target to a file below an app's root."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ import msgspec
 WELL_KNOWN = b".well-known"
 """The only public name that begins with a dot (RFC 8615)."""
 SETTINGS = b"ood.json"
-"""The site's own settings, which are hidden: they may hold hashes of passwords, and variables."""
+"""The app's own settings, which are hidden: they may hold hashes of passwords, and variables."""
 PAGE_SUFFIX = b".html"
-"""Suffix that links may omit, as those of many site generators do."""
+"""Suffix that links may omit, as those of many app generators do."""
 SUFFIXES: Mapping[str, bytes] = {"br": b".br", "zstd": b".zst", "gzip": b".gz"}
 """Suffixes of precompressed files by coding, in order of preference."""
 SEGMENTS_MAX = 64
@@ -123,7 +123,7 @@ def _decoded(raw: bytes) -> bytes | None:
 
 
 def is_public(names: Sequence[bytes]) -> bool:
-    """Whether a path below a site's root is public: nothing in it is hidden."""
+    """Whether a path below an app's root is public: nothing in it is hidden."""
     return list(names) != [SETTINGS] and not any(
         name.startswith(b".") and (index or name != WELL_KNOWN) for index, name in enumerate(names)
     )
