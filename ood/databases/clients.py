@@ -61,7 +61,7 @@ def client_user(login: Login) -> struct_passwd | None:
 
 
 def account_of(user: struct_passwd | None) -> accounts.SystemUser:
-    """Return the account of a client's user; None means the service's."""
+    """Return the system account of a passwd entry; for None, the service's own."""
     return accounts.find_account(None if user is None else user.pw_name, None)
 
 
@@ -77,7 +77,10 @@ async def undo_on_failure(undo: Callable[[], Awaitable[None]], failure: str) -> 
 
 
 class ClientRunner:
-    """:param clock: for timeouts; None means the reactor."""
+    """Runs database client programs, such as psql or pg_dump, as child processes.
+
+    :param clock: for timeouts; None means the reactor.
+    """
 
     def __init__(self, reactor: Any, clock: IReactorTime | None = None) -> None:
         self._reactor = reactor
@@ -175,7 +178,7 @@ class ClientRunner:
     async def dump_to(
         self, program: ClientProgram, path: Path, *, user: struct_passwd | None = None
     ) -> None:
-        """Like :meth:`dump`, into a new file."""
+        """Run a dump program like :meth:`dump`, and write its output to a new file."""
         with create_dump_file(path) as output:
             await self.dump(program, output, user, lambda: os.fstat(output).st_size)
 
@@ -261,28 +264,31 @@ def _private_file(content: str, user: struct_passwd | None) -> Iterator[int]:
 
 
 class IDumpCommandEngine(Interface):
-    """An engine whose dump's command depends on what a database has."""
+    """A database engine that inspects a database to build its dump command."""
 
     def dump_command(login: Login) -> Awaitable[ClientProgram]:
-        """Return the command that writes a dump to its standard output, with user and gaps."""
+        """Return the command that writes a dump to standard output, with its user and warnings."""
 
 
 class IEmptyingEngine(Interface):
-    """An engine that can take back a load into an external database that was empty."""
+    """A database engine that can undo a load by emptying an external database again."""
 
     def empty(login: Login) -> Awaitable[None]:
-        """Remove all that a load would replace."""
+        """Drop all objects that loading a dump would replace."""
 
 
 class IServerIdentityEngine(Interface):
-    """An engine that can tell servers apart that have the same address on different machines."""
+    """A database engine that can identify a database server regardless of its address.
+
+    The same address may lead to different servers on different machines.
+    """
 
     def server(login: Login) -> Awaitable[str]:
-        """Return what identifies the server of a database."""
+        """Return a unique identifier of a database's server."""
 
 
 async def server_identity(engine: object, login: Login) -> str:
-    """Return what identifies the server of a database; empty if it doesn't tell."""
+    """Return a unique identifier of a database's server; empty if none is available."""
     if IServerIdentityEngine.providedBy(engine):
         with suppress(DatabaseError):
             return await IServerIdentityEngine(engine).server(login)
@@ -290,10 +296,16 @@ async def server_identity(engine: object, login: Login) -> str:
 
 
 class IPrivilegeCheckEngine(Interface):
-    """An engine that empties an external database before it can tell whether a load works."""
+    """A database engine that can check in advance whether a user may load a dump.
+
+    It has to empty an external database before a load, so a later refusal would lose data.
+    """
 
     def check_privileges(login: Login) -> Awaitable[None]:
-        """:raises OodError: the user couldn't load the database's own dump back."""
+        """Check that the database user has the privileges to load a dump.
+
+        :raises OodError: the user couldn't load the database's own dump back.
+        """
 
 
 class DatabaseError(OodError):
@@ -318,7 +330,7 @@ class DatabaseExistsError(ConflictError):
 
 
 class NotLoadableError(ConflictError):
-    """The server never takes dumps from ood."""
+    """The database server doesn't support loading dumps, as with an external Redis."""
 
 
 @contextmanager

@@ -24,7 +24,10 @@ EngineFactories = Mapping[str, Callable[[], IDatabaseEngine]]
 
 
 def clone_generation(apps: Mapping[str, App], original: str) -> int:
-    """Return 1 for a clone of production, 2 for a clone of such a clone, and so on."""
+    """Return how many cloning steps separate a clone of ``original`` from production.
+
+    That is 1 for a clone of production, 2 for a clone of such a clone, and so on.
+    """
     seen, name = set[str](), original
     while name and name not in seen:
         seen.add(name)
@@ -33,7 +36,9 @@ def clone_generation(apps: Mapping[str, App], original: str) -> int:
 
 
 class EngineRegistry:
-    """:param servers: directory of the servers that ood runs itself.
+    """Creates database engines on demand, and manages their server instances for clones.
+
+    :param servers: directory of the servers that ood runs itself.
     :param find: returns the engines' factories by name. It imports some MB of code, so it is only
         called if an app has a database, or may get one.
     :param changed: called when the result of :meth:`ports` changes.
@@ -54,7 +59,10 @@ class EngineRegistry:
         return iter([*self._engines.values(), *self._instances.values()])
 
     def named(self, name: str) -> IDatabaseEngine:
-        """:raises NotFoundError: there is no such engine."""
+        """Return the engine with this name.
+
+        :raises NotFoundError: there is no such engine.
+        """
         if name not in self.makers:
             hint = f"there: {', '.join(sorted(self.makers))}"
             if "sqlite" in name.lower():
@@ -67,6 +75,7 @@ class EngineRegistry:
         return self._engines[name]
 
     def of(self, login: Login) -> IDatabaseEngine:
+        """Return the engine or clone instance that serves a database."""
         if login.instance:
             return self.instance(login.engine, login.instance)
         return self.named(login.engine)

@@ -38,7 +38,10 @@ def new_login(engine: str, port: int, database: str, user: str) -> Login:
 
 
 def with_saved_name(login: Login, name: str) -> Login:
-    """In a server of its own, a database keeps its number or name, which code may contain."""
+    """Return ``login`` with a restored database's original name, where that is possible.
+
+    On a server of its own, a database keeps its number or name, which the app's code may contain.
+    """
     is_numbered = login.database.isdecimal() and name.isdecimal()
     keeps = is_numbered or (login.engine == MONGODB and name not in {"", *MONGODB_INTERNAL})
     return replace(login, database=name) if keeps else login
@@ -54,7 +57,10 @@ def unused_database_name(wanted: str, taken: Container[str], longest: int) -> st
 
 
 def conflicting_name(wanted: str, name: str) -> str:
-    """Return the name that was taken if :func:`unused_database_name` had to number ``name``, or ""."""
+    """Return the taken name that caused a new database's ``name`` to be numbered.
+
+    For ``shop_2`` that is ``shop``. It is empty if :func:`unused_database_name` added no number.
+    """
     plain = unused_database_name(wanted, (), len(wanted) + len("db_site"))
     first, _, number = name.rpartition("_")
     return first if number.isdecimal() and first.endswith(plain) else ""
@@ -92,6 +98,7 @@ def _host(login: Login) -> str:
 
 
 def url_of(scheme: str, login: Login) -> str:
+    """Return the connection URL of a database, including its password."""
     if login.port:
         address = (
             f"[{login.host}]:{login.port}" if ":" in login.host else f"{login.host}:{login.port}"
@@ -106,7 +113,7 @@ def url_of(scheme: str, login: Login) -> str:
 
 
 def parse_url(engine: str, port: int, url: str) -> Login:
-    """Return the login in a URL.
+    """Parse the URL of an external database into a login.
 
     :param port: the engine's default port.
     :raises ValueError: it is invalid; the message has the reason, but not the URL.

@@ -50,11 +50,12 @@ DATA = "data"
 
 
 def last_line(lines: Sequence[str]) -> str:
+    """Return the last line of a server's log, as the likely cause of its exit."""
     return lines[-1] if lines else "it exited"
 
 
 class ServerProcess:
-    """Keeps a server running.
+    """Supervises a database server process, and restarts it when it exits.
 
     The server survives an upgrade or a crash of ood; the next run adopts it.
 
@@ -116,7 +117,10 @@ class ServerProcess:
         return self._background.stop()
 
     async def end(self, *, kill: bool = True) -> None:
-        """:param kill: False leaves a server that refuses to stop to the next run of ood."""
+        """Stop the server.
+
+        :param kill: False leaves a server that refuses to stop to the next run of ood.
+        """
         await self._background.stop()
         self._problem = ""
         process = self._process or find_daemon(self._reactor, self._directory)
@@ -191,7 +195,7 @@ class ServerProcess:
 
 
 def package_user(name: str, title: str, packages: tuple[str, ...]) -> pwd.struct_passwd:
-    """Return the user that a package creates.
+    """Return the system user that a database server's package creates.
 
     :raises MissingPackagesError: the package isn't installed.
     """
@@ -215,7 +219,7 @@ def create_server_directory(directory: Path, user: pwd.struct_passwd | None) -> 
 
 
 def free_server_port(directory: Path, first: int) -> int:
-    """Return a port for a new server, among others whose directories are named after theirs."""
+    """Return a free port from ``first`` on that no server in ``directory`` is named after."""
     ports = filter(port_is_free, range(first_port_to_try(first), 65536))
     return next(port for port in ports if not (directory / str(port)).exists())
 

@@ -45,7 +45,9 @@ DUMP_COMMANDS = {"postgres": "sudo -u postgres pg_dump", "mariadb": "sudo mariad
 
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """:ivar apps: each app's databases by engine.
+    """The content of ``databases.json``.
+
+    :ivar apps: each app's databases by engine.
     :ivar unfinished: databases that are being created for apps, which the next ood drops.
     :ivar temporary: databases for checks, and those that no app has any more; it drops them too.
     """
@@ -77,18 +79,23 @@ class RemoteDatabases(Protocol):
         """Return the apps that have databases on other machines."""
 
     def check_free(self, app: str, engine: str) -> None:
-        """:raises OodError: another machine has, or may have, such a database for the app."""
+        """Check that no other machine has a database of this engine for the app.
+
+        :raises OodError: another machine has, or may have, such a database for the app.
+        """
 
     async def announce(self, app: str, engine: str) -> None:
         """Announce that an app's database is on this machine, or no longer is.
 
-        :raises UnavailableError: there is no majority.
+        :raises UnavailableError: there is no quorum.
         """
 
 
 @implementer(IDatabases)
 class Databases(Service):
-    """:param path: file with all logins.
+    """The service that creates and removes apps' databases, and stores their credentials.
+
+    :param path: file with all logins.
     :param servers: as for :class:`~ood.databases.engine_registry.EngineRegistry`, as is
         ``find_engines``.
     :param apps: returns the apps' settings.
@@ -217,7 +224,10 @@ class Databases(Service):
         return sorted(login.engine for login in logins)
 
     def engine(self, name: str) -> IDatabaseEngine:
-        """:raises NotFoundError: there is no such engine."""
+        """Return the database engine with this name.
+
+        :raises NotFoundError: there is no such engine.
+        """
         return self._engines.named(name)
 
     def engine_of(self, login: Login) -> IDatabaseEngine:
@@ -420,7 +430,7 @@ class Databases(Service):
             else:
                 await self.engine_of(login).drop(login)
                 self._write(replace(self._known, apps=self._without(app, login.engine)))
-            # Without a majority, the other machines are notified later.
+            # Without a quorum, the other machines are notified later.
             with suppress(UnavailableError):
                 await self._announce(app, login.engine)
 

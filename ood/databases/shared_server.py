@@ -29,7 +29,10 @@ PORT_ATTEMPTS = 3
 
 
 class SharedServer:
-    """A server for all apps. These methods do nothing for one that systemd manages."""
+    """Base class for a database server that all apps share.
+
+    These methods do nothing, which suits a server that systemd manages.
+    """
 
     def start(self) -> None:
         """Start the server if it has data; return at once."""
@@ -42,7 +45,7 @@ class SharedServer:
 
 
 class ManagedServer(SharedServer, ABC):
-    """A server that ood runs itself, below its home.
+    """A shared database server that ood runs itself, in its state directory.
 
     :param directory: directory of all its files.
     :param user: its user; None means the service's, which must not be root.
@@ -147,7 +150,7 @@ class ManagedServer(SharedServer, ABC):
 
 
 class CloneServer(ManagedServer):
-    """A small server for clones."""
+    """A small database server that keeps the databases of clones apart from production."""
 
     @property
     def profile(self) -> ServerProfile:
@@ -174,6 +177,8 @@ S = TypeVar("S", bound=SharedServer)
 
 
 class SharedServerEngine(Generic[S]):
+    """Base class for database engines that keep all apps' databases on one server."""
+
     def __init__(self, clients: ClientRunner, server: S) -> None:
         self._clients = clients
         self._server = server

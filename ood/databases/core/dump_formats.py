@@ -60,7 +60,7 @@ _RUN = re.compile(r"[^\x00-\x7f]+")
 
 
 class DumpFormatError(Exception):
-    """A file can't be loaded.
+    """A file can't be loaded as a dump, because of its format or encoding.
 
     :ivar hint: what to do about it.
     """
@@ -71,7 +71,7 @@ class DumpFormatError(Exception):
 
 
 def check_dump_header(head: bytes, engine: str) -> None:
-    """Check that a file begins like a dump for an engine, or like SQL if that takes SQL.
+    """Check that a file begins like a dump for ``engine``; SQL engines accept any SQL.
 
     :raises DumpFormatError: it doesn't.
     """
@@ -119,7 +119,9 @@ def _origin(head: bytes) -> str:
 
 
 def check_declared_encoding(head: bytes) -> None:
-    """Check a text that had the byte-order mark of UTF-8, which only an editor adds.
+    """Check that a dump with a UTF-8 byte-order mark declares no other encoding.
+
+    Only an editor adds that mark.
 
     :raises DumpFormatError: the server would read it in another encoding.
     """
@@ -132,7 +134,7 @@ def check_declared_encoding(head: bytes) -> None:
 
 
 class GarbledTextCheck:
-    """Checks that a text in UTF-16 still has the characters that its dump had.
+    """Detects non-ASCII characters that PowerShell has garbled in a UTF-16 dump.
 
     PowerShell's ``>`` decodes a program's output in the console's code page, which turns the UTF-8
     of ``ü`` into ``├╝``.
@@ -159,7 +161,10 @@ class GarbledTextCheck:
             self._garbled += any(_is_utf8_in(page, run[0]) for page in CONSOLE_PAGES)
 
     def finish(self) -> None:
-        """:raises DumpFormatError: loading the text would change characters."""
+        """Check all the text that was fed.
+
+        :raises DumpFormatError: loading the text would change characters.
+        """
         if self._garbled * 2 > self._runs:
             raise DumpFormatError("PowerShell garbled its non-ASCII characters", ON_WINDOWS)
         if self._runs and self._declared:

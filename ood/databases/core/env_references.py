@@ -1,4 +1,4 @@
-"""Finds the data that an app's variables point to."""
+"""Finds the databases and paths that an app's environment variables point to."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ _PATH = re.compile(
 
 
 class DatabaseReference(NamedTuple):
-    """A variable that leads to a database.
+    """An environment variable that points to a database, with the address parsed from it.
 
     :ivar engine: empty if unknown; so is ``database``.
     :ivar port: 0 if unknown.
@@ -69,6 +69,7 @@ class DatabaseReference(NamedTuple):
     name: str = ""
 
     def leads_to(self, engine: str, host: str, database: str) -> bool:
+        """Whether the reference matches this engine, host and database."""
         if "," in host:  # of a list of servers, a reference has all up to the first port
             host = host.partition(":")[0]
         same_host = self.host == host or {self.host, host} <= LOCAL_HOSTS
@@ -76,7 +77,7 @@ class DatabaseReference(NamedTuple):
         return same_host and same_engine and self.database in {"", database}
 
     def may_be(self, login: Login) -> bool:
-        """Whether nothing that is known, including port and name, tells it apart from a login's."""
+        """Whether the reference may point to a login's database: no known detail differs."""
         is_whole = self.is_server_of(login)
         database = self.database if is_whole else login.database
         return (
@@ -86,7 +87,7 @@ class DatabaseReference(NamedTuple):
         )
 
     def identifies(self, login: Login) -> bool:
-        """Whether it leads to a login's database, and not just to its host."""
+        """Whether the reference points to a login's database, and not just to its host."""
         is_whole = login.engine == "redis" or self.is_server_of(login)
         return self.may_be(login) and bool(self.port if is_whole else self.database or self.name)
 
@@ -97,7 +98,7 @@ class DatabaseReference(NamedTuple):
 
 
 def uses_database(env: Mapping[str, str], login: Login) -> bool:
-    """Whether variables lead to a database, and not just to its host."""
+    """Whether environment variables point to a database, and not just to its host."""
     return any(found.identifies(login) for found in database_references(env))
 
 
@@ -113,14 +114,14 @@ def url_variables(env: Mapping[str, str], login: Login) -> list[str]:
 
 
 def portable_url_options(url: str) -> str:
-    """Return the part of a URL's query that holds on any server, with its question mark."""
+    """Return the options of a database URL that are valid on any server, as ``?QUERY``."""
     options = url.partition("?")[2].split("&")
     kept = "&".join(option for option in options if option.partition("=")[0] in CONTENT_OPTIONS)
     return kept and f"?{kept}"
 
 
 def with_addresses(env: Mapping[str, str], logins: Sequence[Login]) -> dict[str, str]:
-    """Return variables with hosts and ports filled in, from the first login of each engine."""
+    """Expand host and port placeholders in ``env``, using each engine's first login."""
     found = dict(env)
     for login in logins:
         for key, text in (("host", login.host), ("port", str(login.port))):
@@ -132,9 +133,9 @@ def with_addresses(env: Mapping[str, str], logins: Sequence[Login]) -> dict[str,
 def unsaved_database_references(
     env: Mapping[str, str], given: Mapping[str, str], login: Login, saved: Collection[str]
 ) -> Iterator[DatabaseReference]:
-    """Yield the variables from which an app takes its database, unless they name a saved one.
+    """Yield the environment variables that select a database which ood doesn't save.
 
-    :param given: what ood would set them to, with placeholders.
+    :param given: the values that ood would give the variables, with placeholders.
     :param saved: names of databases.
     """
     if login.engine == "redis" or (login.engine == "mongodb" and not login.external):
@@ -149,7 +150,7 @@ def unsaved_database_references(
 
 
 def database_references(env: Mapping[str, str]) -> Iterator[DatabaseReference]:
-    """Yield the variables that name a database themselves, instead of by a placeholder."""
+    """Yield the environment variables that hold a literal database URL or host."""
     for variable, value in env.items():
         url, named = _URL.match(value), _HOST.fullmatch(variable)
         if url is not None and url[1].lower() in SCHEMES and "{" not in url[2]:
@@ -191,4 +192,5 @@ def is_within(path: str, directory: str) -> bool:
 
 
 def is_system_path(path: str) -> bool:
+    """Whether a path is in a directory for system or temporary files, such as /usr/lib."""
     return any(is_within(path, directory) for directory in SYSTEM_DIRECTORIES)

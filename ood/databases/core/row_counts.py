@@ -8,16 +8,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 NAMES_SHOWN = 10
-"""More tables would hide the result of the command."""
+"""Number of tables to list; more would hide the result of the command."""
 
 NOUNS = {"mongodb": ("collection", "document")}
-"""What an engine has instead of tables and rows."""
+"""An engine's terms for tables and rows."""
 
 Counts = Mapping[str, int]
 
 
 def describe_count_changes(engine: str, before: Counts | None, after: Counts) -> Iterator[str]:
-    """Yield sentences on the counts of an engine.
+    """Yield sentences that describe how a load has changed tables and row counts.
 
     :param before: None if the database couldn't be read.
     """

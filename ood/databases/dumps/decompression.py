@@ -16,7 +16,7 @@ ErrorType = Callable[[str, str], Exception]
 
 
 def decompressed_stdin(error: ErrorType) -> IO[bytes]:
-    """Return the plain dump on the standard input.
+    """Return standard input as a binary stream, decompressing it if it is Zstandard.
 
     :param error: raised by a read if a compressed dump is damaged or cut off.
     """

@@ -27,14 +27,17 @@ class IDumpStreamingEngine(Interface):
     """An engine that supports :class:`DumpOptions`, and loads compressed dumps."""
 
     def dump_into(login: Login, output: DumpOutput) -> Awaitable[Sequence[str]]:
-        """Like ``dump``; any other files go beside ``output.file``.
+        """Dump a database to ``output``; any other files go beside ``output.file``.
 
         An engine that can tell when the dump's point in time is fixed calls ``output.detach``.
         """
 
 
 class DumpOutput:
-    """:ivar file: the path of the plain dump."""
+    """The destination of a database dump: a file, a compressed file, or a stream.
+
+    :ivar file: the path of the plain dump.
+    """
 
     def __init__(self, file: Path, options: DumpOptions | None = None) -> None:
         self.file = file

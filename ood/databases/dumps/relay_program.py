@@ -23,7 +23,11 @@ NICENESS = 10
 
 
 class RelayRequest(msgspec.Struct, frozen=True):
-    """The descriptor of the shared file, and whether to compress the dump."""
+    """The arguments of the helper program that relays a dump.
+
+    :ivar shared_fd: descriptor of the progress file that it shares with the service.
+    :ivar compressed: whether to compress the dump.
+    """
 
     shared_fd: int
     compressed: bool
@@ -33,6 +37,7 @@ PROGRAM = HelperProgram("the process that writes it", __name__, RelayRequest, ty
 
 
 def main(request: RelayRequest) -> None:
+    """Copy a dump from standard input to standard output, compressing it if requested."""
     pieces = _pieces(request.shared_fd)
     try:
         with open(sys.stdout.fileno(), "wb", closefd=False) as output:
@@ -53,7 +58,10 @@ def _pieces(shared_fd: int) -> Iterator[bytes]:
 
 
 def _lower_priority() -> None:
-    """The client and the server wait for this process, so they slow down with it."""
+    """Lower this process's CPU priority.
+
+    The client and the server wait for this process, so they slow down with it.
+    """
     os.nice(NICENESS)
     # Outside a CPU cgroup, Linux may share the CPU by session, and this process has its own.
     with suppress(OSError), open("/proc/self/autogroup", "w", encoding="ascii") as group:

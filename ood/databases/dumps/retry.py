@@ -14,7 +14,9 @@ T = TypeVar("T")
 async def dump_until_schema_stable(
     dump: Callable[[], Awaitable[T]], file: Path, layout: Callable[[], Awaitable[Sequence[str]]]
 ) -> tuple[T, list[str]]:
-    """Return the result of the last dump, and what that may lack.
+    """Run a dump, and retry it a few times if tables were altered meanwhile.
+
+    Return the last attempt's result, and warnings about tables that it may lack rows of.
 
     :param file: the file that ``dump`` may create.
     :param layout: returns the lines that describe the tables.

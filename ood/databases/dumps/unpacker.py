@@ -1,4 +1,4 @@
-"""Prepares a file that a user has brought for an engine."""
+"""Unpacks and checks a dump file that a user has supplied."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ PROGRAM = HelperProgram("unpacking the dump", "ood.databases.dumps.unpack_progra
 
 
 class DumpUnpacker:
-    """:param directory: on the disk that takes unpacked dumps. They have no name, so that nothing
+    """Turns a user's dump, which may be compressed or archived, into a plain file.
+
+    :param directory: on the disk that takes unpacked dumps. They have no name, so that nothing
     is left if ood is killed.
     """
 
@@ -30,7 +32,7 @@ class DumpUnpacker:
 
     @asynccontextmanager
     async def unpacked(self, path: str, login: Login, name: str) -> AsyncIterator[Path]:
-        """Provide a directory in which ``name`` is the plain dump that the file at ``path`` has.
+        """Unpack the dump at ``path``; yield a temporary directory that has it as ``name``.
 
         :raises OodError: it is damaged, or isn't a dump for this database's engine.
         """

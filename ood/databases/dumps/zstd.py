@@ -63,7 +63,7 @@ class _Output:
 
 
 def compress(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield one frame with a checksum, in pieces that may be empty."""
+    """Compress data into one Zstandard frame with a checksum; pieces may be empty."""
     zstd, output = _library(), _Output()
     context = zstd.ZSTD_createCCtx()
     try:
@@ -82,7 +82,7 @@ def compress(pieces: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def decompress(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the content, in pieces that may be empty.
+    """Decompress a Zstandard stream; the yielded pieces may be empty.
 
     :raises ZstdError: it is damaged or cut off.
     """

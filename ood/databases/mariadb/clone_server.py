@@ -40,6 +40,8 @@ FROM information_schema.user_statistics WHERE user = {user};
 
 
 class MariadbCloneServer(CloneServer, ManagedMariadb):
+    """A small MariaDB server for the databases of clones, with production's settings."""
+
     usual_port = FIRST_PORT
 
     def init_command(self) -> tuple[str, ...]:
@@ -59,7 +61,10 @@ class MariadbCloneServer(CloneServer, ManagedMariadb):
 
 @implementer(ICloneEngine, IActivityEngine)
 class MariadbCloneEngine(MariadbEngine):
-    """It neither reads nor writes as an app's user, whose statements the server counts."""
+    """The MariaDB engine for the databases of clones.
+
+    It neither reads nor writes as an app's user, whose statements the server counts.
+    """
 
     _server: MariadbCloneServer
 
@@ -84,7 +89,7 @@ class MariadbCloneEngine(MariadbEngine):
 
 @implementer(ISharedEngine)
 class MariadbProductionEngine(MariadbEngine):
-    """Production's server.
+    """The MariaDB engine for production databases; it creates the engines for clones.
 
     :param for_clones: returns the server in a directory.
     """

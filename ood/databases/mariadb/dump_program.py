@@ -38,11 +38,11 @@ DIFFERENCES_SHOWN = 5
 
 
 class Inspect(msgspec.Struct, frozen=True, tag=True):
-    """Check that a dump is complete, before anything is changed."""
+    """A request to check that a dump is complete, before anything is changed."""
 
 
 class Load(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """Execute a dump.
+    """A request to load a dump into a MariaDB database.
 
     :ivar user: user and group of this program and the client; None means the service's.
     :ivar names: names that the dump has for its database.
@@ -65,7 +65,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 
 
 class Compare(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """Compare a dump with the one that a client writes."""
+    """A request to compare a dump with a fresh dump of a database, which ``client`` writes."""
 
     client: ClientProgram
     user: tuple[int, int] | None
@@ -76,7 +76,7 @@ DumpJob = Inspect | Load | Compare
 
 
 class DumpJobResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The findings of an inspection, or the remarks on a load."""
+    """The result of inspecting or loading a MariaDB dump."""
 
     adaptations: list[str] = []
     omissions: list[str] = []
@@ -88,7 +88,7 @@ class DumpJobResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MariadbRequest(msgspec.Struct, frozen=True):
-    """A job of any kind."""
+    """A request to the helper program that inspects, loads or compares a MariaDB dump."""
 
     job: DumpJob
 
@@ -97,6 +97,7 @@ PROGRAM = HelperProgram("the process that reads the dump", __name__, MariadbRequ
 
 
 def main(request: MariadbRequest) -> DumpJobResult:
+    """Inspect, load or compare the MariaDB dump on standard input."""
     try:
         if isinstance(request.job, Load):
             return _load(request.job)

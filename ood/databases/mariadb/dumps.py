@@ -1,4 +1,4 @@
-"""Writes, loads and compares dumps of a MariaDB database, with the rights of a login."""
+"""Writes, loads and compares dumps of a MariaDB database, with the privileges of a login."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ UNCHECKED = "/*M! SET check_constraint_checks = 0 */"
 
 
 class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What mariadb-dump doesn't say about a database.
+    """Facts about a database that mariadb-dump omits, stored in a file beside the dump.
 
     :ivar charset: its character set and collation.
     :ivar broken_views: the queries of views that aren't in the dump, by name.
@@ -141,6 +141,7 @@ class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def client_command(login: Login, name: str, *options: str) -> ClientProgram:
+    """Return the command that runs the MariaDB client program ``name`` on a database."""
     connection = (f"--host={login.host}", f"--port={login.port}", f"--user={login.user}")
     secret = f"--defaults-file={SECRET_FILE}"  # must be the first option
     return ClientProgram(
@@ -157,7 +158,7 @@ def client_command(login: Login, name: str, *options: str) -> ClientProgram:
 
 
 class MariadbSession:
-    """A login, and the system user whose clients use it."""
+    """Queries and dumps one MariaDB database with a login's credentials."""
 
     def __init__(
         self,
@@ -166,7 +167,9 @@ class MariadbSession:
         user: struct_passwd | None = None,
         routines: str = "",
     ) -> None:
-        """:param user: None means the app's.
+        """Set up a session without connecting.
+
+        :param user: the system user that runs the clients; None means the app's.
         :param routines: another user with the login's password, if only that can read routines.
         """
         self._routines = routines
@@ -246,7 +249,7 @@ class MariadbSession:
 
     async def dump_into(self, output: DumpOutput, *options: str) -> DumpMetadata:
         dumper, details = await self.dump_command(*options)
-        # Without a snapshot, the app's writes wait until the dump ends.
+        # Without a single transaction, the app's writes wait until the dump ends.
         await output.write(
             self._clients, dumper, self._user, streams=SINGLE_TRANSACTION in dumper.arguments
         )
@@ -285,11 +288,12 @@ class MariadbSession:
 
 
 async def inspect_dump(clients: ClientRunner, dump: BinaryIO) -> DumpJobResult:
+    """Validate a MariaDB dump in a child process, without loading it."""
     return await run_dump_job(clients, dump, Inspect())
 
 
 async def run_dump_job(clients: ClientRunner, dump: BinaryIO, job: DumpJob) -> DumpJobResult:
-    """Have another process do a job with a dump.
+    """Inspect, load or compare a MariaDB dump in a child process.
 
     :raises DatabaseError: it failed.
     """

@@ -1,4 +1,4 @@
-"""MariaDB."""
+"""The MariaDB engine."""
 
 from __future__ import annotations
 
@@ -88,6 +88,8 @@ DENIED = re.compile(r"ERROR (1044|1142) ")
     IDescribingEngine,
 )
 class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
+    """Creates, dumps and loads apps' databases on a MariaDB server."""
+
     name = "mariadb"
     title = TITLE
     packages = PACKAGES
@@ -104,7 +106,10 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         directory: Path,
         clock: IReactorTime,
     ) -> None:
-        """:param directory: for the records of staged loads."""
+        """Set up the engine without starting its server.
+
+        :param directory: for the records of staged loads.
+        """
         super().__init__(clients, server)
         self._admin = AdminSession(clients, server)
         self._directory = directory

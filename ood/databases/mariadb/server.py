@@ -50,7 +50,7 @@ def program_path(name: str) -> str:
 
 
 class SystemMariadb(SharedServer):
-    """The server of Debian's package, whose administrator is the system's root."""
+    """The MariaDB server of Debian's package, whose administrator is the system's root."""
 
     socket = SOCKET
     user: struct_passwd | None = None
@@ -69,6 +69,8 @@ class SystemMariadb(SharedServer):
 
 
 class ManagedMariadb(ManagedServer):
+    """A MariaDB server that ood runs itself."""
+
     title = TITLE
     packages = PACKAGES
     usual_port = USUAL_PORT
@@ -110,7 +112,7 @@ class ManagedMariadb(ManagedServer):
 
 
 class AdminSession:
-    """Runs statements with all rights, over the server's socket."""
+    """Runs SQL as MariaDB's administrator, over the server's Unix socket."""
 
     def __init__(self, clients: ClientRunner, server: SystemMariadb | ManagedMariadb) -> None:
         self._clients = clients
@@ -125,7 +127,7 @@ class AdminSession:
         return self._server.user or package_user(USER, TITLE, PACKAGES)
 
     async def run(self, text: str) -> Sequence[str]:
-        """Return the lines of the result."""
+        """Run SQL statements; return the lines of their output."""
         server = self._server
         connection = ("--no-defaults", f"--socket={server.socket}", f"--user={server.role}")
         options = (*QUERY, *WITHOUT_COMMANDS, LOCK_TIMEOUT)

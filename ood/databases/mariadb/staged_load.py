@@ -43,7 +43,9 @@ SMALL_STATEMENT_BYTES = 2 << 20
 
 
 class StagedLoadRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """The record of a complete staged load; a dump of its programs lies beside it.
+    """The stored state of a dump that is loaded and waits to replace a live database.
+
+    A dump of its views, triggers, routines and events is stored beside this record.
 
     :ivar charset: character set and collation of the database.
     :ivar defaults: statements that give columns the defaults that name a sequence.
@@ -61,7 +63,7 @@ _decode = msgspec.json.Decoder(StagedLoadRecord).decode  # noqa: TID251 - ood's 
 
 
 class StagedLoad:
-    """The staged load of one database.
+    """Loads a dump into a temporary MariaDB database, then swaps it with the live one.
 
     :param directory: for the records of all staged loads.
     :param packets: held while the server accepts larger statements than usual.
@@ -156,7 +158,10 @@ class StagedLoad:
         ]
 
     async def retained_name(self) -> str:
-        """Only plain, sound tables move without a loss; a column's default may name a sequence."""
+        """Return the database that will keep the old tables; empty if that would lose data.
+
+        Only plain, sound tables move without a loss; a column's default may name a sequence.
+        """
         live = await self._catalog(self._login.database)
         if live.of(*PROGRAMS, "SEQUENCE") or live.damaged_tables or not all(live.charset):
             return ""

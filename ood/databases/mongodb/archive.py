@@ -68,6 +68,8 @@ class CollectionDefinition:
 
 
 class ArchiveWriter:
+    """Writes collections in the format of ``mongodump --archive``."""
+
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
 
@@ -101,7 +103,9 @@ class ArchiveWriter:
 
 
 class ArchiveReader:
-    """:ivar main: see :data:`MAIN`; empty unless ood has written the archive.
+    """Reads and verifies a file in the format of ``mongodump --archive``.
+
+    :ivar main: see :data:`MAIN`; empty unless ood has written the archive.
     :raises MongodbError: it is cut off or damaged.
     """
 

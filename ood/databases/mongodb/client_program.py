@@ -47,6 +47,7 @@ ROLES = [{"role": role, "db": ADMIN} for role in ("readWriteAnyDatabase", "dbAdm
 
 
 def main(request: tuple[Action, MongodbJob]) -> MongodbResult:
+    """Connect to MongoDB and perform one action, such as counting documents or a load."""
     action, job = request
     with _reporting_errors():
         if action == "setup":
@@ -59,11 +60,13 @@ def main(request: tuple[Action, MongodbJob]) -> MongodbResult:
 
 
 def write_dump(request: MongodbJob) -> None:
+    """Write a MongoDB archive of an app's data to standard output."""
     with _reporting_errors(), _open_content(request) as content:
         content.dump(sys.stdout.buffer)
 
 
 def write_layout(request: MongodbJob) -> None:
+    """Print a fingerprint of each collection, to detect changes during a dump."""
     with _reporting_errors(), _open_content(request) as content:
         sys.stdout.buffer.writelines(f"{line}\n".encode() for line in content.layout())
 

@@ -76,7 +76,10 @@ class MongodbJob(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MongodbResult(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar numbers: documents by collection, or bytes by database."""
+    """The reply of the MongoDB client program: counts, or remarks on a load.
+
+    :ivar numbers: documents by collection, or bytes by database.
+    """
 
     numbers: dict[str, int] = {}
     adaptations: list[str] = []
@@ -84,7 +87,7 @@ class MongodbResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MongodbError(Exception):
-    """Its arguments are a problem and, optionally, a hint."""
+    """A MongoDB operation failed; the arguments are a message and an optional hint."""
 
 
 class _LogEntry(msgspec.Struct):
@@ -101,7 +104,7 @@ class _LogEntry(msgspec.Struct):
 
 
 def exit_cause(lines: Sequence[str]) -> str:
-    """Return why mongod has ended, by its log, in which a backtrace or a shutdown follows that."""
+    """Return why mongod exited: the first error in its log, before any backtrace."""
     if not lines:
         return "it exited without a message, which happens on x86-64 CPUs without AVX"
     entries: list[_LogEntry] = []
@@ -119,7 +122,7 @@ def map_database_names(
 ) -> dict[str, str]:
     """Map the databases of a dump to those that they are loaded into.
 
-    :param main: the one that the app's URL led to, if ood has written the dump.
+    :param main: the database that the app's URL led to, if ood has written the dump.
     :param present: the databases that the app has; its code may name them.
     :raises MongodbError: they don't fit into an external database.
     """
@@ -141,7 +144,7 @@ def map_database_names(
 
 
 def install_instructions(release: Mapping[str, str], processor: str) -> str:
-    """Return how to install the vendor's packages.
+    """Return instructions for installing MongoDB's official packages on this system.
 
     :param release: the content of ``/etc/os-release``.
     """

@@ -1,4 +1,4 @@
-"""MongoDB.
+"""The MongoDB engine.
 
 Each app has its own server. MongoDB can't rename a database, nor move collections between two in
 one step, so only a whole data directory can be loaded beside the live one and then take its place.
@@ -96,7 +96,9 @@ CONNECTING = "db = connect(process.env.MONGODB_URI); undefined"
     IMeasuringEngine,
 )
 class MongodbEngine:
-    """:param directory: directory of the servers; each has a subdirectory named after its port.
+    """Runs one MongoDB server for each app, and dumps and loads its databases.
+
+    :param directory: directory of the servers; each has a subdirectory named after its port.
     :param user: their user if ood is root.
     """
 
@@ -275,7 +277,10 @@ class MongodbEngine:
         return [f"in the database {login.database}, {doubt}" for doubt in doubts]
 
     async def _dump(self, job: MongodbJob, output: DumpOutput) -> Sequence[str]:
-        """It isn't streamed, because the server keeps a snapshot only for minutes."""
+        """Write a dump; return warnings about it.
+
+        It isn't streamed, because the server keeps a point-in-time view only for minutes.
+        """
         dumper = self._dumping(job)
         layout = self._as_client(LAYOUT, job)
         user = getpwnam(dumper.user) if dumper.user else None

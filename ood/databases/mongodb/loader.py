@@ -36,7 +36,9 @@ OBSOLETE = frozenset({"v", "ns", "background", "autoIndexId", "flags"})
 
 
 class ArchiveLoader:
-    """Reads all of an archive before anything is changed.
+    """Loads a mongodump archive into MongoDB, or compares the two.
+
+    The whole archive is verified before anything is changed.
 
     :raises MongodbError: it is damaged, or doesn't suit the database.
     """
@@ -167,7 +169,10 @@ class ArchiveLoader:
             yield f"the dump has the databases {names}, but {{mongodb.url}} points to {database}"
 
     def compare(self) -> None:
-        """:raises MongodbError: the database differs from the archive."""
+        """Check that the database has the archive's collections, indexes and documents.
+
+        :raises MongodbError: the database differs from the archive.
+        """
         label = self._content.label
         present = {label(found): found for found in self._content.collections()}
         dumped = {label(found): found for found in self._targets.values()}
@@ -184,6 +189,7 @@ class ArchiveLoader:
 
 
 def drop_collections(content: DatabaseReader) -> None:
+    """Drop all of an app's MongoDB collections and views."""
     for collection in content.collections():
         _run(content, collection.database, {"drop": collection.name})
 
@@ -212,6 +218,7 @@ def check_load_privileges(content: DatabaseReader) -> None:
 
 
 def message_of(error: OperationFailure) -> str:
+    """Return the server's error message for a failed MongoDB command."""
     return str((error.details or {}).get("errmsg", error))
 
 

@@ -35,7 +35,7 @@ def is_app_collection(database: str, name: str) -> bool:
 
 @dataclass
 class CollectionDigest:
-    """The number, bytes and checksum of documents, in any order."""
+    """The count, total size and order-independent checksum of a collection's documents."""
 
     count: int = 0
     size: int = 0
@@ -48,7 +48,10 @@ class CollectionDigest:
 
 
 class DatabaseReader:
-    """All databases of an app's own server, or the one that an external URL names."""
+    """Lists, counts and dumps an app's MongoDB collections.
+
+    It covers all databases of an app's own server, or the one that an external URL names.
+    """
 
     def __init__(self, client: Client, job: MongodbJob) -> None:
         self.client = client

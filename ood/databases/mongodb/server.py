@@ -64,7 +64,9 @@ def mongod_path() -> str:
 
 
 class MongodbServer:
-    """:param directory: named after its port.
+    """The mongod process of one app, with its data directory.
+
+    :param directory: named after its port.
     :param user: returns its user; None means the service's.
     :param options: further arguments of mongod.
     """

@@ -1,8 +1,9 @@
 """Lets a PostgreSQL dump finish in the background, once its point in time is fixed.
 
-Its snapshot isn't enough: a table that is truncated or rewritten before pg_dump has locked it looks
-empty, and definitions and sequences are read as they are at the moment. But an archive begins with
-its table of contents, so by its first byte pg_dump has all locks, and only rows are left to read.
+A transaction snapshot isn't enough: a table that is truncated or rewritten before pg_dump has
+locked it looks empty, and definitions and sequences are read as they are at the moment. But an
+archive begins with its table of contents, so by its first byte pg_dump has all locks, and only rows
+are left to read.
 """
 
 from __future__ import annotations
@@ -48,7 +49,9 @@ WHERE NOT waiting.granted AND dump.application_name = {name}
 
 
 class BackgroundDump:
-    """:param dumper: a pg_dump in the custom format, with its layout query.
+    """A pg_dump run that can finish in the background once its point in time is fixed.
+
+    :param dumper: a pg_dump in the custom format, with its layout query.
     :param describe: reads the properties of the database that a dump lacks.
     """
 

@@ -50,6 +50,8 @@ SELECT coalesce(sum(calls), 0) FROM public.pg_stat_statements WHERE userid = to_
 
 
 class PostgresCloneServer(CloneServer, ManagedPostgres):
+    """A small PostgreSQL server for the databases of clones, with production's settings."""
+
     usual_port = FIRST_PORT
 
     def init_command(self) -> tuple[str, ...]:
@@ -65,6 +67,8 @@ class PostgresCloneServer(CloneServer, ManagedPostgres):
 
 @implementer(ICloneEngine, IActivityEngine)
 class PostgresCloneEngine(PostgresEngine):
+    """The PostgreSQL engine for the databases of clones."""
+
     _server: PostgresCloneServer
 
     async def set_up(self, profile: ServerProfile) -> None:
@@ -89,7 +93,7 @@ class PostgresCloneEngine(PostgresEngine):
 
 @implementer(ISharedEngine)
 class PostgresProductionEngine(PostgresEngine):
-    """Production's server.
+    """The PostgreSQL engine for production databases; it creates the engines for clones.
 
     :param for_clones: returns the server in a directory.
     """

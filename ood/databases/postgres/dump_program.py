@@ -35,7 +35,9 @@ WRITERS = {15: 16, 16: 17}
 
 
 class DumpJob(msgspec.Struct, frozen=True, kw_only=True):
-    """Without ``load`` or ``digest``, the dump is only summarised.
+    """A request to summarise, checksum or load a PostgreSQL dump.
+
+    Without ``load`` or ``digest``, the dump is only summarised.
 
     :ivar restore: path of pg_restore.
     :ivar zoned: see :func:`~ood.databases.postgres.core.digest.digest_dump`.
@@ -60,6 +62,7 @@ PROGRAM = HelperProgram("the process that reads the dump", __name__, DumpJob, Du
 
 
 def main(request: DumpJob) -> DumpJobResult:
+    """Summarise, checksum or load the PostgreSQL dump on standard input."""
     try:
         return _do(request)
     except DumpError as error:
@@ -128,7 +131,10 @@ class _Feeder(Thread):
             os.close(self._inlet)
 
     def check(self) -> None:
-        """:raises DumpError: the dump is damaged."""
+        """Wait for the thread, and raise its error if it had one.
+
+        :raises DumpError: the dump is damaged.
+        """
         self.join()
         if self._error is not None:
             raise self._error

@@ -36,13 +36,16 @@ KEEPALIVE_SECONDS = 60
 
 
 def write_metadata(directory: Path, metadata: DumpMetadata) -> None:
+    """Write the metadata file beside a PostgreSQL dump."""
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
     with open(os.open(directory / METADATA, flags, 0o600), "wb") as file:
         file.write(msgspec.json.encode(metadata))
 
 
 class PostgresDump:
-    """:param login: of the app that it is read for.
+    """A PostgreSQL dump on disk, which can be checked, checksummed and loaded.
+
+    :param login: of the app that it is read for.
     :ivar metadata: None unless ood has written the dump, and is new enough.
     """
 

@@ -1,4 +1,4 @@
-"""PostgreSQL."""
+"""The PostgreSQL engine."""
 
 from __future__ import annotations
 
@@ -90,6 +90,8 @@ DIFFERENCES_MAX = 5
     IServerIdentityEngine,
 )
 class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
+    """Creates, dumps and loads apps' databases on a PostgreSQL server."""
+
     name = "postgres"
     title = "PostgreSQL"
     packages = PACKAGES
@@ -326,8 +328,8 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     async def _query(
         self, login: Login, text: str, seconds: float = QUERY_SECONDS
     ) -> Sequence[str]:
-        """Run a query and return its lines. It runs with the app's rights, because a database may
-        contain malicious functions.
+        """Run a query and return its lines. It runs with the app's privileges, because a database
+        may contain malicious functions.
         """
         client = _as_app(login, program_path("psql"), *QUERY)
         return await self._clients.query(client, text, client_user(login), seconds)

@@ -38,7 +38,9 @@ _FUNCTIONS: dict[str, tuple[Any, ...]] = {
 
 
 class ServerError(Exception):
-    """:ivar state: the SQLSTATE; empty if the connection failed.
+    """An error from the PostgreSQL server, or a failed connection to it.
+
+    :ivar state: the SQLSTATE; empty if the connection failed.
     :ivar in_function: whether it happened while the statement ran a function.
     """
 
@@ -49,7 +51,7 @@ class ServerError(Exception):
 
 
 class LibpqConnection:
-    """Lasts until the process ends.
+    """A blocking connection to PostgreSQL, which stays open until the process exits.
 
     :raises ServerError: from all methods.
     """

@@ -1,4 +1,4 @@
-"""Runs the statements of a dump with no more rights than the app has. It blocks."""
+"""Runs the statements of a dump with no more privileges than the app has. It blocks."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from ood.databases.postgres.core.statements import StatementKind, name_after, st
 from ood.databases.postgres.libpq import LibpqConnection, ServerError
 
 REMARKS_MAX = 20
-"""More would hide the result of the command."""
+"""Number of remarks to show; more would hide the result of the command."""
 MAINTAIN_VERSION = 17
-"""The first one with that privilege."""
+"""The first version of PostgreSQL with the MAINTAIN privilege."""
 
 DENIED = "42501"
 NO_OBJECT = "42704"
@@ -39,8 +39,10 @@ _WITHOUT_PATH = "SELECT PG_CATALOG . SET_CONFIG ( 'SEARCH_PATH' , '' "
 
 
 class LoadOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar connection: libpq's connection string, with the password.
-    :ivar former_role: the role that the app's takes the place of.
+    """The target and options for loading a PostgreSQL dump.
+
+    :ivar connection: libpq's connection string, with the password.
+    :ivar former_role: the role in the dump that the app's role replaces.
     :ivar in_place: whether the database is the live one, whose content one transaction replaces.
     :ivar has_properties: whether it has the dump's settings and comment already.
     :ivar administrator: the shell command for a superuser's psql, without the database.
@@ -58,6 +60,8 @@ class LoadOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DumpLoader:
+    """Executes a PostgreSQL dump with the app's privileges, adapting roles and owners."""
+
     def __init__(self, load: LoadOptions) -> None:
         self._load = load
         self._server = server = LibpqConnection(load.connection)
@@ -112,7 +116,10 @@ class DumpLoader:
         self._old_large_objects = set(server.column("SELECT oid FROM pg_largeobject_metadata"))
 
     def _mention_own_schema(self) -> None:
-        """A role finds the schema with its name; ood sets no search path in a live database."""
+        """Add a remark if a schema is named after the dump's role.
+
+        A role finds the schema with its name; ood sets no search path in a live database.
+        """
         former = self._load.former_role
         if not self._load.in_place or former == self._role:
             return
@@ -281,7 +288,7 @@ class DumpLoader:
 
     def _replace_owner(self, statement: Statement) -> None:
         """Keep another role's object usable for it. Ownership would let code from the dump run with
-        that role's rights.
+        that role's privileges.
         """
         target, owner = statements.parse_owner_change(statement)
         grantable = _GRANTABLE.fullmatch(target)

@@ -67,7 +67,10 @@ def program_path(name: str, version: str = "") -> str:
 
 
 def nearest_installed_version(version: int) -> int:
-    """Return the oldest installed version from this one on; for 0, or without one, the newest."""
+    """Return the oldest installed PostgreSQL version that is at least ``version``.
+
+    If there is none, or ``version`` is 0, return the newest.
+    """
     found = _installed("postgres")
     return min((number for number in found if number >= version > 0), default=max(found))
 
@@ -87,7 +90,7 @@ def pg_dump_path(version: int) -> str:
 
 
 class SystemPostgres(SharedServer):
-    """The server of Debian's package; root switches to its administrator."""
+    """The PostgreSQL server of Debian's package, administered as the user ``postgres``."""
 
     sockets = SOCKETS
     role = ADMINISTRATOR
@@ -117,6 +120,8 @@ class SystemPostgres(SharedServer):
 
 
 class ManagedPostgres(ManagedServer):
+    """A PostgreSQL server that ood runs itself."""
+
     title = "PostgreSQL"
     packages = PACKAGES
     usual_port = USUAL_PORT
@@ -167,7 +172,7 @@ class ManagedPostgres(ManagedServer):
 
 
 class SuperuserSession:
-    """Works on a running server. It runs only ood's own statements, never those of a dump."""
+    """Runs ood's own SQL as PostgreSQL's superuser; never the statements of a dump."""
 
     def __init__(
         self, clients: ClientRunner, server: SystemPostgres | ManagedPostgres, port: int

@@ -49,7 +49,7 @@ SELECT pg_sleep(0.05);
 
 
 class StagedLoad:
-    """The databases that belong to one app's login."""
+    """Loads a dump into a temporary PostgreSQL database, then swaps it with the live one."""
 
     def __init__(self, superuser: SuperuserSession, login: Login) -> None:
         self._superuser = superuser
@@ -75,7 +75,7 @@ class StagedLoad:
         await self._drop(self._loading, self._staged)
 
     async def describe(self) -> DumpMetadata:
-        """Return what the live database, or the last old one, has besides its content."""
+        """Return the metadata of the live database, or of the last old one."""
         login, found = self._login, await self._properties()
         noted = await self._noted_settings() if login.database.startswith(OLD_PREFIX) else None
         if found is not None and noted is not None:
@@ -143,7 +143,7 @@ class StagedLoad:
         return list(dict.fromkeys(remarks))
 
     async def _search_path(self, dump: PostgresDump, summary: DumpSummary) -> list[str]:
-        """Return what makes the app find its tables in the schemas where the dump's role did."""
+        """Return SQL that lets the app find its tables in the schemas where the dump's role did."""
         former, schemas = (
             dump.former_role(summary),
             dump.metadata.schemas if dump.metadata else (),
@@ -333,7 +333,10 @@ def _renaming(old: str, new: str) -> str:
 def _wanted_locale(
     saved: DatabaseProperties | None, live: DatabaseProperties | None, summary: DumpSummary
 ) -> Locale | None:
-    """A foreign dump doesn't change a database to an encoding with fewer characters."""
+    """Choose the locale of the database that a dump is loaded into.
+
+    A foreign dump doesn't change a database to an encoding with fewer characters.
+    """
     if saved is not None:
         return saved.locale
     present = live.locale if live else None

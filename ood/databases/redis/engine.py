@@ -1,4 +1,4 @@
-"""Redis, or its fork Valkey.
+"""The engine for Redis and its fork Valkey.
 
 Each app has its own server. On a shared one, all apps would have to use key prefixes, and could
 still exhaust each other's memory and processor time.
@@ -73,7 +73,7 @@ _KEYS = re.compile(r"(db\d+):keys=(\d+),expires=(\d+)")
 
 
 def program_path(program: str, names: Sequence[str] = NAMES) -> str:
-    """Return the path of a program such as ``cli``.
+    """Return the path of a Redis or Valkey program, such as ``redis-cli`` for ``cli``.
 
     :raises MissingPackagesError: it isn't installed.
     """
@@ -86,7 +86,9 @@ def program_path(program: str, names: Sequence[str] = NAMES) -> str:
 
 @implementer(IPasswordRotationEngine, IStagingEngine, IMeasuringEngine, IServerIdentityEngine)
 class RedisEngine:
-    """:param directory: directory of the servers; each has a subdirectory named after its port.
+    """Runs one Redis or Valkey server for each app, and dumps and loads its data.
+
+    :param directory: directory of the servers; each has a subdirectory named after its port.
     :param user: their user; None means the service's user, or for root the package's.
     """
 

@@ -22,7 +22,10 @@ TRANSACTIONAL_ENGINES = ("InnoDB", "ROCKSDB")
 
 @dataclass(frozen=True)
 class CatalogRow:
-    """:ivar kind: a kind of object as the server names it, or a finding of :func:`catalog_query`."""
+    """One row of a catalog query: a table, view or other object, or a fact about one.
+
+    :ivar kind: a kind of object as the server names it, or a finding of :func:`catalog_query`.
+    """
 
     kind: str
     name: str
@@ -30,10 +33,10 @@ class CatalogRow:
 
 
 def catalog_query(database: str) -> str:
-    """Return the queries for a :class:`Catalog`; they work on MySQL too.
+    """Return the SQL that lists a database's objects for a :class:`Catalog`; MySQL runs it too.
 
     The server can run a view's functions to describe it. So no query of the views, tables or
-    columns in ``information_schema`` may have more rights than the app.
+    columns in ``information_schema`` may have more privileges than the app.
     """
     name = _text(database)
     columns = f"information_schema.columns WHERE table_schema = {name}"
@@ -80,7 +83,7 @@ def charset_query(database: str) -> str:
 
 
 def layout_query(database: str) -> str:
-    """Return queries with lines for each table, which change when the table is altered."""
+    """Return SQL that prints a fingerprint of each table, to detect schema changes."""
     name = _text(database)
     return f"""\
 SELECT CONCAT_WS(' ', HEX(table_name), create_time) FROM information_schema.tables
@@ -100,6 +103,8 @@ def _text(value: str) -> str:
 
 
 class Catalog:
+    """The tables, views and other objects of a MariaDB database, from :func:`catalog_query`."""
+
     def __init__(self, lines: Iterable[str]) -> None:
         rows = (line.split("\t") for line in lines)
         self._entries = [
@@ -179,6 +184,7 @@ def _decoded(text: str) -> str:
 
 
 def qualified_name(database: str, name: str) -> str:
+    """Return ``database.name``, quoted for SQL."""
     return f"{identifier(database)}.{identifier(name)}"
 
 
@@ -187,6 +193,7 @@ def join_statements(statements: Iterable[str]) -> str:
 
 
 def alter_charset(database: str, charset: Sequence[str]) -> str:
+    """Return the statement that sets a database's character set and collation."""
     name, collation = map(identifier, charset)
     return f"ALTER DATABASE {identifier(database)} CHARACTER SET {name} COLLATE {collation}"
 
@@ -202,7 +209,7 @@ def rename_tables(*moves: tuple[Iterable[str], str, str]) -> str:
 
 
 def acquire_lock(database: str) -> str:
-    """Return a statement that waits for other connections that have run it, until they end.
+    """Return a statement that takes a named lock, which is held until the connection ends.
 
     The server finishes a statement even if its client has been killed.
     """
@@ -220,7 +227,10 @@ def move_or_drop_table(table: str, database: str, kept: str) -> str:
 
 
 def save_definitions(live: Catalog, database: str, kept: str) -> str:
-    """Return the statement that copies the text of all that can't move to another database."""
+    """Return SQL that saves the source of views, triggers, routines and events in ``kept``.
+
+    Unlike tables, these can't be moved to another database.
+    """
     name = literal(database)
     known = "".join(
         f"UNION ALL SELECT '{kind}', _utf8mb3 x'{entry.name.encode().hex()}', '', "
@@ -244,13 +254,13 @@ SELECT HEX(table_name), HEX(column_name), HEX(column_type) FROM information_sche
 
 
 def parse_column_types(lines: Iterable[str]) -> dict[tuple[str, str], str]:
-    """Return the output of :data:`COLUMN_TYPES` by table and column."""
+    """Parse the output of :data:`COLUMN_TYPES` into types by table and column."""
     rows = (map(_decoded, line.split("\t")) for line in lines)
     return {(table, column): kind for table, column, kind in rows}
 
 
 def sequence_defaults_query(database: str) -> str:
-    """Return a query for the defaults of columns that name a sequence, and so its database."""
+    """Return a query for the column defaults that use a sequence of ``database``."""
     return f"""\
 SELECT HEX(table_name), HEX(column_name), HEX(column_default) FROM information_schema.columns
     JOIN information_schema.tables USING (table_schema, table_name)
@@ -262,7 +272,10 @@ SELECT HEX(table_name), HEX(column_name), HEX(column_default) FROM information_s
 def drop_and_restore_defaults(
     lines: Iterable[str], staged: str, live: str
 ) -> tuple[list[str], list[str]]:
-    """Return the statements that take these defaults from staged tables, and give them back."""
+    """Return SQL that drops column defaults in ``staged``, and SQL that sets them in ``live``.
+
+    :param lines: the output of :func:`sequence_defaults_query`.
+    """
     taking, giving = [], []
     for line in lines:
         table, column, default = map(_decoded, line.split("\t"))

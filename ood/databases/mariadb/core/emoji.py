@@ -1,4 +1,4 @@
-"""Emoji in a column's members and default, which the server shows as ``?``, also in dumps.
+"""Preserves emoji in column defaults and ENUM members, which MariaDB dumps as ``?``.
 
 A table that is created from such a dump refuses its own rows.
 """
@@ -20,7 +20,7 @@ LAST_SHOWN = "\uffff"
 
 
 class ColumnLiterals(msgspec.Struct, frozen=True, kw_only=True):
-    """The true texts in the definition of a column.
+    """A column's default value and members, with the emoji that a dump would lose.
 
     :ivar members: those of an ENUM or SET.
     """
@@ -32,7 +32,10 @@ class ColumnLiterals(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def of(cls, table: str, column: str, lines: Sequence[str]) -> ColumnLiterals:
-        """:param lines: the result of :func:`literals_query`."""
+        """Parse a column's literals from query output.
+
+        :param lines: the result of :func:`literals_query`.
+        """
         texts = (bytes.fromhex(line.removeprefix("x")).decode("utf-8", "replace") for line in lines)
         default, *members = texts
         return cls(table=table, column=column, default=default, members=members)
@@ -69,7 +72,10 @@ def _members(of_type: Sequence[Token]) -> list[Token]:
 def restore_emoji(
     spellings: Sequence[ColumnLiterals], tokens: list[Token], definition: DdlStatement
 ) -> Iterator[Edit]:
-    """Put the emoji back into CREATE TABLE; in hex, which no client's character set changes."""
+    """Yield the edits that put lost emoji back into a dump's CREATE TABLE statement.
+
+    They are written in hex, which no client's character set changes.
+    """
     wanted = {at.column.encode(): at for at in spellings if at.table.encode() == definition.name}
     for name, *rest in columns_of(tokens, definition) if wanted else ():
         if name.kind != "name" or (spelling := wanted.get(name.value)) is None:

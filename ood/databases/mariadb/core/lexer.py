@@ -53,7 +53,10 @@ class QuoteMode:
 
 @dataclass(frozen=True)
 class Token:
-    """:ivar kind: ``word``, ``name`` (a quoted one), ``string`` or ``sign``."""
+    """A token of an SQL statement, with its position.
+
+    :ivar kind: ``word``, ``name`` (a quoted one), ``string`` or ``sign``.
+    """
 
     kind: str
     text: bytes
@@ -80,7 +83,9 @@ class Token:
 
 @dataclass(frozen=True)
 class Statement:
-    """:ivar line: number of its first line.
+    """One SQL statement of a MariaDB dump.
+
+    :ivar line: number of its first line.
     :ivar ended: whether a delimiter follows it.
     """
 
@@ -175,7 +180,10 @@ class Lexer:
         self._saved: dict[bytes, QuoteMode] = {}
 
     def __iter__(self) -> Iterator[Statement]:
-        """:raises DumpError: a quote or comment isn't closed, or there is a client's command."""
+        """Yield the statements of the dump.
+
+        :raises DumpError: a quote or comment isn't closed, or there is a client's command.
+        """
         buffer = self._buffer
         while self._has(0):
             if length := _end(_SPACE, buffer, 0) or _end(_SANDBOX, buffer, 0):

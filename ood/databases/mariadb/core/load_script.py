@@ -84,11 +84,11 @@ _ERROR = re.compile(rb"ERROR (\d+)[^:]*: (.*)")
 
 
 class LoadStep(msgspec.Struct, kw_only=True):
-    """Statements whose errors and warnings are judged alike.
+    """A run of statements in a dump, with the context needed to judge their warnings.
 
     :ivar line: where they begin in the dump; 0 announces its end.
     :ivar writes: whether they can write rows.
-    :ivar empty_enums: the number of truncations that only seem to be.
+    :ivar empty_enums: the number of harmless truncation warnings to expect for empty ENUM values.
     :ivar generated: generated columns; warnings about their expressions lose nothing.
     :ivar optional: whether it is a view that may be left out.
     """
@@ -102,7 +102,7 @@ class LoadStep(msgspec.Struct, kw_only=True):
 
 
 class LoadScript:
-    """Turns the statements of a dump into input for the client.
+    """Turns the statements of a dump into input for the ``mariadb`` client.
 
     Each :class:`LoadStep` is announced by a query whose result :class:`ClientOutputParser` reads.
 
@@ -177,9 +177,9 @@ def _creates_view(statement: Statement) -> bool:
 
 
 class ClientOutputParser:
-    """Follows the client's output, line by line.
+    """Checks the ``mariadb`` client's output for errors and altered values during a load.
 
-    :param database: the one that is loaded.
+    :param database: the database that is being loaded.
     :ivar remarks: on the views that were left out.
     """
 
@@ -191,7 +191,10 @@ class ClientOutputParser:
         self._last = b""
 
     def line(self, text: bytes) -> None:
-        """:raises DumpError: a statement failed, or changed a value."""
+        """Process one line of output.
+
+        :raises DumpError: a statement failed, or changed a value.
+        """
         if text.startswith(self._token):
             packed = bytes.fromhex(text.removeprefix(self._token).decode())
             self._step = msgspec.msgpack.decode(packed, type=LoadStep)
@@ -210,7 +213,10 @@ class ClientOutputParser:
             self._last = text
 
     def end(self) -> None:
-        """:raises DumpError: the client hasn't executed everything."""
+        """Check that the client has reached the end of the dump.
+
+        :raises DumpError: the client hasn't executed everything.
+        """
         if self._step != LoadStep():
             reason = "the client program exited early", ""
             raise self._failure(0, self._last or b"no message", reason)
@@ -243,7 +249,7 @@ def _changes_value(step: LoadStep, level: bytes, code: int, message: bytes) -> b
 
 
 def without_tables(statements: Iterable[Statement]) -> Iterator[Statement]:
-    """Leave tables and sequences out of a dump without rows that mariadb-dump wrote."""
+    """Filter tables and sequences out of a schema-only dump by mariadb-dump."""
     for statement in statements:
         definition = parse_ddl(statement)
         stored = definition is not None and definition.kind in {b"TABLE", b"SEQUENCE"}

@@ -74,6 +74,7 @@ class DumpDigests:
 
 
 def digest_dump(read: Callable[[int], bytes]) -> DumpDigests:
+    """Read a MariaDB dump, and return checksums of its definitions and rows."""
     content, database = DumpDigests(), b""
 
     def commented(text: bytes) -> None:
@@ -119,7 +120,7 @@ def _normalised(statement: Statement, definition: DdlStatement, database: bytes)
 def describe_differences(
     saved: DumpDigests, found: DumpDigests, *, only_counted: list[str]
 ) -> Iterator[str]:
-    """Yield how a database differs from a dump.
+    """Yield a message for each difference between a dump and a database.
 
     :param only_counted: tables whose rows get new values when they are loaded.
     """
@@ -204,7 +205,7 @@ def _is_generated(column: list[Token]) -> bool:
 
 
 def split_oversized_statement(statement: Statement, packet_bytes: int) -> Iterator[bytes]:
-    """Yield statements that do what one does that is too long for the server.
+    """Split an INSERT that exceeds the server's packet size into smaller statements.
 
     Its large values are assembled in variables: a dump needs up to twice their size.
 
@@ -250,7 +251,7 @@ def _value(statement: Statement, found: re.Match[bytes]) -> tuple[bytes, bool]:
 
 def _too_large(statement: Statement, size: int, packet_bytes: int) -> DumpError:
     return DumpError(
-        f"line {statement.line} of the dump ({describe_statement(statement)}) needs {size >> 20} MB, "
-        f"but the server's max_allowed_packet is {packet_bytes >> 20} MB",
+        f"line {statement.line} of the dump ({describe_statement(statement)}) needs "
+        f"{size >> 20} MB, but the server's max_allowed_packet is {packet_bytes >> 20} MB",
         "raise that setting of the server",
     )

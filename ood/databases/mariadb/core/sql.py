@@ -60,7 +60,7 @@ def literal(value: str) -> str:
 
 
 def auxiliary_name(login: Login, purpose: str) -> str:
-    """Return the name of a database or user that ood keeps beside an app's.
+    """Return the name of a helper database or user that ood keeps for an app's database.
 
     The names of apps' databases have no ``$``, and their grants have no wildcards.
     """
@@ -101,7 +101,7 @@ def create_database(login: Login) -> str:
 
 
 def create_owner(login: Login) -> str:
-    """Return the statements that set up a user with all rights to a database."""
+    """Return the statements that set up a user with all privileges on a database."""
     return _user(login, "ALL PRIVILEGES")
 
 
@@ -117,7 +117,8 @@ BEGIN NOT ATOMIC
         SELECT CONCAT({database}, '.*') AS target FROM mysql.db
         WHERE user = {name} AND select_priv = 'Y' AND db NOT IN ({own}, {literal(login.database)})
         UNION SELECT CONCAT({database}, '.', {table}) FROM mysql.tables_priv
-        WHERE user = {name} AND FIND_IN_SET('Select', table_priv) AND db != {literal(login.database)}
+        WHERE user = {name} AND FIND_IN_SET('Select', table_priv) \
+AND db != {literal(login.database)}
     ) DO EXECUTE IMMEDIATE
         CONCAT('GRANT SELECT ON ', granted.target, {literal(" TO " + ", ".join(_accounts(user)))});
     END FOR;
@@ -129,8 +130,9 @@ DELIMITER ;
 def create_dump_users(login: Login, of_routines: str) -> str:
     """Return the statements that set up two users that can dump a database, and change nothing.
 
-    Describing a view can run its functions, so the first has no right that the app lacks. The text
-    of routines takes the right to read those of all apps, so the second sees no table or view.
+    Describing a view can run its functions, so the first has no privilege that the app lacks. The
+    text of routines takes the privilege to read those of all apps, so the second sees no table or
+    view.
     """
     privileges = "SELECT, SHOW VIEW, EXECUTE, TRIGGER, EVENT, LOCK TABLES, CREATE TEMPORARY TABLES"
     return (
@@ -141,6 +143,7 @@ def create_dump_users(login: Login, of_routines: str) -> str:
 
 
 def drop_databases(databases: Iterable[str], users: Iterable[str] = ()) -> str:
+    """Return the statements that drop databases and users, if they exist."""
     return "".join(
         (
             "SET foreign_key_checks = 0;\n",
@@ -151,7 +154,7 @@ def drop_databases(databases: Iterable[str], users: Iterable[str] = ()) -> str:
 
 
 def list_auxiliary_databases(login: Login) -> str:
-    """Return a query for the databases that ood keeps beside an app's."""
+    """Return a query that lists ood's helper databases for an app's database."""
     return (
         "SELECT schema_name FROM information_schema.schemata "
         f"WHERE LOCATE(BINARY {literal(auxiliary_name(login, ''))}, schema_name) = 1;\n"
@@ -159,6 +162,7 @@ def list_auxiliary_databases(login: Login) -> str:
 
 
 def kill_connections(users: Sequence[str], database: str) -> str:
+    """Return SQL that kills the connections of ``users``, and all those to ``database``."""
     return f"""\
 DELIMITER //
 BEGIN NOT ATOMIC
@@ -173,7 +177,7 @@ DELIMITER ;
 
 
 def limit_connections(users: Iterable[str]) -> str:
-    """Return the statements that keep some connections out of each user's reach.
+    """Return SQL that limits each user's connections, so that some remain for others.
 
     The server forgets its raised limit when it restarts. A user's limit that an administrator has
     set below the default stays.
@@ -207,6 +211,6 @@ def count_rows(tables: Iterable[str], limit: int | None = None) -> str:
 
 
 def option_file(login: Login) -> str:
-    """Return the content of a file with the password."""
+    """Return the content of a MariaDB client option file with the login's password."""
     escaped = login.password.replace("\\", "\\\\").replace('"', '\\"')
     return f'[client]\npassword="{escaped}"\n'

@@ -32,7 +32,7 @@ _FUNCTIONS_WITH_FROM = frozenset(b"EXTRACT TRIM SUBSTRING SUBSTR".split())
 
 @dataclass(frozen=True)
 class InsertStatement:
-    """A statement that inserts rows which it lists.
+    """A parsed ``INSERT ... VALUES`` or ``REPLACE ... VALUES`` statement.
 
     :ivar columns: the list of columns as it is written; empty means all.
     :ivar start: position of the rows.
@@ -44,6 +44,7 @@ class InsertStatement:
 
 
 def parse_insert(statement: Statement) -> InsertStatement | None:
+    """Parse an INSERT or REPLACE with a list of values; return None for other statements."""
     found = _INSERT.match(statement.text)
     if found is None:
         return None
@@ -51,6 +52,7 @@ def parse_insert(statement: Statement) -> InsertStatement | None:
 
 
 def unquote_name(name: bytes) -> bytes:
+    """Remove the backticks or double quotes from an SQL identifier."""
     return Token("name" if name[:1] in b'`"' else "word", name, 0, 0).value
 
 
@@ -75,6 +77,7 @@ class DdlStatement:
 
 
 def parse_ddl(statement: Statement) -> DdlStatement | None:
+    """Parse a CREATE, ALTER or DROP statement; return None for other statements."""
     tokens = list(islice(statement.tokens(), DEFINITION_TOKENS))
     keys = [token.key for token in tokens]
     if not keys or keys[0] not in {b"CREATE", b"ALTER", b"DROP"}:
@@ -97,7 +100,7 @@ def parse_ddl(statement: Statement) -> DdlStatement | None:
 
 
 def describe_statement(statement: Statement) -> str:
-    """Return what a statement is about, for messages."""
+    """Return a short description of a statement for messages, such as ``rows of users``."""
     if insert := parse_insert(statement):
         return f"rows of {display_text(insert.table)}"
     if definition := parse_ddl(statement):
@@ -110,6 +113,7 @@ Edit = tuple[int, int, bytes]
 
 
 def apply_edits(text: bytes, edits: Iterable[Edit]) -> bytes:
+    """Replace spans of ``text``; an edit that overlaps an earlier one is skipped."""
     parts: list[bytes] = []
     position = 0
     for start, end, new in sorted(edits):
@@ -120,7 +124,10 @@ def apply_edits(text: bytes, edits: Iterable[Edit]) -> bytes:
 
 
 def without_definer(definition: DdlStatement) -> Iterator[Edit]:
-    """Remove the definer, a user of another server; the one who loads the dump takes its place."""
+    """Yield the edit that removes a statement's DEFINER clause.
+
+    It names a user of another server; the user who loads the dump becomes the definer.
+    """
     options = definition.options
     keys = [token.key for token in options]
     for index in range(len(keys) - 2):
@@ -132,7 +139,7 @@ def without_definer(definition: DdlStatement) -> Iterator[Edit]:
 
 
 def database_qualifiers(tokens: Sequence[Token], database: bytes) -> Iterator[Token]:
-    """Yield the tokens that name a database in front of one of its objects.
+    """Yield the tokens that use ``database`` as a qualifier, as in ``database.table``.
 
     A table or an alias can have the same name, and stand in front of a column.
     """

@@ -70,14 +70,16 @@ _OMITTED_SETTINGS = (
     b", time_zone = '+00:00', foreign_key_checks = 0, "
     b"sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"
 )
-"""What the rows of ``mysqldump --compact`` rely on, though it leaves out the lines that say so."""
+"""Settings that the rows of ``mysqldump --compact`` rely on, though it leaves out the lines that
+say so.
+"""
 _WITHOUT_SETTINGS = (
     "the dump specifies no time zone, so its times are read as UTC, as mysqldump writes them"
 )
 
 
 class EventPolicy(Enum):
-    """What happens to the status of events."""
+    """Whether a load suspends MariaDB's scheduled events, resumes them, or leaves them."""
 
     KEEP = "keep"
     SUSPEND = "suspend"
@@ -99,7 +101,9 @@ class TargetDatabase:
 
 
 class StatementTranslator:
-    """:param names: names that the dump has for its own database.
+    """Rewrites a dump's statements to suit the target server and database.
+
+    :param names: names that the dump has for its own database.
     :param spellings: columns whose definitions in the dump lack their emoji.
 
     :ivar remarks: differences from the dump that its user should know.
@@ -199,7 +203,10 @@ class StatementTranslator:
             return written
         for candidate in _equivalents(*found.groups(b"")):
             if candidate in self._target.collations:
-                remark = f"this MariaDB has no collation {display_text(name)}; {display_text(candidate)} is used"
+                remark = (
+                    f"this MariaDB has no collation {display_text(name)}; "
+                    f"{display_text(candidate)} is used"
+                )
                 self.remarks[remark] = None
                 return candidate
         raise DumpError(
@@ -225,7 +232,7 @@ class StatementTranslator:
                 yield token.start + 1, token.end - 1, b",".join(filter(None, modes))
 
     def _omitted_settings(self, statement: Statement) -> Iterator[Edit]:
-        """Add them to the statement that mysqldump writes before its first table."""
+        """Add the session settings that a compact dump omits, before its first table."""
         for name, value in () if self._has_settings else parse_assignments(statement):
             if name.endswith((b"SQL_MODE", b"TIME_ZONE")):
                 self._has_settings = True

@@ -46,7 +46,9 @@ _BRACKETS = tuple(
 
 @dataclass
 class DumpSummary:
-    """:ivar names: names that the dump has for its database.
+    """The facts about a MariaDB dump that are needed to load it.
+
+    :ivar names: names that the dump has for its database.
     :ivar longest_bytes: the size of its longest statement.
     """
 
@@ -55,7 +57,10 @@ class DumpSummary:
 
 
 def validate_dump(read: Callable[[int], bytes]) -> DumpSummary:
-    """:raises DumpError: the dump is empty or incomplete, or isn't one database of MariaDB."""
+    """Read a whole MariaDB dump, check that it can be loaded, and return its summary.
+
+    :raises DumpError: the dump is empty or incomplete, or isn't one database of MariaDB.
+    """
     validator = _Validator()
     for statement in Lexer(read, validator.comment):
         validator.statement(statement)
@@ -147,7 +152,10 @@ class _Validator:
         elif verb in {b"COMMIT", b"ROLLBACK"}:
             self._transaction = 0
         elif verb == b"LOAD" and second in {b"DATA", b"XML"}:
-            reason = f"line {statement.line} of the dump reads another file with LOAD {display_text(second)}"
+            reason = (
+                f"line {statement.line} of the dump reads another file with "
+                f"LOAD {display_text(second)}"
+            )
             raise DumpError(reason, "export the rows as INSERT statements")
         elif verb == b"SET":
             self._check_charset(second, [token.value.upper() for token in head])

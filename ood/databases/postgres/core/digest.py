@@ -30,7 +30,7 @@ def _hash(data: bytes) -> int:
 def digest_dump(
     items: Iterable[tuple[Statement, StatementKind] | CopyData], *, zoned: bool
 ) -> dict[str, str]:
-    """Return a checksum for each object; the order of rows doesn't matter.
+    """Return a checksum for each object in a dump; the order of rows doesn't matter.
 
     Definitions count by name, because PostgreSQL rephrases them.
 
@@ -95,4 +95,5 @@ def _readable(name: bytes) -> str:
 
 
 def differing_objects(dump: Mapping[str, str], database: Mapping[str, str]) -> list[str]:
+    """Return the names of the objects whose checksums differ in a dump and a database."""
     return [name for name in {**dump, **database} if dump.get(name) != database.get(name)]

@@ -70,7 +70,9 @@ class Token(NamedTuple):
 
 @dataclass(frozen=True)
 class Statement:
-    """:ivar text: from its first word, without the semicolon.
+    """One SQL statement of a PostgreSQL dump.
+
+    :ivar text: from its first word, without the semicolon.
     :ivar standard: whether a backslash in an ordinary string is just a character.
     """
 
@@ -104,7 +106,7 @@ class Statement:
 
 
 class CopyData(NamedTuple):
-    """A piece of the data of COPY, cut anywhere; the last one is empty."""
+    """A chunk of a COPY statement's rows, which may end mid-row; the last chunk is empty."""
 
     data: bytes
 
@@ -201,7 +203,9 @@ class _Nesting:
 
 
 class Lexer:
-    """If the first line ends with CR LF, a terminal or Windows has converted all line breaks, also
+    """Splits a PostgreSQL dump into statements, COPY data, comments and psql commands.
+
+    If the first line ends with CR LF, a terminal or Windows has converted all line breaks, also
     those in strings, and they are converted back.
 
     :param read: returns up to that many bytes; none at the end.
@@ -217,7 +221,10 @@ class Lexer:
         self._ended = False
 
     def __iter__(self) -> Iterator[DumpItem]:
-        """:raises DumpError: the stream ends within a statement, or isn't SQL."""
+        """Yield the items of the dump.
+
+        :raises DumpError: the stream ends within a statement, or isn't SQL.
+        """
         while self._skip_space():
             line, first = self._line, self._buffer[self._position : self._position + 2]
             if first == b"--":

@@ -28,7 +28,8 @@ from ood.databases.postgres.core.statements import (
 )
 
 SYSTEM_DATABASES = frozenset({"", "postgres", "template1"})
-"""Those that every dump of pg_dumpall has; the empty name stands for the part before the first."""
+"""Databases that every dump of pg_dumpall has; the empty name stands for the part before the first.
+"""
 
 _HARMLESS = re.compile(r"\\(restrict|unrestrict|echo|set ON_ERROR_STOP)(\s[^\\`]*)?")
 _ENCODING = re.compile(r"\\encoding\s+(\w+)\s*")
@@ -41,7 +42,7 @@ _ADMINER = re.compile(rb"-- Adminer \S+ PostgreSQL .*dump")
 _ADMINER_END = re.compile(rb"-- \d{4}-\d\d-\d\d \d\d:\d\d")
 _MYSQL = re.compile(rb"-- (MySQL dump|MariaDB dump|phpMyAdmin SQL|Adminer \S+ (MySQL|MariaDB))")
 _CLEANING = re.compile(r"ALTER (FOREIGN )?TABLE |ALTER PUBLICATION |CREATE OR REPLACE VIEW ")
-"""What ``pg_dump --clean`` writes among its DROP statements."""
+"""Statements that ``pg_dump --clean`` writes among its DROP statements."""
 _NEW_TABLE = re.compile(r"CREATE (?:UNLOGGED )?TABLE (\S+ \. \S+) ")
 _ACTING = re.compile(r"SET SESSION AUTHORIZATION '|ALTER DEFAULT PRIVILEGES FOR ROLE ")
 _BEFORE_ROLE = ("AUTHORIZATION", "ROLE")
@@ -57,7 +58,7 @@ _OF_THE_SERVER = frozenset(
 
 
 class DumpSummary(msgspec.Struct, frozen=True, kw_only=True):
-    """What has to be known of a dump before it is loaded.
+    """The facts about a PostgreSQL dump that are needed to load it.
 
     :ivar database: the name that the dump connects to for its content; empty if it has none.
     :ivar locale: that of its CREATE DATABASE.
@@ -84,7 +85,10 @@ class _Database:
 
 
 class DumpOutline:
-    """:ivar database: the one that the current statement is for."""
+    """Tracks the structure of a PostgreSQL dump as it is read, and checks that it is whole.
+
+    :ivar database: the database that the current statement is for.
+    """
 
     def __init__(self) -> None:
         self.database = ""

@@ -1,4 +1,4 @@
-"""What a PostgreSQL database has besides its content, and only a superuser can give it.
+"""The properties of a PostgreSQL database that only a superuser can restore.
 
 All of it is read from the catalogs and reaches the superuser as quoted names and values.
 """
@@ -22,7 +22,9 @@ _ELEMENT = re.compile(r'"((?:[^"]|"")*)"|([^,\s]+)')
 
 
 class Locale(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar provider: ``c`` for libc, ``i`` for ICU, ``b`` for built in.
+    """The encoding and locale of a PostgreSQL database.
+
+    :ivar provider: ``c`` for libc, ``i`` for ICU, ``b`` for built in.
     :ivar name: the locale of a provider other than libc.
     """
 
@@ -34,7 +36,10 @@ class Locale(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Extension(msgspec.Struct, frozen=True):
-    """:ivar of_site: whether the app created it, and one of the administrator's requires it."""
+    """A PostgreSQL extension, and the schema that it is installed in.
+
+    :ivar of_site: whether the app created it, and one of the administrator's requires it.
+    """
 
     name: str
     schema: str
@@ -42,7 +47,10 @@ class Extension(msgspec.Struct, frozen=True):
 
 
 class PrivilegeGrant(msgspec.Struct, frozen=True):
-    """:ivar target: an object of an extension, as SQL; empty for the database."""
+    """A privilege granted to a PostgreSQL role.
+
+    :ivar target: an object of an extension, as SQL; empty for the database.
+    """
 
     role: str
     privilege: str
@@ -50,7 +58,7 @@ class PrivilegeGrant(msgspec.Struct, frozen=True):
 
 
 class Publication(msgspec.Struct, frozen=True):
-    """A publication of all tables."""
+    """A PostgreSQL publication of all tables, for logical replication."""
 
     name: str
     publish: str
@@ -58,7 +66,7 @@ class Publication(msgspec.Struct, frozen=True):
 
 
 class AdminObjects(msgspec.Struct, frozen=True, kw_only=True):
-    """What an administrator has added inside a database."""
+    """The extensions, grants and publications that an administrator added to a database."""
 
     extensions: tuple[Extension, ...] = ()
     grants: tuple[PrivilegeGrant, ...] = ()
@@ -66,7 +74,9 @@ class AdminObjects(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DatabaseProperties(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar settings: the role and ``name=value`` of each setting in the database.
+    """The locale, settings, grants and other attributes of a PostgreSQL database.
+
+    :ivar settings: the role and ``name=value`` of each setting in the database.
     :ivar role_settings: ``name=value`` of the app's role in all databases.
     :ivar slots: replication slots, which can't be carried over.
     """
@@ -81,7 +91,7 @@ class DatabaseProperties(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True):
-    """The file beside a dump.
+    """Facts about a PostgreSQL database that are stored in a file beside its dump.
 
     :ivar role: the app's role when the dump was made.
     :ivar properties: None for an external database, whose administrator isn't this machine's.
@@ -168,13 +178,16 @@ FROM pg_class WHERE oid IN (SELECT unnest(extconfig) FROM pg_extension
 
 
 def set_extension_table_access(role: str, *, writable: bool) -> str:
-    """Let a role fill the tables of extensions that dumps have rows for, or end that."""
+    """Return SQL that grants or revokes write access to extensions' configuration tables.
+
+    Dumps have rows for these tables.
+    """
     change = "GRANT %s ON %s TO %I" if writable else "REVOKE %s ON %s FROM %I"
     return CONFIGURATION_TABLES.format(change=change, role=literal(role))
 
 
 def locale_options(locale: Locale) -> str:
-    """Return the options of CREATE DATABASE."""
+    """Return the options of CREATE DATABASE that select a locale."""
     provider = {"i": "icu", "b": "builtin"}.get(locale.provider)
     other = f" LOCALE_PROVIDER {provider} {provider}_LOCALE {literal(locale.name)}"
     return (
@@ -184,7 +197,7 @@ def locale_options(locale: Locale) -> str:
 
 
 def merge_admin_objects(additions: Iterable[AdminObjects]) -> AdminObjects:
-    """Combine additions; of two with one name, the first counts."""
+    """Merge sets of extensions, grants and publications; for a duplicate name, the first wins."""
     extensions: dict[str, Extension] = {}
     publications: dict[str, Publication] = {}
     grants: list[PrivilegeGrant] = []
@@ -202,7 +215,7 @@ def merge_admin_objects(additions: Iterable[AdminObjects]) -> AdminObjects:
 
 
 def create_admin_objects(additions: AdminObjects, role: str) -> Iterator[str]:
-    """Yield statements for a database in which the app has created nothing yet."""
+    """Yield SQL that creates extensions and publications in a database that is still empty."""
     owner = identifier(role)
     for extension in additions.extensions:
         schema = identifier(extension.schema)
@@ -221,7 +234,10 @@ def create_admin_objects(additions: AdminObjects, role: str) -> Iterator[str]:
 def grant_statements(
     grants: Iterable[PrivilegeGrant], database: str, roles: Mapping[str, str]
 ) -> Iterator[str]:
-    """:param roles: the present names of those that may get privileges."""
+    """Yield a GRANT statement for each privilege of a known role, or of PUBLIC.
+
+    :param roles: the present names of the roles that may get privileges.
+    """
     for granted in grants:
         if granted.role == EVERYBODY or granted.role in roles:
             target = granted.target or f"DATABASE {identifier(database)}"
@@ -230,7 +246,7 @@ def grant_statements(
 
 
 def set_setting(setting: str, *, role: str = EVERYBODY, database: str = "") -> str:
-    """Return the statement for ``name=value`` of a role, a database or both."""
+    """Return the ALTER statement that sets ``name=value`` for a role, a database or both."""
     name, _, value = setting.partition("=")
     values = [value]
     if name in LIST_SETTINGS:

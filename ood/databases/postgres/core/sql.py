@@ -186,7 +186,7 @@ def literal(text: str) -> str:
 
 
 def auxiliary_name(purpose: str, name: str) -> str:
-    """Return the name of a role or database of ood's that belongs to the app's ``name``.
+    """Return the name of ood's helper role or database for an app's role or database.
 
     No app's name has a hyphen, and the hash tells apart long names that begin alike.
     """
@@ -194,8 +194,9 @@ def auxiliary_name(purpose: str, name: str) -> str:
 
 
 def maintenance_role(login: Login) -> str:
-    """Return the role for ood's work. It has the app's rights and password, but connections of its
-    own.
+    """Return the name of the role with which ood works on an app's database.
+
+    It has the app's privileges and password, but a connection limit of its own.
     """
     return auxiliary_name(OWN_ROLE, login.user)
 
@@ -206,25 +207,27 @@ def create_role(login: Login, verifier: str) -> str:
 
 
 def create_role_if_missing(role: str, options: str) -> str:
+    """Return a psql script that creates a role unless it exists."""
     create = literal(f"CREATE ROLE {identifier(role)} {options}")
     return f"SELECT {create} WHERE to_regrole({literal(identifier(role))}) IS NULL \\gexec\n"
 
 
 def prepare_roles(login: Login, verifier: str) -> str:
-    """Return the statements that limit an app's connections, and set up :func:`maintenance_role`."""
+    """Return SQL that limits an app's connections and sets up ood's maintenance role."""
     role, own = identifier(login.user), identifier(maintenance_role(login))
     options = f"LOGIN CONNECTION LIMIT {OWN_CONNECTIONS_MAX} PASSWORD '{verifier}'"
     limit = LIMIT_CONNECTIONS.format(
         role=literal(login.user), percent=CONNECTIONS_PERCENT, own=OWN_CONNECTIONS_MAX
     )
     return (
-        f"BEGIN;\n{create_role_if_missing(maintenance_role(login), '')}ALTER ROLE {own} {options};\n"
+        f"BEGIN;\n{create_role_if_missing(maintenance_role(login), '')}"
+        f"ALTER ROLE {own} {options};\n"
         f"GRANT {role} TO {own};\nALTER ROLE {own} SET role = {role};\n{limit}COMMIT;\n"
     )
 
 
 def default_locale(encoding: str) -> str:
-    """Return options of CREATE DATABASE.
+    """Return the locale options of CREATE DATABASE for a new UTF-8 database.
 
     :param encoding: that of the server's locale, which is used if it can represent all characters.
     """
@@ -249,7 +252,7 @@ def transfer_ownership(login: Login) -> str:
 
 
 def drop_database(name: str) -> str:
-    """Return statements that also work if the app has made its database a template."""
+    """Return SQL that drops a database, even if the app has made it a template."""
     ordinary = literal(f"ALTER DATABASE {identifier(name)} IS_TEMPLATE false")
     return (
         f"SELECT {ordinary} FROM pg_database WHERE datname = {literal(name)} AND datistemplate"  # noqa: S608 - quoted
@@ -258,7 +261,10 @@ def drop_database(name: str) -> str:
 
 
 def drop_roles(login: Login) -> str:
-    """A role with objects or privileges in another database stays for these, but is locked."""
+    """Return SQL that drops an app's role and ood's maintenance role for it.
+
+    A role with objects or privileges in another database stays for these, but is locked.
+    """
     blocks = (
         f"BEGIN DROP ROLE IF EXISTS {role}; EXCEPTION WHEN dependent_objects_still_exist "
         f"THEN ALTER ROLE {role} NOLOGIN PASSWORD NULL; END"
@@ -268,12 +274,15 @@ def drop_roles(login: Login) -> str:
 
 
 def as_hex(query: str) -> str:
-    """Print a query's only value on one line, whatever it contains."""
+    """Wrap a query so that it prints its only value in hex, and thus on one line."""
     return f"SELECT encode(convert_to(({query})::text, 'UTF8'), 'hex');\n"
 
 
 def try_each(statements: Iterable[str], ending: str) -> str:
-    """Run each statement in a transaction of its own; print the indexes of those that fail."""
+    """Return a psql script that tries statements, and prints the indexes of failed ones.
+
+    Each runs in a transaction of its own, which ends with ``ending``.
+    """
     return "\\set ON_ERROR_STOP off\n" + "".join(
         f"BEGIN;\n{statement}\n\\if :ERROR\n\\echo {index}\n\\endif\n{ending};\n"
         for index, statement in enumerate(statements)
@@ -304,6 +313,7 @@ WHERE pg_has_role(lomowner, 'USAGE') \\gexec
 
 
 def truncate_large_object(number: int) -> str:
+    """Return SQL that empties the large object with this OID."""
     writing = 0x20000
     return (
         "SELECT pg_catalog.lo_truncate(descriptor, 0), pg_catalog.lo_close(descriptor)"  # noqa: S608 - numbers
@@ -312,7 +322,7 @@ def truncate_large_object(number: int) -> str:
 
 
 def missing_role_remark(role: str) -> str:
-    """Return the remark for a role that a dump names."""
+    """Return the message for a role that a dump refers to, but the server lacks."""
     return (
         f"this server has no role {role}, so its privileges, policies and settings were left out;"
         f" to get them, run CREATE ROLE {identifier(role)} and load again"
@@ -320,7 +330,10 @@ def missing_role_remark(role: str) -> str:
 
 
 def count_rows(lock_seconds: int, limit: int | None = None) -> str:
-    """With a limit, each table has its own transaction, which can't deadlock with a migration."""
+    """Return a psql script that counts the rows of each table, up to ``limit``.
+
+    With a limit, each table has its own transaction, which can't deadlock with a migration.
+    """
     begin = "" if limit else "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;\n"
     return begin + COUNTS.format(seconds=lock_seconds, limit=limit or "ALL")
 

@@ -14,6 +14,8 @@ SHOWN_CHARACTERS_MAX = 80
 
 
 class StatementKind(Enum):
+    """The category of a statement in a PostgreSQL dump, which decides how it is loaded."""
+
     ROWS = auto()
     IGNORED = auto()
     """Concerns the server that the dump came from, or the session of its own restore."""
@@ -110,7 +112,7 @@ def parse_owner_change(statement: Statement) -> tuple[str, str]:
 
 
 def name_after(statement: Statement, *keywords: str) -> Token | None:
-    """Return the name that follows the first of these keywords."""
+    """Return the identifier that follows the first of ``keywords`` in an SQL statement."""
     tokens = statement.tokens()
     if not any(token.text.upper() in keywords for token in tokens):
         return None
