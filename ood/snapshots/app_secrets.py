@@ -25,15 +25,17 @@ PUSH, DEPLOY_KEY = "push.json", "deploy-key"
 KEY_FILES = ("", ".pub")
 """Suffixes of a key's files."""
 ROTATED, UNFINISHED = "renewed", "unfinished"
-"""Directory with each app's previous variables, and the mark of a renewal in progress."""
+"""Directory with each app's previous variables, and the mark of a rotation in progress."""
 PUSH_SECRET_BYTES = 20
 
 
 class AppSecrets:
-    """:param directory: holds the keys; only ood's user can read it.
+    """Stores, saves and restores apps' deploy keys and webhook secrets.
+
+    :param directory: holds the keys; only ood's user can read it.
     :param key: this machine's key, from which webhooks' secrets are derived.
     :param identity: returns the name that an app keeps through renames.
-    :ivar interrupted: the apps whose renewal an earlier ood left unfinished, with its time.
+    :ivar interrupted: the apps whose rotation an earlier ood left unfinished, with its time.
     """
 
     def __init__(self, directory: Path, key: bytes, identity: Callable[[str], str] = str) -> None:
@@ -108,7 +110,7 @@ class AppSecrets:
         self.set_webhook_secret(name, PushSecret(self.webhook_secret(name).address, secret))
 
     def begin_rotation(self, name: str) -> None:
-        """Record that an app's secrets are being renewed.
+        """Record that an app's secrets are being rotated.
 
         :raises StoreError: that failed.
         """
@@ -128,9 +130,9 @@ class AppSecrets:
         self.interrupted.pop(name, None)
 
     def keep_previous(self, name: str, variables: Mapping[str, str]) -> Path:
-        """Save variables before they are renewed, because data may be encrypted with them."""
+        """Save variables before they are rotated, because data may be encrypted with them."""
         file = self._directory / ROTATED / name / "previous.env"
-        file.parent.mkdir(mode=0o700, exist_ok=True)  # a renewal begins only for a part's app
+        file.parent.mkdir(mode=0o700, exist_ok=True)  # missing if the app is a component
         earlier = file.read_bytes() if file.exists() else b""
         lines = (
             f"# until {to_rfc3339(wall_time())}",

@@ -14,7 +14,9 @@ from ood.snapshots.saved_app import SavedAppDirectory
 
 
 class SnapshotJob:
-    """:ivar saved: the directory that it writes.
+    """A file copy or database dump for a snapshot, running in the background.
+
+    :ivar saved: the directory that it writes.
     :ivar placeholder: the gap that the snapshot has on disk until the work has succeeded.
     :ivar is_ready: whether it has got far enough for the command that started it.
     """

@@ -12,7 +12,7 @@ from ood.persistent_files.core.file_changes import SQLITE_SIDECARS
 def resolve_excluded_paths(
     entries: Iterable[str], trees: Mapping[str, str], home: str, data: str, *, is_release: bool
 ) -> dict[str, tuple[str, ...]]:
-    """Return the paths that entries lead to, by tree and relative to it; blocks on the disk.
+    """Resolve entries of ``backupExclude`` to relative paths by directory tree; blocks.
 
     :param home: the app's directory, if it has one; ``data`` is its data directory.
     """

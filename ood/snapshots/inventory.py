@@ -1,6 +1,6 @@
 """Lists everything needed to restore an app, including data that ood can't save.
 
-Copies, backups, moves and ``ood doctor`` all go by it.
+Snapshots, backups, moves and ``ood doctor`` all go by it.
 """
 
 from __future__ import annotations
@@ -68,7 +68,9 @@ STARTED_BY_SHELL = ("npm", "sh", "bash", "dash")
 
 @dataclass(frozen=True, kw_only=True)
 class Inventory:
-    """:ivar trees: paths of its directory trees, by name.
+    """The directories, databases and other files that make up an app's data.
+
+    :ivar trees: paths of its directory trees, by name.
     :ivar files: files elsewhere that its settings name.
     :ivar gaps: what can't be saved, as far as settings and sources show it.
     :ivar borrowed: the databases that only its variables name, and the apps they are saved with.
@@ -101,7 +103,7 @@ def app_trees(apps: Path, name: str, app: App) -> dict[str, str]:
 def excluded_paths(
     apps: Path, name: str, app: App, entries: Iterable[str]
 ) -> dict[str, tuple[str, ...]]:
-    """Return where entries of ``backupExclude`` lead, by tree and relative to it; blocks."""
+    """Resolve an app's ``backupExclude`` to relative paths by directory tree; blocks."""
     trees = app_trees(apps, name, app)
     home = f"{trees[RELEASE]}/{app.directory}" if RELEASE in trees else trees.get(CWD, "")
     return backup_exclude.resolve_excluded_paths(
@@ -119,11 +121,12 @@ def take_inventory(
     facts: DatabaseFacts,
     others: Sequence[tuple[str, Login]] = (),
 ) -> Inventory:
-    """Return an app's inventory; blocks on the disk.
+    """List an app's directories, databases and files, and data that can't be saved; blocks.
 
     :param apps: directory with all apps' files.
     :param databases: its databases on this machine.
-    :param known: the databases that are saved with it, its app and parts, or on another machine.
+    :param known: the databases that are saved with it, with its parent app or components, or on
+        another machine.
     :param others: the databases of all other apps, each with its app.
     """
     trees, running = app_trees(apps, name, app), resolve_app(str(apps), name, app)
@@ -194,7 +197,7 @@ def _named_paths(
 
 
 def _project(running: App) -> Project:
-    return Project(DiskFiles(Path(running.cwd)))  # a shared file is a link out of it
+    return Project(DiskFiles(Path(running.cwd)))  # persistent files may link out of it
 
 
 def _start(project: Project, running: App) -> str:
@@ -220,7 +223,7 @@ def _loaded_env_files(project: Project, facts: DatabaseFacts) -> list[str]:
 
 
 def used_paths(apps: Path, name: str, app: App) -> set[str]:
-    """Return the real paths that a program's variables, settings and links lead to.
+    """Return the real paths that an app's environment, settings and symlinks point to.
 
     Blocks on the disk.
     """
@@ -231,7 +234,7 @@ def used_paths(apps: Path, name: str, app: App) -> set[str]:
 
 
 def outside_data_paths(apps: Path, name: str, app: App) -> list[str]:
-    """Return what a program uses outside its directories, which ood never copies; blocks."""
+    """Return the paths that an app uses outside its directories, which aren't saved; blocks."""
     trees = (str(apps / name), *app_trees(apps, name, app).values())
     own = [os.path.realpath(path) for path in trees]
     used = (path for path in used_paths(apps, name, app) if _may_be_data(path))
@@ -252,13 +255,13 @@ def _links(top: str) -> Iterator[str]:
 
 
 def has_login(env: Mapping[str, str], login: Login) -> bool:
-    """Whether variables have the password that ood has made for a database, and lead there."""
+    """Whether environment variables hold the address and password of a database of ood's."""
     has_password = any(login.password in value for value in env.values())
     return not login.external and has_password and uses_database(env, login)
 
 
 def read_app_variables(apps: Path, name: str, app: App) -> dict[str, str]:
-    """Return the variables in a program's settings and any env file that it may load; blocks."""
+    """Return an app's environment variables from its settings and .env files; blocks."""
     running = resolve_app(str(apps), name, app)
     project = _project(running)
     paths = (*project.names(), *(f"config/{file}" for file in project.names("config")))
@@ -267,7 +270,10 @@ def read_app_variables(apps: Path, name: str, app: App) -> dict[str, str]:
 
 
 def _variables(running: App, loaded: Sequence[str]) -> dict[str, str]:
-    """:param loaded: env files besides the usual ones, and those that its command names."""
+    """Merge the variables from an app's env files and its settings.
+
+    :param loaded: env files besides the usual ones, and those that its command names.
+    """
     project, commands = _project(running), [*running.node_args, *running.args]
     with suppress(BrokenPackageError):
         commands += (project.scripts.get(key, "") for key in ("start", *running.args))
@@ -285,7 +291,7 @@ def _variables(running: App, loaded: Sequence[str]) -> dict[str, str]:
 def borrowed_database_gaps(
     name: str, borrowed: Mapping[str, Sequence[str]], included: Collection[str]
 ) -> list[DataGap]:
-    """Describe an app's databases that are saved only with apps other than the ``included``."""
+    """Return warnings for databases that an app uses, but no ``included`` app owns."""
     return [
         DataGap(
             app=name,
@@ -298,7 +304,7 @@ def borrowed_database_gaps(
 
 
 def outside_path_gap(name: str, source: str, path: str, data: str) -> DataGap:
-    """Describe files of an app that are outside its directories.
+    """Return the warning that a path isn't saved, being outside the app's directories.
 
     :param source: what leads there, with a verb.
     :param data: the app's data directory.
@@ -308,7 +314,7 @@ def outside_path_gap(name: str, source: str, path: str, data: str) -> DataGap:
 
 
 def service_files(settings: Settings) -> list[str]:
-    """Return the files that the service's own settings name, except those of packages."""
+    """Return the files that ood's global settings refer to, except for system files."""
     programs = (*(target.command for target in settings.notify), settings.acme_dns_hook)
     paths = (
         *settings.error_pages.values(),
@@ -407,7 +413,10 @@ def _linked_engines(cwd: str) -> Iterator[str]:
 
 
 def _database_gap(name: str, engine: str, source: str, taken: Collection[str] = ()) -> DataGap:
-    """:param taken: the engines in which the app has a database; it can have one in each."""
+    """Return the warning about a database that ood doesn't save.
+
+    :param taken: the engines in which the app has a database; it can have one in each.
+    """
     title = TITLES.get(engine, engine)
     text = f"{source} a database{f' in {title}' if title else ''} that ood doesn't save"
     hint = f"put its URL into a file, and run: ood database add {quote(name)} --url-file FILE"

@@ -23,7 +23,7 @@ BYTES_MAX = 64 << 20
 
 
 def save(app: str, paths: Iterable[str], saved: Path) -> Iterator[DataGap]:
-    """Copy files into a saved app; yield those that can't be saved."""
+    """Copy files that settings refer to into ``saved``; yield a warning for each failure."""
     for path in dict.fromkeys(paths):
         try:
             with open(userfiles.open_file(path, keys=True), "rb") as file:
@@ -46,7 +46,7 @@ def save(app: str, paths: Iterable[str], saved: Path) -> Iterator[DataGap]:
 def restore(
     saved: Path, aside: Path, owner: Callable[[int, int], tuple[int, int]]
 ) -> Iterator[str]:
-    """Put back the saved files that are missing; yield what the user has to know.
+    """Restore missing files that settings refer to; yield notes about those that can't be.
 
     :param aside: where to put files that can't be put in their place.
     :param owner: maps their owner and group to this machine's.
@@ -95,7 +95,7 @@ def missing_directories(path: str) -> list[str]:
 
 
 def make_directories(path: str) -> None:
-    """Create a directory and its parents, with the rights of whoever can change that path."""
+    """Create a directory and its parents, as the user who can change that path."""
     for missing in missing_directories(os.path.normpath(path)):
         with userfiles.open_parent(missing, follow=False) as (parent, name):
             os.mkdir(name, dir_fd=parent)

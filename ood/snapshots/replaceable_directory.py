@@ -38,7 +38,7 @@ _log = Logger()
 
 @contextmanager
 def open_app_directory(path: str) -> Iterator[int]:
-    """Yield an open directory, resolved with the rights of the user who can change the path.
+    """Open a directory as the user who can change its path; yield the descriptor.
 
     :raises OSError: it doesn't exist.
     """
@@ -251,7 +251,7 @@ class ReplaceableDirectory:
 
 
 def discard_staging(directories: Iterable[str], interrupt: Event) -> bool:
-    """Remove the prepared and the previous content of directories; return False if interrupted."""
+    """Remove a restore's staging files from directories; return False if interrupted."""
     for path in directories:
         try:
             with ReplaceableDirectory(path) as directory:

@@ -15,7 +15,7 @@ from ood.common.atomic import replace_file, sync_directory
 PREPARING = "preparing"
 """The new content is being put beside the live one, which is unchanged."""
 REPLACING = "replacing"
-"""Databases that can't be loaded beside are being overwritten; an undo loads the copy."""
+"""Databases that can't be loaded beside are being overwritten; an undo loads the snapshot."""
 COMMITTED = "committed"
 """The new content is complete and is being switched to. It is finished rather than undone."""
 CLEANING = "cleaning"
@@ -28,7 +28,7 @@ TreePath = tuple[str, str]
 
 
 class PreservedPath(NamedTuple):
-    """A live file or directory that the switch moves into the new content.
+    """A live file or directory that a restore keeps, by moving it into the restored tree.
 
     :ivar inode: tells it from whatever has its name when the switch is repeated; 0 if missing.
     """
@@ -39,7 +39,9 @@ class PreservedPath(NamedTuple):
 
 
 class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar before: the app's previous settings; None if it didn't exist.
+    """The stored progress of a restore, from which it is finished or undone after a crash.
+
+    :ivar before: the app's previous settings; None if it didn't exist.
     :ivar after: its new settings.
     :ivar directories: directories that are replaced.
     :ivar filled: those of them that had no content; ``made`` are those that didn't exist, with
@@ -52,10 +54,10 @@ class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
     :ivar carried: the live files that the new content has left out.
     :ivar records: ood's own files to write, by path.
     :ivar staged: engines whose databases are loaded beside the live ones.
-    :ivar undumped: those of them whose previous content isn't in the copy.
+    :ivar undumped: those of them whose previous content isn't in the snapshot.
     :ivar overwritten: engines whose databases are loaded in place; None means all.
     :ivar created: engines of databases that the app didn't have.
-    :ivar occasion: name of the command's copies.
+    :ivar occasion: name of the command's snapshots.
     """
 
     state: str
@@ -78,7 +80,7 @@ class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class JournalStore:
-    """One file for each app.
+    """Stores the journals of restores, in one file for each app.
 
     :param directory: directory of the files.
     """

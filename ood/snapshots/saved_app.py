@@ -43,7 +43,7 @@ reads, unless it excludes paths or has compressed dumps.
 """
 RECORDS = "records"
 FOUND = "beside.json"
-"""The record of the shared paths that ood has found by itself."""
+"""The record of the persistent paths that ood has found by itself."""
 CERTIFICATES = "certificates"
 DATABASES = "databases"
 
@@ -53,7 +53,9 @@ K = TypeVar("K")
 
 
 class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar engine: the name of its engine; ``name`` is the database's name.
+    """The description of one database dump in a snapshot or backup.
+
+    :ivar engine: the name of its engine; ``name`` is the database's name.
     :ivar external: login for an external database, which another machine can use, too.
     :ivar server: what tells its server from another with the same address; may be empty.
     :ivar rows: number of rows by table, or of keys, before and after the dump.
@@ -73,14 +75,16 @@ class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class SavedAppInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar time: time of the copy, as RFC 3339 in UTC.
+    """The description of an app's snapshot or backup, stored in ``site.json``.
+
+    :ivar time: when it was saved, as RFC 3339 in UTC.
     :ivar release: its release; empty if it ran its own directory.
     :ivar platform: platform of its programs; empty for any.
     :ivar owner: ids of the app's user and group.
     :ivar users: names of files' other owners, by id.
     :ivar size: in bytes.
     :ivar outside: targets of links to other files of the app, which aren't included.
-    :ivar directory: the original path of the tree ``cwd``; not in the oldest copies.
+    :ivar directory: the original path of the tree ``cwd``; not in the oldest snapshots.
     :ivar real_directory: where that path led, if it has a symlink; otherwise empty.
     :ivar closed: whether a parent of that directory kept other users out.
     :ivar partial: whether only databases were saved.
@@ -123,7 +127,7 @@ class SavedAppInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class SavedAppDirectory:
-    """Reads and writes a saved app's records.
+    """A directory with an app's saved files, dumps and settings, as in a snapshot or backup.
 
     :ivar path: its directory.
     """
@@ -227,7 +231,7 @@ def look_up_existing(keys: Iterable[K], find: Callable[[K], T]) -> dict[K, T]:
 
 
 def release_record_paths(apps: Path, name: str, release: str) -> dict[str, Path]:
-    """Return the files with ood's records about a release, by their names in a copy."""
+    """Return the paths of a release's metadata files, by their names in a snapshot."""
     return {
         "release.json": apps / name / "releases" / f"{release}.json",
         "manifest.json": apps / name / "manifests" / f"{release}.json",

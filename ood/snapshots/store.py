@@ -1,10 +1,10 @@
-"""Copies of apps on this machine, from before a command changed their data.
+"""Snapshots of apps on this machine, from before a command changed their data.
 
 ==============================  ===============================================
 ``copies/APP/NAME/``            a saved app, with its label in ``copy.json``
 ``copies/APP/.draft-NAME/``     files copied ahead, while the app still runs
 ``copies/APP/.former.json``     the last settings of a deleted or moved app
-``copies/APP/.uncopied``        a migration has failed without a copy
+``copies/APP/.uncopied``        a migration has failed without a snapshot
 ==============================  ===============================================
 """
 
@@ -48,7 +48,7 @@ T = TypeVar("T")
 
 
 class _Label(msgspec.Struct, frozen=True):
-    """See :class:`Snapshot`. The first release with copies wrote no labels."""
+    """A snapshot's order, reason and kind; see :class:`Snapshot`. The oldest have no label."""
 
     order: str
     reason: str = ""
@@ -57,7 +57,9 @@ class _Label(msgspec.Struct, frozen=True):
 
 
 class SnapshotStore:
-    """:ivar directory: contains the copies by app and name.
+    """Lists, labels and prunes the snapshots on this machine's disk.
+
+    :ivar directory: contains the snapshots by app and name.
     :ivar drafts: the files that are copied ahead for updates, by app.
     :ivar dumps: the dumps that run in the background, by snapshot, oldest first.
     :param interrupt: set to interrupt removals, which are continued at the next start.
@@ -86,13 +88,13 @@ class SnapshotStore:
         self._last_name = ""
 
     def next_name(self) -> str:
-        """Return a name that sorts after those of all copies of all apps."""
+        """Return a name that sorts after those of all snapshots of all apps."""
         names = (self._last_name, *(path.name for path in self.directory.glob("[!.]*/[!.]*")))
         self._last_name = next_timestamped_name(names, wall_time(), "%Y%m%d-%H%M%S-%f")
         return self._last_name
 
     def list_snapshots(self, app: str) -> list[Snapshot]:
-        """Return the complete copies of an app, newest first."""
+        """Return the complete snapshots of an app, newest first."""
         found = []
         for path in self._paths(app):
             with suppress(OodError):
@@ -100,7 +102,10 @@ class SnapshotStore:
         return sorted(found, key=lambda snapshot: snapshot.order, reverse=True)
 
     def describe(self, path: Path) -> Snapshot:
-        """:raises OodError: the copy is incomplete."""
+        """Return the description of the snapshot at ``path``.
+
+        :raises OodError: the snapshot is incomplete.
+        """
         saved_app, label = SavedAppDirectory(path).read_info(), _label(path)
         job = self.dumps.get(path)
         placeholder = None if job is None else job.placeholder
@@ -124,7 +129,7 @@ class SnapshotStore:
         )
 
     def find(self, app: str, name: str) -> Path:
-        """Return the path of a copy.
+        """Return the path of a snapshot.
 
         :raises NotFoundError: there is none with that name.
         """
@@ -142,7 +147,7 @@ class SnapshotStore:
         return self.directory / app
 
     def new(self, app: str, occasion: SnapshotOccasion) -> SavedAppDirectory:
-        """Create the directory for another copy."""
+        """Create the directory for another snapshot."""
         path = self._of(app) / occasion.name
         if path.exists() or path in self._discarded:  # a move makes two
             path = path.with_name(self.next_name())
@@ -150,7 +155,7 @@ class SnapshotStore:
         return SavedAppDirectory(path)
 
     def label(self, path: Path, occasion: SnapshotOccasion) -> None:
-        """Record why a copy was made, or how that command has ended."""
+        """Record why a snapshot was made, or how that command has ended."""
         is_new = not (path / LABEL).exists()
         order = self.next_name() if is_new else _label(path).order
         label = _Label(order, occasion.reason, occasion.kind, occasion.has_losses)
@@ -161,11 +166,11 @@ class SnapshotStore:
                 self.mark_next_doubtful(path.parent.name)
 
     def mark_next_doubtful(self, app: str) -> None:
-        """Mark an app's next copy as doubtful, with an empty file, since the disk may be full."""
+        """Mark an app's next snapshot as doubtful, with an empty file: the disk may be full."""
         (self._of(app) / DOUBTFUL_MARK).touch()
 
     def draft(self, app: str) -> SavedAppDirectory:
-        """Return a new place for files that are copied ahead."""
+        """Return a new directory for files that are copied ahead."""
         return SavedAppDirectory(self.directory / app / f"{DRAFT}-{self.next_name()}")
 
     @staticmethod
@@ -203,7 +208,7 @@ class SnapshotStore:
             await job.stop()
 
     def newest_files(self, app: str) -> SavedAppDirectory | None:
-        """Return the newest copy whose unchanged files another one can share."""
+        """Return the newest snapshot whose unchanged files another one can share."""
         whole = (snapshot.name for snapshot in self.list_snapshots(app) if not snapshot.partial)
         name = next(whole, None)
         return None if name is None else SavedAppDirectory(self.directory / app / name)
@@ -236,7 +241,7 @@ class SnapshotStore:
         return {path: snapshot for path, snapshot in old.items() if not self.is_used(path)}
 
     async def make_room(self, size: int = 0, apps: Sequence[str] = ()) -> bool:
-        """See :meth:`ISnapshotBase.make_room`.
+        """Remove old snapshots to free disk space; see :meth:`ISnapshotBase.make_room`.
 
         :param apps: the apps whose snapshots give way; by default, all.
         """

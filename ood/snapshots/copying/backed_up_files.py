@@ -14,16 +14,17 @@ SUFFIX = ".stored"
 
 
 def file_record(path: str, status: os.stat_result) -> str:
-    """Identify one version of a file."""
+    """Return the record ``INODE:CTIME:SIZE:PATH``, which identifies a version of a file."""
     return f"{status.st_ino}:{status.st_ctime_ns}:{status.st_size}:{path}"
 
 
 def path_in_record(record: str) -> str:
+    """Return the path in a record of the form ``INODE:CTIME:SIZE:PATH``."""
     return record.split(":", 3)[3]
 
 
 def read_file_list(directory: str | os.PathLike[str], tree: str) -> list[str]:
-    """Return the records of a tree; none if it has no list."""
+    """Read the list of a directory tree's backed-up files; empty if there is no list."""
     try:
         with open(os.path.join(directory, tree + SUFFIX), "rb") as file:
             return os.fsdecode(file.read()).split("\0")[:-1]
@@ -32,12 +33,15 @@ def read_file_list(directory: str | os.PathLike[str], tree: str) -> list[str]:
 
 
 def write_file_list(directory: str | os.PathLike[str], tree: str, records: Iterable[str]) -> None:
+    """Write the list of a directory tree's backed-up files."""
     with open(os.path.join(directory, tree + SUFFIX), "wb") as file:
         file.write(os.fsencode("\0".join((*records, ""))))
 
 
 class BackedUpFiles:
-    """Tells a copy which files to leave out, and lists those in the saved app.
+    """The files that a backup has stored already, and that therefore needn't be copied.
+
+    On exit, the context manager lists the skipped files in the saved app.
 
     :param lists: the directory with the lists of what is stored; None if nothing is.
     :param saved: the directory of the saved app.

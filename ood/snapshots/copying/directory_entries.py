@@ -66,7 +66,10 @@ class OpenEntry:
 def open_entry(
     directory: int, name: str, path: str, present: frozenset[str] = frozenset()
 ) -> OpenEntry | nullcontext[None]:
-    """Hold on to an entry for a block, whatever happens to its name; None if it is missing."""
+    """Open a directory entry with O_PATH, so that renaming it has no effect on the caller.
+
+    The result is a context manager, which yields None if the entry is missing.
+    """
     try:
         fd = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
     except FileNotFoundError:
@@ -97,5 +100,6 @@ def printable_path(path: str) -> str:
 
 
 def is_other_than_file(directory: int, name: str) -> bool:
+    """Whether a directory entry exists, but isn't a regular file."""
     status = lstat_or_none(directory, name)
     return status is not None and not stat.S_ISREG(status.st_mode)

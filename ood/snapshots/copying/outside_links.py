@@ -1,4 +1,4 @@
-"""Finds the links that lead an app to files that its copies don't contain."""
+"""Finds the links that lead an app to files that its snapshots and backups don't contain."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def outside_link_target(
 ) -> str | None:
     """Return the real path of a link's target, if that has content and is in none of ``roots``.
 
-    :param user: the app's user, with whose rights the link is followed.
+    :param user: the app's user, with whose permissions the link is followed.
     """
     try:
         with acting_as(user):

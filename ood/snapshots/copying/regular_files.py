@@ -1,4 +1,4 @@
-"""Copies each kind of regular file in its own way: plain files, sealed files and databases."""
+"""Copies regular files: plain ones, those of read-only releases, and SQLite databases."""
 
 from __future__ import annotations
 
@@ -42,7 +42,9 @@ _READING = os.O_RDONLY | os.O_CLOEXEC
 
 @dataclass(frozen=True)
 class ReadAccess:
-    """The identity that determines which files may be copied.
+    """The user, directories and processes of an app whose files are being copied.
+
+    The user's permissions determine which files may be copied.
 
     :ivar user: the app's user.
     :ivar owners: users all of whose files belong to the app.
@@ -59,11 +61,13 @@ class ReadAccess:
 
 
 class TreeSummary(msgspec.Struct):
-    """Content of a copy. Paths are quoted as in URLs, because names may be any bytes.
+    """The file count, size, owners and SQLite checksums of a copied directory tree.
+
+    Paths are quoted as in URLs, because names may be any bytes.
 
     :ivar size: in bytes.
-    :ivar databases: snapshots of SQLite databases, by path. Copies that predate ``digests`` have
-        the number of rows by table.
+    :ivar databases: the databases that were copied through SQLite, by path. Copies that predate
+        ``digests`` have the number of rows by table.
     :ivar digests: checksums of all SQLite databases, by path.
     :ivar has_programs: whether a file only works on this platform.
     :ivar users: ids of all owners; ``groups`` are those of their groups.
@@ -81,11 +85,12 @@ class TreeSummary(msgspec.Struct):
 
 
 def same_owner(uid: int, gid: int) -> Owner:
+    """Return user and group unchanged: the default mapping of owners for a copy."""
     return uid, gid
 
 
 class RegularFileCopier:
-    """Copies the regular files of one tree, and records them. ``TreeCopy`` walks the tree.
+    """Copies the regular files of one tree, and records them. ``TreeCopier`` walks the tree.
 
     :param reader: None if only ood's user can have changed the files, and nobody writes to them.
     :param earlier: copies that unchanged files share.
@@ -202,7 +207,7 @@ class RegularFileCopier:
         return self._read_only_for is not None and is_read_only_file(status, self._read_only_for)
 
     def _link_read_only(self, entry: OpenEntry, target: str) -> bool:
-        """Hard-link a sealed file; return whether that was possible."""
+        """Hard-link a read-only file; return whether that was possible."""
         if self._is_read_only(entry.status):
             with suppress(OSError):  # another disk, or too many links
                 link_open_file(entry.fd, target)

@@ -31,13 +31,13 @@ class UnreadableDatabaseError(OodError):
 
 
 class DamagedDatabaseError(OodError):
-    """The file isn't a sound database, though it looks like one."""
+    """A file looks like an SQLite database, but is corrupt."""
 
     code = "damaged"
 
 
 def copy_database(source: str, target: str, user: UserIdentity) -> None:
-    """Copy a snapshot of a database to a new file.
+    """Write a consistent copy of a live SQLite database to a new file.
 
     :param source: its path, which is only resolved as ``user``.
     :raises OodError: it can't be copied.
@@ -55,7 +55,7 @@ def check_and_count_rows(path: str) -> Mapping[str, int]:
 
 
 def digest(path: str) -> str:
-    """Return a checksum of a copy."""
+    """Return the SHA-256 checksum of a file, in hex."""
     checksum = hashlib.sha256()
     with open(path, "rb") as file:
         while piece := file.read(READ_BYTES):

@@ -39,7 +39,10 @@ class WalModeError(Exception):
 
 
 class _Version(NamedTuple):
-    """The header isn't enough: a transaction may write pages, and then roll back."""
+    """The header, size and mtime of a database file, for detecting writes.
+
+    The header isn't enough: a transaction may write pages, and then roll back.
+    """
 
     header: bytes
     size: int
@@ -47,7 +50,9 @@ class _Version(NamedTuple):
 
 
 class PageCopier:
-    """:param source: the open file at ``path``. Closing it would release the locks of ``live``.
+    """Copies a live SQLite file consistently, while locking it as briefly as possible.
+
+    :param source: the open file at ``path``. Closing it would release the locks of ``live``.
     :param copy: an empty file, open for reading and writing.
     :param seconds: how long to wait for a lock.
     """
@@ -59,7 +64,10 @@ class PageCopier:
         self._seconds = seconds
 
     def run(self) -> None:
-        """:raises WalModeError: the copy is unusable; an app can switch to a log at any time."""
+        """Copy the database.
+
+        :raises WalModeError: the copy is unusable; an app can switch to a log at any time.
+        """
         version = self._begin_pass()
         copy_content(self._source, self._copy, version.size)
         if self._is_still(version):
@@ -82,7 +90,7 @@ class PageCopier:
             return version
 
     def _copy_differences(self, old: memoryview, version: _Version | None = None) -> bool:
-        """Return False as soon as the file no longer has ``version``."""
+        """Copy the changed blocks; return False as soon as the file no longer has ``version``."""
         piece, offset = bytearray(COMPARED_BYTES), 0
         while version is None or self._version() == version:
             size = os.preadv(self._source, [piece], offset)

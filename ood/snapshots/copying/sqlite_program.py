@@ -34,7 +34,7 @@ UNKNOWN_SYNTAX = "malformed database schema"
 
 
 class LockRetryLimit:
-    """Ends a copy that makes no progress.
+    """Aborts an SQLite backup that finds the database locked too often.
 
     :param tries: number of attempts while the database is locked.
     """
@@ -50,7 +50,7 @@ class LockRetryLimit:
 
 
 class SqliteRequest(msgspec.Struct, frozen=True):
-    """A request to fill a file from a live database, or else to check it.
+    """A request to copy a live SQLite database to ``path``, or to check the file there.
 
     :ivar path: the file, which only ood's user can open.
     :ivar source: the path of the live database.
@@ -67,7 +67,10 @@ PROGRAM = HelperProgram("reading it", __name__, SqliteRequest, dict[str, int])
 
 @contextmanager
 def prepare(request: SqliteRequest) -> Iterator[tuple[sqlite3.Connection, BinaryIO]]:
-    """Open ood's file as a database and as bytes, and translate the errors of the work on it."""
+    """Open the request's file with SQLite and as raw bytes, before privileges are dropped.
+
+    Errors in the block are translated to :class:`HelperProgramError`.
+    """
     path, is_new = os.fsdecode(request.path), request.source is not None
     try:
         with (
@@ -100,6 +103,7 @@ def main(request: SqliteRequest, prepared: tuple[sqlite3.Connection, BinaryIO]) 
 
 
 def is_wal_mode(path: str) -> bool:
+    """Whether the header of an SQLite file says that it uses a write-ahead log."""
     with open(path, "rb") as file:
         return file.read(20)[18:] == HAS_LOG
 
@@ -112,6 +116,7 @@ def _created(path: str) -> sqlite3.Connection:
 
 
 def open_database(path: str, option: str) -> sqlite3.Connection:
+    """Open an untrusted SQLite file with a URI option, such as ``mode=ro``."""
     uri = f"file:{quote_from_bytes(path.encode(errors='surrogateescape'))}?{option}"
     database = sqlite3.connect(uri, uri=True)
     database.text_factory = lambda data: data.decode(errors="replace")

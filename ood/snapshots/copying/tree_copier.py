@@ -1,8 +1,8 @@
 """Copies directories while an app writes to them.
 
 A copy has the owners, modes and times of the original, and only ood's user can access it. Whatever
-links an app creates, root copies only files that the app itself could read. The sealed files of a
-release never change, so they are hard-linked instead.
+links an app creates, root copies only files that the app itself could read. The read-only files of
+a release never change, so they are hard-linked instead.
 """
 
 from __future__ import annotations

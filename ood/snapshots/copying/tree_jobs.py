@@ -52,7 +52,9 @@ _Source = tuple[int, Collection[str]]
 
 @dataclass(frozen=True, kw_only=True)
 class LiveTree:
-    """:ivar source: the open directory; ``shown`` is its path, for errors.
+    """One of an app's directory trees, opened for copying while the app may write to it.
+
+    :ivar source: the open directory; ``shown`` is its path, for errors.
     :ivar excluded: relative paths to leave out.
     """
 
@@ -65,7 +67,7 @@ class LiveTree:
 
 @dataclass(frozen=True, kw_only=True)
 class SaveTreesJob:
-    """Brings the trees of a saved app up to date.
+    """A job that copies an app's directory trees into a snapshot or backup, incrementally.
 
     :ivar earlier: copies of trees whose unchanged files are shared.
     :ivar ahead: see :class:`TreeCopier`.
@@ -80,7 +82,7 @@ class SaveTreesJob:
     stored: Path | None = None
 
     def run(self, interrupt: Event, meter: ProgressMeter) -> list[SkippedFilesError]:
-        """Return the errors about files that can't be copied."""
+        """Copy the trees; return the errors about files that can't be copied."""
         copies = (*self.earlier, *(self.target / tree.name for tree in self.trees))
         records = (Path(f"{copy}{end}") for copy in copies for end in (INDEX, ".json"))
         is_large = sum(map(_size, records)) > SMALL_INDEX_BYTES_MAX
@@ -143,7 +145,9 @@ def copy_saved_tree(
     fds: Collection[int] = (),
     meter: ProgressMeter | None = None,
 ) -> TreeSummary:
-    """Copy a tree of a saved app into an empty directory; see :class:`TreeCopier`.
+    """Copy a directory tree from a snapshot or backup into an empty directory.
+
+    See :class:`TreeCopier` for the options.
 
     :param fds: the descriptors that the paths refer to, through ``/proc/self/fd``.
     """

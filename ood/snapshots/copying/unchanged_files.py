@@ -29,19 +29,25 @@ IndexRecord = tuple[Version, int]
 
 
 def version_of(status: os.stat_result) -> Version:
+    """Return a file's inode, device, size and ctime, which show whether it has changed."""
     return [status.st_ino, status.st_dev, status.st_size, status.st_ctime_ns]
 
 
 def version_to_record(status: os.stat_result) -> Version:
-    """Return the version to record for a file that is about to be read."""
+    """Return the fingerprint by which a later snapshot recognises a file as unchanged.
+
+    A file that has only just changed gets one that never matches.
+    """
     return [status.st_ino] if is_recent_timestamp(status.st_ctime) else version_of(status)
 
 
 @dataclass
 class FileIndex:
-    """The originals of the files in the copy of a tree. Losing it only costs time and space.
+    """An index of a copied tree's files, with the version of each original.
 
-    :ivar files: by path. It omits sealed files, and all but one name of a hard-linked file.
+    The next snapshot uses it to skip unchanged files. Losing it only costs time and space.
+
+    :ivar files: by path. It omits read-only files, and all but one name of a hard-linked file.
     :ivar databases: by path, the checksum of a database, and whether SQLite has made the copy.
     """
 
@@ -65,7 +71,9 @@ class FileIndex:
 
 
 class ReusableFiles:
-    """The files of an earlier snapshot, which may be removed at any time.
+    """Hard-links unchanged files from an earlier snapshot, instead of copying them again.
+
+    That snapshot may be removed at any time.
 
     :param trees: the copies of its trees.
     """
@@ -141,4 +149,5 @@ class ReusableFiles:
 
 
 def comparable_metadata(status: os.stat_result) -> tuple[int, ...]:
+    """Return the mode, owner, group and mtime, which a copy shares with its original."""
     return status.st_mode, status.st_uid, status.st_gid, status.st_mtime_ns

@@ -20,8 +20,10 @@ time; during a start that may empty tables; and during a pending migration.
 
 
 class TableStats(NamedTuple):
-    """:ivar rows: their numbers by table.
-    :ivar columns: their types by table and column.
+    """The row counts and column types of a database at one moment.
+
+    :ivar rows: row counts by table.
+    :ivar columns: column types by table and column.
     :ivar is_exact: if False, counting has stopped at ``ROWS_COUNTED_MAX``.
     """
 
@@ -36,7 +38,9 @@ class TableStats(NamedTuple):
 
 @dataclass
 class TableChanges:
-    """:ivar gone: the tables and columns that no longer exist, even empty ones.
+    """The tables, columns and rows that databases have lost between two readings.
+
+    :ivar gone: the tables and columns that no longer exist, even empty ones.
     :ivar rows: describes the tables that have lost rows.
     :ivar columns: describes the columns of filled tables that were removed or converted.
     :ivar has_shrunk: whether any table has fewer rows, even too few to be a loss.
@@ -48,7 +52,10 @@ class TableChanges:
     has_shrunk: bool = False
 
     def losses(self, during: str) -> Iterator[str]:
-        """:param during: a stage, such as ``the build``."""
+        """Yield messages about deleted rows and changed columns.
+
+        :param during: a stage, such as ``the build``.
+        """
         if self.rows:
             yield f"rows were deleted during {during}: {abbreviate_names(self.rows)}"
         if self.columns:
@@ -60,8 +67,10 @@ class TableChanges:
 def compare_table_stats(
     databases: Iterable[tuple[TableStats, TableStats]], share: float = HALF
 ) -> TableChanges:
-    """:param databases: each one before and after.
-    :param share: of the rows in a table, from which their deletion is a loss.
+    """Return the tables, columns and rows that databases have lost.
+
+    :param databases: the statistics of each database before and after.
+    :param share: the fraction of a table's rows whose deletion counts as a loss.
     """
     changes = TableChanges()
     for before, after in databases:

@@ -1,6 +1,6 @@
-"""Decides which copies of an app are kept, and which one undoes an update.
+"""Decides which snapshots of an app are kept, and which one undoes an update.
 
-All functions take the copies newest first.
+All functions take the snapshots newest first.
 """
 
 from __future__ import annotations
@@ -11,22 +11,23 @@ from itertools import takewhile
 from ood.model.data.snapshots import FAILED, MANUAL, REPLACED, UNSTARTED, UPDATE, Snapshot
 
 KEPT = {UPDATE: 5, FAILED: 3, UNSTARTED: 2, REPLACED: 10}
-"""Newest copies to keep of each kind, so that one kind never pushes out another. For updates, it is
-the default of ``snapshotsKept``. A copy of replaced data is the only one of the newest writes.
+"""Newest snapshots to keep of each kind, so that one kind never pushes out another. For updates, it
+is the default of ``snapshotsKept``. A snapshot of replaced data is the only one of the newest
+writes.
 """
 SERIES_KEPT = 3
-"""Number of series of failed migrations whose first copy is kept. What has ended a series, such as
-a restore or an undo, may have left the damage in place.
+"""Number of series of failed migrations whose first snapshot is kept. What has ended a series, such
+as a restore or an undo, may have left the damage in place.
 """
 DAYS_KEPT = 3
-"""Number of days with replacements whose first copy is kept, however many followed it."""
+"""Number of days with replacements whose first snapshot is kept, however many followed it."""
 
 
 def _series(snapshots: Iterable[Snapshot], snapshot: Snapshot) -> list[Snapshot]:
-    """Return the failed updates of the app of ``snapshot``, until a command has settled all its
-    data.
+    """Return the snapshots of an app's consecutive failed updates, from the list's start.
 
-    One that has changed only a database, or only a part, may have left the damage as it was.
+    A command that has changed only a database, or only a component, may have left the damage as it
+    was.
     """
     whole = (
         one for one in snapshots if not one.partial and set(snapshot.apps[:1]) <= set(one.apps)
@@ -36,10 +37,10 @@ def _series(snapshots: Iterable[Snapshot], snapshot: Snapshot) -> list[Snapshot]
 
 
 def snapshot_before_failures(snapshots: Sequence[Snapshot], snapshot: Snapshot) -> Snapshot:
-    """Return the copy from before the first of the failed updates that ``snapshot`` continues.
+    """Return the first snapshot in the series of failed updates that ``snapshot`` is in.
 
-    A retry copies what the first attempt has damaged. A copy of only a part can't stand for one of
-    its app.
+    A retry saves what the first attempt has damaged. A snapshot of only a component can't stand for
+    one of its app.
     """
     if snapshot.kind not in {FAILED, UNSTARTED}:
         return snapshot
@@ -50,8 +51,7 @@ def snapshot_before_failures(snapshots: Sequence[Snapshot], snapshot: Snapshot) 
 
 
 def more_complete_snapshot(snapshots: Sequence[Snapshot], snapshot: Snapshot) -> Snapshot | None:
-    """Return the first copy that lacks less than ``snapshot`` among the failed updates that follow
-    it.
+    """Return a later snapshot from the same series of failed updates that lacks less data.
 
     An attempt that fails because a database is down has no dump of it, and hasn't changed it.
     """
@@ -65,9 +65,9 @@ def more_complete_snapshot(snapshots: Sequence[Snapshot], snapshot: Snapshot) ->
 def default_rollback_snapshot(
     snapshots: Sequence[Snapshot], is_past: Callable[[Snapshot], bool] = lambda _: True
 ) -> Snapshot | None:
-    """Return the copy that a rollback with data returns to by default.
+    """Return the snapshot that a rollback with data returns to by default.
 
-    :param is_past: whether a copy's release is the current one or an earlier one.
+    :param is_past: whether a snapshot's release is the current one or an earlier one.
     """
     past = [
         snapshot
@@ -83,9 +83,9 @@ def default_rollback_snapshot(
 def snapshots_to_keep(
     snapshots: Sequence[Snapshot], *, updates: int = KEPT[UPDATE], disk_is_full: bool = False
 ) -> set[str]:
-    """Return the names of the copies to keep.
+    """Return the names of the snapshots to keep.
 
-    :param updates: the number of successful updates to keep copies of.
+    :param updates: the number of successful updates to keep snapshots of.
     :param disk_is_full: whether to keep only what the last update and each printed undo need.
     """
     kept = [snapshot for snapshot in snapshots if snapshot.kind == MANUAL or snapshot.in_progress]

@@ -41,7 +41,9 @@ _log = Logger()
 
 @dataclass
 class LossWatch:
-    """:ivar faults: describes the databases that couldn't be read.
+    """Compares an app's databases with an earlier reading, to find lost rows and columns.
+
+    :ivar faults: describes the databases that couldn't be read.
     :ivar found: the result of :meth:`during`.
     :ivar losses: the warnings about that.
     """
@@ -102,7 +104,10 @@ class LossWatch:
 
 @dataclass(frozen=True)
 class LossDetector:
-    """:ivar apps: directory with all apps' files."""
+    """Reads an app's row counts and columns as a baseline for detecting data loss.
+
+    :ivar apps: directory with all apps' files.
+    """
 
     apps: Path
     databases: IDatabases
@@ -135,7 +140,10 @@ class LossDetector:
     async def watch_servers(
         self, name: str, counted: Mapping[str, Mapping[str, int]], *, exact: bool = False
     ) -> LossWatch:
-        """:param counted: rows by engine and table, for databases that needn't be read now."""
+        """Begin to watch an app's databases, without its SQLite files.
+
+        :param counted: rows by engine and table, for databases that needn't be read now.
+        """
         watch, before = LossWatch(), dict[str, TableStats]()
         for login in self.databases.of(name):
             if login.engine == REDIS:  # it has no tables, and apps flush their caches

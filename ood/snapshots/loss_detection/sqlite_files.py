@@ -1,4 +1,4 @@
-"""Finds and reads an app's SQLite files, with its own rights. Each call blocks."""
+"""Finds and reads an app's SQLite files, with the app's permissions. Each call blocks."""
 
 from __future__ import annotations
 
@@ -34,6 +34,7 @@ _USUAL_NAME = re.compile(r"(?i)(?:\.s?3?db|sqlite)3?\Z")
 
 
 def find_databases(trees: Sequence[str], account: SystemUser) -> list[str]:
+    """Return the SQLite files in some directories, by a bounded search as ``account``."""
     candidates = (
         entry.path
         for tree in reversed(trees)  # the data directory comes last
@@ -70,7 +71,7 @@ def _is_database(path: str) -> bool:
 def read_table_stats(
     paths: Sequence[str], account: SystemUser, exact: bool
 ) -> dict[str, TableStats | str]:
-    """Return the contents of each database, or why it can't be read."""
+    """Return the row counts and columns of each SQLite file, or why it can't be read."""
     names = [os.fsencode(path).decode(errors="replace") for path in paths]
     request = sqlite_stats_program.TablesRequest(
         [*map(os.fsencode, paths)], ROWS_COUNTED_MAX, exact

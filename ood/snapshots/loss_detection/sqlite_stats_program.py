@@ -28,7 +28,10 @@ SELECT name FROM sqlite_schema AS own WHERE type = 'table' AND name NOT GLOB 'sq
 
 
 class TablesRequest(msgspec.Struct, frozen=True):
-    """The files to read; counts stop at ``limit`` rows, unless they are to be ``exact``."""
+    """A request for the row counts and columns of SQLite files.
+
+    Counting stops at ``limit`` rows, unless ``exact`` is set.
+    """
 
     paths: list[bytes]
     limit: int
@@ -47,7 +50,7 @@ PROGRAM = HelperProgram("reading it", __name__, TablesRequest, list[SqliteTables
 
 
 def main(request: TablesRequest) -> list[SqliteTables | str]:
-    """Return the tables of each file, or why it can't be read."""
+    """Return the tables of each SQLite file, or why it can't be read."""
     return [_answer(os.fsdecode(path), request.limit, request.exact) for path in request.paths]
 
 

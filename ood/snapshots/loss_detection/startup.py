@@ -19,7 +19,7 @@ SEEDING_SECONDS = 2.0
 
 
 class StartupLossWatch:
-    """Compares an app's rows before and after its start, if it has the means to empty tables."""
+    """Compares row counts before and after the start of an app that may empty its tables."""
 
     def __init__(self, saver: AppSaver, name: str) -> None:
         self._saver, self._name = saver, name
@@ -27,7 +27,10 @@ class StartupLossWatch:
         self._watch = LossWatch()
 
     async def begin(self, app: App, counted: Mapping[str, Mapping[str, int]] | None = None) -> None:
-        """:param counted: the rows by engine that are known, because visitors wait meanwhile."""
+        """Read the row counts before the app starts.
+
+        :param counted: the rows by engine that are known, because visitors wait meanwhile.
+        """
         saver = self._saver
         if app.running and app.is_program:
             startup = (await saver.facts(self._name, app)).startup
@@ -54,6 +57,7 @@ def may_erase_at_start(app: App, startup: StartupFacts) -> bool:
 
 
 def describe_erasing_start(startup: StartupFacts) -> str:
+    """Return the warning that an app seems to drop or empty tables at each start."""
     return f"the app seems to drop or empty tables each time it starts ({startup.erases})"
 
 

@@ -51,6 +51,7 @@ ACCESS_RULE_KEYS = keys_where(App, lambda key: key.restricts_visitors)
 
 
 def parse_app_settings(name: str, plain: Mapping[str, Any]) -> App:
+    """Parse and validate one app's settings from plain JSON values."""
     return parse_document({"apps": {name: plain}}).app(name)
 
 
@@ -70,7 +71,7 @@ def _with_changes(name: str, wanted: App, before: App, present: App) -> App:
 
 
 def _with_access_rules(app: App, before: App, present: App) -> App:
-    """Add the guards that were changed since ``before``, with their origins."""
+    """Add the access rules that were changed since ``before``, with their origins."""
     changes: dict[str, Any] = {}
     changed: list[str] = []
     for key in ACCESS_RULE_KEYS:
@@ -96,7 +97,9 @@ def _with_entries(
 
 @dataclass(frozen=True)
 class DataReplacer:
-    """:ivar in_thread: runs functions that block on the disk.
+    """Pauses an app, swaps in its restored data and restarts it, or undoes the attempt.
+
+    :ivar in_thread: runs functions that block on the disk.
     :ivar interrupt: set when ood stops.
     """
 
@@ -215,7 +218,7 @@ class DataReplacer:
                 await loads.overwrite(login, saved.dump(number))
 
     async def empty_again(self, name: str, work: RestoreJournal) -> None:
-        """Undo the loads into external databases that had no tables, and so have no copy.
+        """Undo the loads into external databases that had no tables, and so have no snapshot.
 
         The next attempt would take the tables for the app's data, and keep them. A database
         without any may be untouched, and keeps its other objects.

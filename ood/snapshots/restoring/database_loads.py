@@ -26,11 +26,12 @@ UNLOADED = ("redis",)
 
 
 def can_load_dumps(login: Login) -> bool:
+    """Whether ood can load a dump into a database; it can't for an external Redis."""
     return not (login.external and login.engine in UNLOADED)
 
 
 def is_remote(login: Login) -> bool:
-    """Whether a database's address means the same on another machine."""
+    """Whether a database is external, and on a host other than localhost."""
     return login.external and login.host.lower() not in LOCAL_HOSTS
 
 
@@ -58,7 +59,7 @@ class DatabaseLoad:
 
 @dataclass
 class DatabaseLoads:
-    """The loads of one app.
+    """Plans and performs the loading of all of an app's dumps during a restore or move.
 
     :ivar moving: whether the dumps are of the databases that the app has used until now.
     :ivar risks: why the user has to confirm them.
@@ -218,7 +219,8 @@ class DatabaseLoads:
     def skip_restored(self, restored: Mapping[Login, str]) -> None:
         """Leave the databases alone that a command has already restored.
 
-        A second copy would have the restored content, and its undo would overwrite the first one's.
+        A second snapshot would have the restored content, and its undo would overwrite the first
+        one's.
 
         :param restored: the app with which each of them came back.
         """
@@ -386,7 +388,10 @@ class DatabaseLoads:
                 await engine.unstage(login)
 
     def require(self, engine: str) -> Login:
-        """:raises NotFoundError: the app has no such database."""
+        """Return the login of the app's database of this engine.
+
+        :raises NotFoundError: the app has no such database.
+        """
         login = self.login(engine)
         if login is None:
             raise NotFoundError(f"{self.name} has no {engine} database")
@@ -394,6 +399,7 @@ class DatabaseLoads:
 
 
 def undumped_note(login: Login, kept: str) -> str:
+    """Return the note that old data couldn't be dumped, and remains in the server as ``kept``."""
     return (
         f"the previous contents of the database {login.database} couldn't be dumped, so an undo "
         f"won't restore them; they remain on the database server as {kept}"

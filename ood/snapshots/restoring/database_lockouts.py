@@ -24,7 +24,9 @@ async def find_locked_out_apps(
     *,
     is_new: bool,
 ) -> list[DataGap]:
-    """Name the apps that can't reach a restored app's databases, and those that it can't reach.
+    """Return warnings for apps that a restore has locked out of a shared database.
+
+    A recreated database has a new password. The restored app may be its owner, or be locked out.
 
     :param restored: the apps of the same command; some may come back only later.
     :param is_new: whether the app has its saved variables; others may lead elsewhere on purpose.

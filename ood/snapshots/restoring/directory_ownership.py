@@ -23,7 +23,7 @@ from ood.system.mounts import mounts_below
 
 
 def has_content(path: str, spared: Collection[str] = ()) -> bool:
-    """Whether something is at a path other than an empty directory.
+    """Whether a path exists, and is anything but an empty directory.
 
     :param spared: real paths that don't count.
     """
@@ -41,7 +41,9 @@ def has_content(path: str, spared: Collection[str] = ()) -> bool:
 
 
 class DirectoryOwnership:
-    """:param home: ood's home.
+    """Finds the other apps that would be affected by replacing an app's directories.
+
+    :param home: the state directory.
     :param files: directory with all apps' files.
     :param loaded: each app's last complete replacement.
     """
@@ -133,7 +135,7 @@ class DirectoryOwnership:
     def is_replaced(self, path: str, occasion: SnapshotOccasion, others: Iterable[str]) -> bool:
         """Whether a command replaces a directory with another app's, or has done so.
 
-        One inside such a directory is :meth:`inner_app_directories`, and gets its own saved files.
+        A nested app's directory gets its own saved files; see :meth:`inner_app_directories`.
 
         :param others: directories that it is about to replace.
         """

@@ -24,7 +24,9 @@ from ood.snapshots.saved_app import SavedAppDirectory
 
 @dataclass(frozen=True)
 class TreeLayout:
-    """:ivar trees: the paths of an app's directory trees, by name.
+    """The locations of an app's release, data directory and working directory.
+
+    :ivar trees: the paths of an app's directory trees, by name.
     :ivar directory: its directory in its release.
     """
 
@@ -53,7 +55,10 @@ class TreeLayout:
 def paths_to_preserve(
     saved: SavedAppDirectory, live: TreeLayout, restored: TreeLayout
 ) -> tuple[PreservedPath, ...]:
-    """Return the moves that keep the excluded paths, also those that don't exist."""
+    """Return the moves that carry live files across a restore if the backup excludes them.
+
+    Paths that don't exist are included.
+    """
     excluded = {
         (restored.trees[tree], path)
         for tree, paths in saved.read_info().excluded.items()

@@ -1,6 +1,6 @@
 """Replaces one file or directory of an app, and keeps the previous one. Blocks on the disk.
 
-Everything is written with the app's rights, through open directories, and follows no symlink.
+Everything is written with the app's permissions, through open directories, and follows no symlink.
 """
 
 from __future__ import annotations
@@ -29,7 +29,9 @@ PRIVATE_MODE = 0o700
 
 @dataclass(frozen=True, kw_only=True)
 class PathSwap:
-    """:ivar source: the content to restore, in a directory that only ood's user can change.
+    """Replaces one file or directory with a restored version, and keeps the previous one.
+
+    :ivar source: the content to restore, in a directory that only ood's user can change.
     :ivar target: the real path to replace.
     :ivar aside: a new directory on the same mount, which gets the previous content.
     :ivar spared: paths relative to ``target`` that stay as they are.
@@ -113,7 +115,7 @@ class PathSwap:
 
 @dataclass(frozen=True)
 class _Copy:
-    """Reads with ood's rights, and writes with the user's."""
+    """Copies files, reading as ood and writing as the app's user."""
 
     user: UserIdentity
     meter: ProgressMeter

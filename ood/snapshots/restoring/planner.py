@@ -70,7 +70,9 @@ AdoptApp = Callable[[App, bool], App]
 
 
 class AppRestorePlan(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar app: the app's new settings.
+    """The settings, directories and release records that an app gets from a restore.
+
+    :ivar app: the app's new settings.
     :ivar trees: paths of its directory trees, by name.
     :ivar records: ood's records about its release, by path.
     """
@@ -81,13 +83,15 @@ class AppRestorePlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def is_new_here(present: App | None) -> bool:
-    """Whether this machine doesn't have an app, or only forwards its visitors."""
+    """Whether an app is absent from this machine, or is only a proxy to another server."""
     return present is None or present.type == PROXY
 
 
 @dataclass(frozen=True)
 class RestorePlanner:
-    """:ivar apps: directory with all apps' files.
+    """Adapts a saved app's settings, user and release to this machine before a restore.
+
+    :ivar apps: directory with all apps' files.
     :ivar merged: keeps the settings of an existing app.
     """
 
@@ -344,7 +348,7 @@ def _fixes(saved: SavedAppDirectory) -> tuple[PackageFix, ...]:
 
 
 def _neighbours_user(app: App, document: Document, saved: SavedAppDirectory) -> str | None:
-    """Return the user of an app in an app's directory, if the app owned that app's files."""
+    """Return the user of an app nested in ``app``'s directory, if ``app`` owned its files."""
     for other in document.apps.values() if app.cwd and not app.release else ():
         if other.cwd and other.user and is_within(other.cwd, app.cwd):
             with suppress(OSError):
@@ -395,8 +399,8 @@ def _remarks(name: str, app: App, saved: SavedAppDirectory) -> Iterator[str]:
         )
     if saved_app.real_directory not in {"", os.path.realpath(saved_app.directory)}:
         yield (
-            f"{saved_app.directory} was a symlink to {saved_app.real_directory}, but isn't on this server; "
-            "files written there no longer reach the app"
+            f"{saved_app.directory} was a symlink to {saved_app.real_directory}, but isn't on "
+            "this server; files written there no longer reach the app"
         )
     source = app.source or (app.cwd if app.release else "")
     path = source.removeprefix("file://")
@@ -410,9 +414,9 @@ def _remarks(name: str, app: App, saved: SavedAppDirectory) -> Iterator[str]:
 def unwritable_directory_gaps(
     name: str, app: App, saved: SavedAppDirectory, directory: str, inner: Iterable[str]
 ) -> Iterator[DataGap]:
-    """Name the directories of static sites inside a new app's, which were its own and are root's.
+    """Yield warnings for nested static sites that a restored app can no longer write to.
 
-    They come first, when no user exists for their files.
+    They are restored before the app's user exists, so their files become root's.
     """
     for path in inner if app.user else ():
         with suppress(OSError):
@@ -429,7 +433,10 @@ def unwritable_directory_gaps(
 
 
 def unrestored_settings(name: str, app: App, saved: SavedAppDirectory) -> Iterator[str]:
-    """Name the saved settings that an existing app doesn't get, but no values: some are secret."""
+    """Yield a note that lists the backup's settings which differ from the app's own.
+
+    It shows no values, because some are secret.
+    """
     now, then = to_plain(app), to_plain(saved.read_settings(saved.read_info().name))
     keys = [key for key in then if key not in {*INCIDENTAL, "env"} and then[key] != now.get(key)]
     keys += (
@@ -444,7 +451,7 @@ def unrestored_settings(name: str, app: App, saved: SavedAppDirectory) -> Iterat
 
 
 def with_database_variables(app: App, saved: SavedAppDirectory, loads: DatabaseLoads) -> App:
-    """Return ``app`` with the variables for the databases that it gets only now, or can't find."""
+    """Return ``app`` with the environment variables that its restored databases need."""
     env, saved_env = dict(app.env), saved.read_settings(saved.read_info().name).env
     for load in loads.loads:
         placeholder = f"{{{load.engine}."

@@ -1,4 +1,4 @@
-"""Begins the undo snapshot of the data that is about to be replaced; :mod:`.undo` completes it."""
+"""Begins the undo snapshot of data about to be replaced; see :mod:`.undo_snapshots`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from ood.snapshots.store import is_disk_full
 
 
 def former_settings(deps: RestoreDependencies, target: RestoreTarget) -> App:
-    """Return the settings that describe an app's present files."""
+    """Return an app's settings from before a restore, even if it was deleted or moved."""
     assert target.plan is not None, "it is prepared first"
     name, app = target.name, target.before
     if app is None or is_new_here(app):
@@ -40,7 +40,7 @@ def former_settings(deps: RestoreDependencies, target: RestoreTarget) -> App:
 
 
 class PreviousData:
-    """The present data of a prepared target."""
+    """Saves the data that a restore is about to replace, so that it can be undone."""
 
     def __init__(
         self, deps: RestoreDependencies, target: RestoreTarget, occasion: SnapshotOccasion
@@ -100,7 +100,7 @@ class PreviousData:
             if not any(includes_database(other, login) for other in restored)
         ]
         becomes_proxy = is_new_here(plan.app) and not is_new_here(target.before)
-        if not plan.trees and not becomes_proxy:  # only a whole copy brings an app's kind back
+        if not plan.trees and not becomes_proxy:  # only a full snapshot restores its type
             loaded = [login for login in old if login.engine in work.staged]
             return Inventory(trees={}, databases=loaded)
         trees = {tree: path for tree, path in inventory.trees.items() if tree != CWD}
@@ -165,7 +165,7 @@ class PreviousData:
         await saver.complete(snapshot, pending, self._app)
         for database in saved_app.databases:
             target.notes += database.remarks() if database.engine in self._work.staged else ()
-        if DATA in inventory.trees:  # what was set aside there is about to be in the copy alone
+        if DATA in inventory.trees:  # what was set aside there will only be in the snapshot
             live, kept = (
                 f"{top}/{SET_ASIDE}" for top in (inventory.trees[DATA], snapshot.tree(DATA))
             )

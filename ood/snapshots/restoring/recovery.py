@@ -32,7 +32,9 @@ PENDING_SECONDS = 3600.0
 
 
 class RestoreRecovery:
-    """:param alert: tells the administrator of an app that needs help.
+    """Finishes or undoes interrupted restores, with retries in the background.
+
+    :param alert: tells the administrator of an app that needs help.
     :ivar locks: exclude other work on each app's data.
     """
 
@@ -113,7 +115,7 @@ class RestoreRecovery:
                 self._incomplete[name] = _incomplete(work, error)
                 if name not in self._completing and not self._undos.interrupt.is_set():
                     self._completing.add(name)
-                    # It outlives the command, and so its rights and its progress display.
+                    # It outlives the command, and so its cluster locks and its progress display.
                     Context().run(self._background.run, f"snapshot of {name}", self._persist(name))
                 return [f"warning: {self._incomplete[name]}"]
         self._incomplete.pop(name, None)

@@ -27,7 +27,7 @@ class DamagedSavedAppError(OodError):
 
 
 def check_saved_files(saved: SavedAppDirectory, scratch: Path, interrupt: Event) -> None:
-    """Copy a saved app's directories, and open its SQLite databases; blocks on the disk.
+    """Verify a backup's files and SQLite databases by a trial restore; blocks on the disk.
 
     :param scratch: temporary directory for the copy, which is made of hard links if possible.
     """

@@ -1,4 +1,4 @@
-"""The apps whose data a command replaces, and the parts that do the work."""
+"""The apps whose data a command replaces, and the objects that do the work."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ from ood.snapshots.store import SnapshotStore
 
 @dataclass(frozen=True)
 class RestoreDependencies:
-    """:ivar loaded: each app's last complete replacement, which a failed move takes back."""
+    """The collaborating objects that every restore needs.
+
+    :ivar loaded: each app's last complete replacement, which a failed move takes back.
+    """
 
     planner: RestorePlanner
     ownership: DirectoryOwnership
@@ -38,7 +41,7 @@ class RestoreDependencies:
 
 @dataclass
 class RestoreTarget:
-    """An app whose data is replaced.
+    """An app whose data a restore replaces, with the state of that work.
 
     :ivar saved: its new content; None if ``loads`` has all of it, or if it only has to be paused.
     :ivar spent: whether the saved files aren't needed afterwards.

@@ -52,13 +52,13 @@ from ood.snapshots.saved_app import OwnerMap, SavedAppDirectory
 from ood.system.accounts import find_account
 
 ASIDE = "restored-files"
-"""Directory of ood's home for named files that can't be put back in their place."""
+"""Directory in the state directory for named files that can't be put back in their place."""
 LOAD_SPACE_FACTOR = 2
 """Free space to aim for, in sizes of the loaded databases: their servers also write a log."""
 
 
 class RestoreTransaction:
-    """The replacement of data that one command performs.
+    """Replaces the files and databases of one or more apps, either all or none.
 
     :param overwrite: whether the user has accepted its risks.
     :ivar neighbours: other apps that use the directories or databases that are replaced.
@@ -101,7 +101,7 @@ class RestoreTransaction:
         )
 
     async def find_neighbours(self) -> None:
-        """Add the neighbours whose writes after the copy would be lost."""
+        """Add the neighbours whose writes after the snapshot would be lost."""
         for target in self._targets:
             await self._claim_files(target)
             await self._claim_databases(target)
@@ -204,7 +204,10 @@ class RestoreTransaction:
             raise DataLossRiskError("; ".join(self._risks))
 
     def _survey_proxy(self, target: RestoreTarget, saved: SavedAppDirectory) -> None:
-        """After a move, the old machine's backups have only a proxy, which leads to the new one."""
+        """Warn if a backup contains only a proxy.
+
+        After a move, the old machine's backups have only a proxy, which leads to the new one.
+        """
         name = target.name
         if not is_new_here(saved.read_settings(saved.read_info().name)):
             return
@@ -217,7 +220,10 @@ class RestoreTransaction:
             target.notes.append(f"this backup {text}; an earlier one (--at) may have them")
 
     async def run(self) -> ReplacementResult:
-        """:raises OodError: it failed; the message says so if anything has changed."""
+        """Replace the data, and restart the apps.
+
+        :raises OodError: it failed; the message says so if anything has changed.
+        """
         await self.survey()
         databases = self._replacer.databases
         targets = [
@@ -252,7 +258,7 @@ class RestoreTransaction:
         return self._result()
 
     async def _inspect(self) -> None:
-        """Look whether the restarted apps still have their data, and can reach it."""
+        """Check whether the restarted apps still have their data, and can reach it."""
         for target in self._targets:
             notes, gaps = await target.watch.result() if target.watch else ([], [])
             target.notes += notes
@@ -328,7 +334,7 @@ class RestoreTransaction:
     async def _rescue(
         self, target: RestoreTarget, saved: SavedAppDirectory, plan: AppRestorePlan
     ) -> None:
-        """Keep what only the restored release has; the copy contains just the current one."""
+        """Keep what only the restored release has; the snapshot contains just the current one."""
         release = plan.app.release
         if (
             RELEASE in plan.trees

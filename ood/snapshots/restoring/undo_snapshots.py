@@ -39,13 +39,17 @@ DUMP_ATTEMPTS = 2
 
 
 def failed_dump_gap(name: str, login: Login, error: OodError) -> DataGap:
+    """Return the warning that a snapshot lacks a database, because its dump failed."""
     return DataGap(
         app=name, text=f"the database {login.database} couldn't be dumped: {error.message}"
     )
 
 
 def describe_pending(snapshot: Snapshot, work: RestoreJournal | None) -> Snapshot:
-    """Describe a pending snapshot by what it will have, because a rollback completes it first."""
+    """Mark an unfinished undo snapshot as in progress; return any other unchanged.
+
+    It is described by the data that it will have, because a rollback completes it first.
+    """
     gaps = tuple(gap for gap in snapshot.gaps if gap.text != PENDING)
     if work is None or Path(work.copy).name != snapshot.name or gaps == snapshot.gaps:
         return snapshot
@@ -54,7 +58,10 @@ def describe_pending(snapshot: Snapshot, work: RestoreJournal | None) -> Snapsho
 
 @dataclass(frozen=True)
 class UndoSnapshots:
-    """:ivar pending: the journals of the replacements whose previous data is still set aside."""
+    """Turns the data that a restore has replaced into a snapshot that can undo it.
+
+    :ivar pending: the journals of the replacements whose previous data is still set aside.
+    """
 
     saver: AppSaver
     snapshots: SnapshotStore

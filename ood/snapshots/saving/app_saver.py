@@ -92,7 +92,9 @@ def _login_in(placeholders: Mapping[str, str], engine: str) -> Login:
 
 @dataclass(frozen=True)
 class AppSaver:
-    """:ivar apps: directory with all apps' files.
+    """Saves an app's files, databases and settings for a snapshot, a backup or a move.
+
+    :ivar apps: directory with all apps' files.
     :ivar workers: returns the processes of an app, which may be suspended.
     """
 
@@ -117,7 +119,10 @@ class AppSaver:
         )
 
     async def inventory(self, name: str, app: App, *, excluding: Sequence[str] = ()) -> Inventory:
-        """:param excluding: entries of ``backupExclude``."""
+        """List the directories, databases and files to save for an app.
+
+        :param excluding: entries of ``backupExclude``.
+        """
         databases, apps = self.databases, self.store.document.apps
         own, parent = databases.of(name), app.part_of or name
         others = [

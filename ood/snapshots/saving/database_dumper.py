@@ -35,6 +35,8 @@ STAGED_SHARE_MAX = 0.5
 
 @dataclass(frozen=True)
 class DatabaseDumper:
+    """Dumps a database for a snapshot or backup, while watching the free disk space."""
+
     databases: IDatabases
     clock: IReactorTime
 
@@ -70,7 +72,10 @@ class DatabaseDumper:
     async def _stage_or_stream(
         self, engine: IDatabaseEngine, login: Login, file: Path, options: DumpOptions
     ) -> Sequence[str]:
-        """Prefer a file if there is room: a stream holds its locks for as long as the upload."""
+        """Dump to a file if there is room, or else stream the dump.
+
+        A file is better, because a stream holds its locks for as long as the upload.
+        """
         staged = DumpOutput(file, replace(options, sink=None))
         if options.sink is None or not IDumpStreamingEngine.providedBy(engine):
             return await self._write(engine, login, staged)

@@ -44,7 +44,9 @@ SKIPPED_MAX = 500
 
 @dataclass(frozen=True)
 class SourceTree:
-    """:ivar directory: the open directory of a tree.
+    """One of an app's directory trees, opened so that a backup can list its files.
+
+    :ivar directory: the open directory of a tree.
     :ivar owners: users all of whose files belong to the app.
     :ivar excluded: relative paths to leave out.
     """
@@ -56,7 +58,9 @@ class SourceTree:
 
 @dataclass
 class InPlaceFiles:
-    """The files that can be read in place. Paths are relative to the directory with the lists.
+    """A summary of the files that a backup can read directly, without copying them first.
+
+    Paths are relative to the directory with the file lists.
 
     :ivar targets: a path to each tree that follows none of the app's symlinks.
     :ivar skipped: paths below these that aren't to be read.
@@ -74,7 +78,7 @@ class InPlaceFiles:
 def list_files(
     sources: Mapping[str, SourceTree], lists: Path, _: Event, meter: ProgressMeter
 ) -> InPlaceFiles:
-    """Write the list of each tree that can be read safely."""
+    """List the files that a backup can safely read in place, in one file for each tree."""
     listing, digest = InPlaceFiles(), hashlib.sha256()
     for tree, source in sources.items():
         parent, name = os.path.split(os.readlink(f"/proc/self/fd/{source.directory}"))
@@ -182,7 +186,9 @@ def drop_unsaved_files(listing: InPlaceFiles, lists: Path, report: Path, *_: obj
 def merge_fetched_files(
     saved: Path, fetched: Path, only: Sequence[str], interrupt: Event, meter: ProgressMeter
 ) -> None:
-    """Move the files that a saved app refers to into it, and remove the rest of ``fetched``.
+    """Complete a downloaded backup with its separately stored files from ``fetched``.
+
+    They are moved into ``saved``, and the rest of ``fetched`` is removed.
 
     :param only: paths in the saved app to which that is limited; empty for all.
     :raises NotFoundError: a file is missing.

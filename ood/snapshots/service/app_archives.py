@@ -35,6 +35,8 @@ from ood.snapshots.service.path_restorer import PathRestorer
 class AppArchives(PathRestorer):
     # -- saving
 
+    """The service that saves, verifies and restores whole apps, for backups and moves."""
+
     async def gaps(self, app: str) -> Sequence[DataGap]:
         return (await self._saver.inventory(app, self._store.document.app(app))).gaps
 

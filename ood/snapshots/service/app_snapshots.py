@@ -29,6 +29,8 @@ from ood.snapshots.service.snapshot_taker import SnapshotTaker
 
 @implementer(IAppSnapshots)
 class AppSnapshots(SnapshotTaker):
+    """The service that takes snapshots of apps, rolls back to them, and loads dumps."""
+
     @shielded
     async def snapshot_database(self, name: str, engine: str) -> ReplacementResult:
         async with self._locked(name):

@@ -48,6 +48,8 @@ T = TypeVar("T")
 
 
 class BackupSaver(AppSnapshots):
+    """The layer of the snapshot service that saves an app's data for a backup."""
+
     async def save(
         self, name: str, directory: Path, pieces: IPieceUploader | None = None
     ) -> Sequence[DataGap]:

@@ -51,7 +51,7 @@ S = TypeVar("S", bound=TaskService)
 P = ParamSpec("P")
 
 JOURNALS, LOADED = ".replacing", ".loaded"
-"""Directories for journals, beside the copies of apps; app names never begin with a dot."""
+"""Directories for journals, beside the snapshots of apps; app names never begin with a dot."""
 
 
 def shielded(
@@ -76,7 +76,7 @@ def shielded(
 class SnapshotServiceBase(TaskService):
     """Runs one operation at a time on each app's data, and recovers from interrupted ones.
 
-    :param directory: directory for copies of apps on this machine, in ood's home.
+    :param directory: directory for snapshots of apps on this machine, in the state directory.
     :param files: directory with all apps' files.
     :param merged: returns an existing app with another release.
     :param workers: returns the processes of an app, which may be suspended.
@@ -228,7 +228,10 @@ class SnapshotServiceBase(TaskService):
         *,
         overwrite: bool,
     ) -> ReplacementResult:
-        """:param targets: called again once nothing else works on them."""
+        """Replace the data of apps, once the snapshots to restore are complete.
+
+        :param targets: called again once nothing else works on them.
+        """
         sources = {target.name: target.saved.path for target in targets() if target.saved}
         with self._snapshots.using(*sources.values()):
             for name in sources:

@@ -33,7 +33,9 @@ from ood.system.mounts import mounts_below
 
 @dataclass(frozen=True)
 class _PathLocation:
-    """:ivar real: where a path leads now.
+    """The location of a path in a live app, and its possible locations in a backup.
+
+    :ivar real: where a path leads now.
     :ivar trees: the real paths of the app's trees.
     :ivar saved: where a saved app may have it, the likeliest first. It may have been in a release
         before an update moved it to the data directory.
@@ -45,6 +47,8 @@ class _PathLocation:
 
 
 class PathRestorer(BackupSaver):
+    """The layer of the snapshot service that restores one file or directory from a backup."""
+
     @shielded
     async def saved_paths(self, name: str, path: str) -> Sequence[str]:
         place = await self._place(name, path)
@@ -127,7 +131,10 @@ class PathRestorer(BackupSaver):
             raise
 
     async def _put(self, name: str, swap: PathSwap, *, pause: bool) -> bool:
-        """:param pause: whether to stop the programs that could have the path open, or cached."""
+        """Swap the restored path in; return whether there was a previous version.
+
+        :param pause: whether to stop the programs that could have the path open, or cached.
+        """
         async with AsyncExitStack() as stack:
             for program in await self._programs(name) if pause else ():
                 await self._pause(program)

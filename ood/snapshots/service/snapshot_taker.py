@@ -41,6 +41,8 @@ DUMP_GROWTH_MAX = 2
 
 
 class SnapshotTaker(SnapshotServiceBase):
+    """The layer of the snapshot service that takes, lists and removes snapshots."""
+
     log = Logger()
 
     def list_snapshots(self, app: str) -> list[Snapshot]:
