@@ -39,7 +39,9 @@ SLOWDOWN_FACTOR = 20
 
 @dataclass(frozen=True)
 class _Pass:
-    """:ivar lingering: the processes that may write more.
+    """The result of one pass over the files that old workers have written.
+
+    :ivar lingering: the processes that may write more.
     :ivar failed: whether some are in a release that never became current.
     :ivar commanded: the earlier releases whose commands may write more, from any directory.
     :ivar is_postponed: whether parked files wait for a snapshot to end.
@@ -57,7 +59,9 @@ class _Pass:
 
 
 class LateWriteCollector:
-    """:param in_thread: runs a blocking function, and raises its disk errors as ReleaseError.
+    """Brings files that old workers write after a deployment into the current release.
+
+    :param in_thread: runs a blocking function, and raises its disk errors as ReleaseError.
     :param commanded: returns an app's releases in which an administrator's commands run.
     :param named: returns the paths in an app's data directory that settings name.
     """
@@ -131,7 +135,10 @@ class LateWriteCollector:
         await Condition(self._clock).until(ended, deadline, factor * POLL_SECONDS)
 
     async def _pass(self, name: str, app: App, before: App | None, *, tell: bool) -> _Pass:
-        """:param tell: whether the admin gets the notes; otherwise they wait for a later pass."""
+        """Collect the late writes once.
+
+        :param tell: whether the admin gets the notes; otherwise they wait for a later pass.
+        """
         done: _Pass
         home, commanded = self._apps / name, frozenset(self._commanded(name)) - {app.release}
         work = partial(_gather, home, app, before, commanded, self._named(name, app), tell=tell)

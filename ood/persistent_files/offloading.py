@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 
 def run_in_child_if_large(work: Callable[[], T], trees: Iterable[Path]) -> T:
-    """Return the result of ``work``, or raise its error. This blocks.
+    """Run ``work``, in a child process if one of ``trees`` has many files. This blocks.
 
     :param work: must be picklable, and safe to interrupt at any point.
     :param trees: the directories that it lists.

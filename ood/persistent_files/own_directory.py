@@ -1,7 +1,7 @@
 """Handles the persistent files in an app's own directory (``cwd``) once it runs releases.
 
 No manifest tells code from data there. So ood copies only what it knows to be data, names the rest,
-and changes nothing in that directory. All of it is done with the rights of the app's user.
+and changes nothing in that directory. All of it is done with the permissions of the app's user.
 """
 
 from __future__ import annotations
@@ -44,13 +44,16 @@ READ_EARLIER = (
 )
 DIVERGED = "the app gets these files as its earlier releases left them. Its later changes remain in"
 COPIED = ".ood-copied"
-"""Directory in the data directory with a mark for each shared path that is only a copy from
-``cwd``. It is there so that every backup, copy and move has the marks that fit its files.
+"""Directory in the data directory with a mark for each persistent path that is only a copy from
+``cwd``. It is there so that every backup, snapshot and move has the marks that fit its files.
 """
 
 
 def copy_persistent_paths(new: ReleaseTree, cwd: str, persistent: Iterable[str]) -> None:
-    """Copy the shared paths that no release has used yet, or what has changed in them since."""
+    """Copy persistent files from an app's own directory ``cwd`` to its data directory.
+
+    Earlier copies are brought up to date, unless a release has used them.
+    """
     app_files = new.app_files
     for key in (path.rstrip("/") for path in persistent):
         if key in new.migration.keys:  # the copy is ahead
@@ -83,12 +86,12 @@ def _last_change(path: Path) -> int:
 
 
 def is_unused_copy(app_files: AppFiles, key: str) -> bool:
-    """Whether a shared path is a copy from ``cwd`` that no release has used yet."""
+    """Whether a persistent path is a copy from ``cwd`` that no release has used yet."""
     return app_files.data.is_real(_mark(key))
 
 
 def mark_copies_used(app_files: AppFiles, persistent: Iterable[str]) -> list[str]:
-    """Return the copies, and record that a release has run on them: they are its data now."""
+    """Mark the persistent paths copied from ``cwd`` as a release's live data; return them."""
     if not (app_files.home / "data").is_dir():
         return []
     copied = [key for path in persistent if is_unused_copy(app_files, key := path.rstrip("/"))]
@@ -128,7 +131,7 @@ def _is_older(source: Path, copy: Path) -> bool:
 def find_rewritten_files(release: ReleaseTree, cwd: str) -> list[str]:
     """Return the files in ``cwd`` that the app keeps rewriting while a release is made.
 
-    New workers would open or read an outdated version, so they have to be shared first.
+    New workers would open or read an outdated version, so they have to be made persistent first.
     """
     since_ns, is_cache = build_start_ns(release.name), cache_predicate(release.shipped)
     with acting_as(release.app_files.account.identity):
@@ -158,11 +161,13 @@ def copy_late_writes(
     *,
     started: bool = True,
 ) -> None:
-    """Copy the files that the app has written during the deployment, and name other missing ones.
+    """Copy into a release the files that the app wrote in ``cwd`` during the deployment.
+
+    Other files that the release lacks are reported.
 
     :param since_ns: when the deployment began; None if the app didn't run in ``cwd`` then.
-    :param copied: the shared paths that it has copied; new workers may have changed them since.
-    :param started: whether the new workers have started; until then, nothing is named.
+    :param copied: the persistent paths that it has copied; new workers may have changed them since.
+    :param started: whether the new workers have started; until then, nothing is reported.
     """
     app_files, is_cache, shipped = (
         release.app_files,
@@ -185,7 +190,7 @@ def copy_late_writes(
             is_code = _is_source(path) and (
                 exists or os.path.dirname(place) in release.shipped_directories
             )
-            if is_code and release.resolve(place)[0] is release.tree:  # a shared file is data
+            if is_code and release.resolve(place)[0] is release.tree:  # persistent files are data
                 continue
             with suppress(OSError):  # it is named below
                 if exists and (since_ns is None or _is_copy(source, status, target)):
@@ -208,7 +213,7 @@ def copy_late_writes(
 
 
 def preserve_dropped_files(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
-    """Set aside what may be data among the files that only ``old`` still has.
+    """Save files of the old release that the new one lacks, in case they are the app's data.
 
     They count as shipped, although the app may have written them in ``cwd``, or on the server that
     a directory or archive came from. Only git and npm are known to have none of its data.

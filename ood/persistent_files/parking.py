@@ -1,4 +1,4 @@
-"""Parks shared paths in the data directory during a switch of releases, and brings them back.
+"""Parks persistent paths in the data directory during a switch of releases.
 
 Persistent files are real files in the current release, and the next one gets hard links to them.
 That won't do for a directory that is large or in use. It is *parked*: moved to the only place that
@@ -35,7 +35,10 @@ LINKED_BYTES_MAX = 256 << 20
 
 
 def is_sqlite_database(tree: UserTree, path: str) -> bool:
-    """Whether a file is for SQLite, which would keep a separate log for each hard link."""
+    """Whether a file is an SQLite database, judging by name, header or sidecar files.
+
+    SQLite would keep a separate log for each hard link to it.
+    """
     return not tree.is_directory(path) and (
         path.endswith(DATABASES)
         or tree.head(path, len(SQLITE_HEADER)) == SQLITE_HEADER
@@ -44,6 +47,7 @@ def is_sqlite_database(tree: UserTree, path: str) -> bool:
 
 
 def is_large_directory(tree: UserTree, directory: str) -> bool:
+    """Whether a directory has too many entries to hard-link them one by one."""
     with suppress(OSError), UserTree(tree.path, tree.owner, directory) as inner:
         return any(islice(inner.scan(), LINKED_ENTRIES_MAX, None))
     return False
@@ -73,7 +77,9 @@ def can_hard_link(
 
 
 def paths_named_in_settings(home: Path, own: str, others: str) -> frozenset[str]:
-    """Return the paths in an app's data directory that settings name; it is itself ``""``.
+    """Return the relative paths in an app's data directory that any settings refer to.
+
+    The directory itself is the empty string.
 
     :param own: the app's settings as JSON; ``others`` has those of all apps.
     """
@@ -83,7 +89,10 @@ def paths_named_in_settings(home: Path, own: str, others: str) -> frozenset[str]
 
 
 def stays_parked(app_files: AppFiles, key: str) -> bool:
-    """Whether settings name ``key`` in the data directory, or it is on a disk of its own there."""
+    """Whether a persistent path must stay in the data directory, outside the release.
+
+    It must if settings refer to it there, or if it is on a disk of its own.
+    """
     return (
         posixpath.dirname(key) in app_files.named
         or "" in app_files.mounted
@@ -99,7 +108,10 @@ def stays_parked(app_files: AppFiles, key: str) -> bool:
 
 @contextmanager
 def lock_parked_files(home: Path, mode: int = fcntl.LOCK_SH) -> Iterator[None]:
-    """Keep parked files in place: a snapshot reads the release first, and would miss them."""
+    """Hold the lock that keeps files from moving from the data directory to a release.
+
+    A snapshot reads the release first, and would miss them.
+    """
     if not home.is_dir():
         yield
         return
@@ -113,7 +125,10 @@ def lock_parked_files(home: Path, mode: int = fcntl.LOCK_SH) -> Iterator[None]:
 
 
 def park(release: ReleaseTree, place: str, key: str) -> None:
-    """Move ``place`` to the data directory, which has a shortcut or nothing at ``key``."""
+    """Move a path from a release to ``key`` in the data directory, and leave a symlink.
+
+    The data directory must have a shortcut or nothing at ``key``.
+    """
     data = release.app_files.data
     sidecars = [end for end in SQLITE_SIDECARS if release.tree.is_real(place + end)]
     for end in sidecars:  # first, so that the database is never without them
@@ -125,7 +140,10 @@ def park(release: ReleaseTree, place: str, key: str) -> None:
 
 
 def park_all(release: ReleaseTree, *, only_large: bool = False) -> None:
-    """Park the paths that shortcuts lead to. Call it before the release is listed."""
+    """Move a release's persistent paths to the data directory, and leave symlinks.
+
+    Call it before the release's files are listed.
+    """
     for key, place in release.handover.shortcuts.items():
         is_due = (
             is_large_directory(release.tree, place) if only_large else release.tree.is_real(place)
@@ -136,7 +154,10 @@ def park_all(release: ReleaseTree, *, only_large: bool = False) -> None:
 
 
 def unpark(release: ReleaseTree) -> None:
-    """Replace a release's links with the files that they lead to; no other release may use them."""
+    """Move persistent files from the data directory into a release, replacing its symlinks.
+
+    No other release may be using them.
+    """
     app_files, data, handover = release.app_files, release.app_files.data, release.handover
     places: dict[str, str] = {}
     for place in (*handover.linked, *handover.shortcuts.values()):
@@ -165,7 +186,7 @@ def unpark(release: ReleaseTree) -> None:
 
 
 def shortcut_release(app_files: AppFiles, key: str) -> str | None:
-    """Return the release that the shortcut at ``key`` leads to; None if there is no shortcut."""
+    """Return the release that the data directory's symlink ``key`` points into, or None."""
     text = app_files.data.link_text(key)
     target = os.path.normpath(app_files.data.path / posixpath.dirname(key) / (text or "/"))
     inner = path_below(target, os.path.normpath(app_files.home / "releases"))
@@ -173,11 +194,12 @@ def shortcut_release(app_files: AppFiles, key: str) -> str | None:
 
 
 def is_parked(app_files: AppFiles, key: str) -> bool:
+    """Whether a persistent path is stored in the data directory, rather than in a release."""
     return app_files.data.status(key) is not None and shortcut_release(app_files, key) is None
 
 
 def update_shortcuts(release: ReleaseTree) -> None:
-    """Point the shortcuts at the current release, and tidy up after an interrupted move."""
+    """Point the data directory's symlinks at ``release``, and finish interrupted moves."""
     app_files, tree = release.app_files, release.tree
     for key, place in release.handover.shortcuts.items():
         try:
@@ -197,6 +219,7 @@ def update_shortcuts(release: ReleaseTree) -> None:
 
 
 def remove_shortcuts(app_files: AppFiles, keys: Collection[str]) -> None:
+    """Remove those of the data directory's ``keys`` that are symlinks into a release."""
     for key in keys:
         if shortcut_release(app_files, key) is not None:
             app_files.data.remove(key)

@@ -21,7 +21,7 @@ from ood.system.usertree import UserTree
 def restore_written_files(
     home: Path, account: SystemUser, saved_release: Path, kept: Path, release: str
 ) -> None:
-    """Put the written files and the links to shared paths into ``release``, as data.
+    """Give a rebuilt release the files and data links that the app had in its saved one.
 
     :param home: the directory ``apps/APP``.
     :param saved_release: the saved release, under its own name in a directory beside ``releases``.

@@ -1,14 +1,14 @@
-"""ood's records about what an app writes, below ``apps/APP/``.
+"""ood's records about the files that an app writes, below ``apps/APP/``.
 
-============================== ==============================================================
-``manifests/RELEASE.json`` the files of a complete release; what differs was written later
-``manifests/RELEASE.handover`` what the release has passed on or received, see
-:class:`HandoverRecord` ``manifests/RELEASE.attached`` while its release command runs: see
-:class:`AttachmentRecord` ``manifests/RELEASE.created`` from then until the switch: see
-:attr:`HandoverRecord.created` ``manifests/RELEASE.programs`` its programs, if it is sealed: see
-:mod:`ood.system.readonly` ``beside.json`` the paths that ood shares because the app wrote to them
-``pending.json`` what is left to do after a switch, see :class:`PendingSwitch`
-============================== ==============================================================
+==============================  ==============================================================
+``manifests/RELEASE.json``      the files of a complete release; any others were written later
+``manifests/RELEASE.handover``  the files passed on or received: :class:`HandoverRecord`
+``manifests/RELEASE.attached``  while its release command runs: :class:`AttachmentRecord`
+``manifests/RELEASE.created``   from then until the switch: :attr:`HandoverRecord.created`
+``manifests/RELEASE.programs``  its programs, if it is read-only: :mod:`ood.system.readonly`
+``beside.json``                 the paths that are persistent because the app wrote to them
+``pending.json``                the work left after a switch: :class:`PendingSwitch`
+==============================  ==============================================================
 
 They are read and written with :mod:`json`, because msgspec refuses names that aren't UTF-8.
 """
@@ -42,7 +42,9 @@ _INSTALLED_IN = re.compile(rf"((?:[^/]*/)*?)(?:{'|'.join(map(re.escape, UNWATCHE
 
 
 class HandoverRecord(msgspec.Struct):
-    """Versions of a release's written files, by path, when they were last dealt with.
+    """A record of the persistent files that a release has received or passed on.
+
+    It has the version that each file had at that time, by path.
 
     :ivar carried: files that another release has too.
     :ivar placed: what the other release got for them; the app may have saved them again since
@@ -55,8 +57,8 @@ class HandoverRecord(msgspec.Struct):
     :ivar inodes: those of the carried files, which another release may have changed in place.
     :ivar deleted: shipped files whose deletion has been passed on.
     :ivar declared: the places of declared paths, where all files are the app's.
-    :ivar displaced: the places at which shared paths have replaced what it shipped.
-    :ivar shortcuts: the places of the shared paths, by key; see :mod:`.parking`.
+    :ivar displaced: the places at which persistent paths have replaced what it shipped.
+    :ivar shortcuts: the places of the persistent paths, by key; see :mod:`.parking`.
     """
 
     carried: dict[str, FileVersion] = {}
@@ -74,9 +76,9 @@ class HandoverRecord(msgspec.Struct):
 
 
 class AttachmentRecord(msgspec.Struct):
-    """What a release has of the app's files while its release command runs.
+    """A record of the app's files that are linked into a release for its release command.
 
-    :ivar links: the keys of shared paths, by place.
+    :ivar links: the keys of persistent paths, by place.
     :ivar joined: the other written files, which are hard-linked: by place, the inode and the path
         in the current release.
     :ivar files: all its files before the command.
@@ -90,9 +92,9 @@ class AttachmentRecord(msgspec.Struct):
 
 
 class MigrationRecord(msgspec.Struct):
-    """A release command that ran on a copy of the files in ``cwd``.
+    """A record of a release command that ran on files copied from the app's ``cwd``.
 
-    :ivar keys: the shared paths that it had.
+    :ivar keys: the persistent paths that it had.
     :ivar copies: those of them that were copied from ``cwd``; an earlier release left the others.
     """
 
@@ -103,7 +105,9 @@ class MigrationRecord(msgspec.Struct):
 
 
 class PendingSwitch(msgspec.Struct):
-    """:ivar releases: the app's directory in each release whose workers may have written more.
+    """The work on persistent files that remains after a switch of releases.
+
+    :ivar releases: the app's directory in each release whose workers may have written more.
     :ivar replaced: the one of them that was current.
     :ivar migration: the last release command that ran while the app was in ``cwd``.
     :ivar notes: what the admin hasn't been told yet.
@@ -120,6 +124,7 @@ class PendingSwitch(msgspec.Struct):
 
 
 def read(file: Path, kind: type[T]) -> T | None:
+    """Read a JSON file as ``kind``; return None if it is missing or invalid."""
     try:
         return msgspec.convert(json.loads(file.read_bytes()), kind)  # noqa: TID251 - ood's own record
     except (FileNotFoundError, ValueError, msgspec.ValidationError):
@@ -127,12 +132,15 @@ def read(file: Path, kind: type[T]) -> T | None:
 
 
 def read_pending_switch(home: Path) -> PendingSwitch:
-    """:param home: the directory ``apps/APP``."""
+    """Read the record of the work that remains after an app's switch of releases.
+
+    :param home: the directory ``apps/APP``.
+    """
     return read(home / "pending.json", PendingSwitch) or PendingSwitch()
 
 
 def persistent_paths_in_release(home: Path, release: str) -> list[str]:
-    """Return the shared paths in a release, except for files that it shipped."""
+    """Return the persistent paths in a release, except for files that it shipped."""
     manifest = home / "manifests" / f"{release}.json"
     handover = read(manifest.with_suffix(".handover"), HandoverRecord) or HandoverRecord()
     return sorted(
@@ -141,6 +149,7 @@ def persistent_paths_in_release(home: Path, release: str) -> list[str]:
 
 
 def write(file: Path, record: object) -> None:
+    """Write a record to a JSON file atomically."""
     file.parent.mkdir(exist_ok=True, mode=0o700)
     replace_file(file, json.dumps(record, default=msgspec.structs.asdict).encode())
 
@@ -167,6 +176,7 @@ class WrittenPathsFile:
 
 
 def is_installed_file(path: str) -> bool:
+    """Whether a path is inside a directory that a tool manages, such as ``node_modules``."""
     return _INSTALLED_IN.match(path) is not None
 
 

@@ -71,7 +71,7 @@ def create_data_directory(home: Path, account: SystemUser) -> None:
 
 
 def directories_in_use(home: Path, apps: Iterable[App]) -> Iterator[Path]:
-    """Yield the directories in which ``apps`` run, and the releases that are yet to be gathered."""
+    """Yield the directories that ``apps`` run in, and old releases that may have new writes."""
     for app in apps:
         if app.release is not None:
             yield home / "releases" / app.release
@@ -88,7 +88,7 @@ def format_paths(paths: Iterable[str]) -> str:
 
 
 class AppFiles:
-    """The files of one app.
+    """An app's data directory and releases, opened for moving persistent files between them.
 
     :ivar home: the directory ``apps/APP``.
     :ivar sandboxed: whether the app is kept from adding to the code of its releases.
@@ -109,7 +109,7 @@ class AppFiles:
     @classmethod
     @contextmanager
     def of(cls, home: Path, app: App, named: Collection[str] = ()) -> Iterator[AppFiles]:
-        """Like :meth:`opened`, with an app's settings."""
+        """Open an app's files like :meth:`opened`, taking user and options from its settings."""
         with cls.opened(home, find_account(app.user, app.group)) as app_files:
             app_files.sandboxed, app_files.named = app.confine, named
             app_files.unsaved = {path.rstrip("/") for path in app.backup_exclude}
@@ -213,10 +213,12 @@ class AppFiles:
 
 
 class ReleaseTree:
-    """A release's files, as of the first scan.
+    """The files of one release: those that it came with, and those that the app has written.
 
-    A *key* is the path of a shared file in the data directory. Its *places* are the paths in the
-    release that lead to it.
+    They are listed once, on first use.
+
+    A *key* is the path of a persistent file in the data directory. Its *places* are the paths in
+    the release that lead to it.
 
     :ivar directory: the app's directory in the release.
     :ivar unlisted: directories, each with a slash, that the scan takes for empty.
@@ -301,7 +303,7 @@ class ReleaseTree:
         return self.shipped_given(self.files) if self.is_complete else self.files
 
     def shipped_given(self, now: Files) -> Files:
-        """Return what it shipped; only those of the installed files that are in ``now``."""
+        """Return the release's original files; installed ones only if ``now`` has them."""
         manifest: Files | None = records.read(self._manifest, dict[str, FileVersion])
         if manifest is None or INSTALLED not in manifest:
             complete = self._record if self._record.exists() else self._manifest
@@ -315,7 +317,7 @@ class ReleaseTree:
 
     @cached_property
     def code_paths(self) -> Container[str]:
-        """The paths at which it takes nothing that the app wrote, unless the admin shares them."""
+        """The paths that are closed to the app's own files, unless ``shared`` lists them."""
         return CodeLoadPaths(self.shipped) if self.app_files.sandboxed else ()
 
     def digest(self, path: str) -> str:
@@ -400,13 +402,13 @@ class ReleaseTree:
 
     @property
     def displaced(self) -> list[str]:
-        """The places at which shared paths have replaced what it shipped."""
+        """The places at which persistent paths have replaced what it shipped."""
         linked = self.handover.linked
         held = directories_with_files(self.shipped_given({})) if linked else ()
         return sorted({*self.handover.displaced, *(place for place in linked if place in held)})
 
     def declare(self, keys: Iterable[str]) -> None:
-        """Count all files at these shared paths as the app's."""
+        """Count all files at these persistent paths as the app's."""
         places = sorted(place for key in keys for place in self.places(key))
         if places != self.handover.declared:
             self.handover.declared = places
@@ -464,6 +466,7 @@ class ReleaseTree:
         return working_directory(self.shipped, self.directory)
 
     def key(self, path: str) -> str:
+        """Return the path in the data directory for a path in the release."""
         for top in (self.working_directory, self.directory):
             if (inner := path_below(path, top)) is not None:
                 return inner

@@ -111,7 +111,7 @@ class AppData(Service):
         with suppress(WorkerError):  # the app's start reports a missing user
             account = find_account(app.user, app.group)
             _ = await self._do(lambda: self._change_owner(name, account.uid, account.gid))
-            with suppress(ConflictError):  # it stays unsealed, as its status shows
+            with suppress(ConflictError):  # it stays writable, as its status shows
                 _ = await self.seal(name, app)
 
     async def seal(self, name: str, app: App) -> bool:
@@ -264,7 +264,7 @@ class AppData(Service):
 
 
 def rescue_written_files(apps: Path, name: str, release: str, saved: Path | None = None) -> None:
-    """Set aside what an app wrote into a release, and is nowhere else. This blocks.
+    """Save app-written files that exist only in a release to ``.set-aside``. This blocks.
 
     :param saved: a copy of the release that takes its place.
     :raises ReleaseError: that failed, so the release must stay.

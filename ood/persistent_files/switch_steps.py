@@ -23,6 +23,7 @@ from ood.system.accounts import find_account
 
 
 def find_written_paths(home: Path, app: App) -> WrittenPaths:
+    """Return the paths in the current release that the app wrote and that should persist."""
     with AppFiles.of(home, app) as app_files:
         if app.release is None or not app_files.has_release(app.release):
             return WrittenPaths()
@@ -37,6 +38,7 @@ def find_written_paths(home: Path, app: App) -> WrittenPaths:
 
 
 def find_changing_files(home: Path, app: App, release: str) -> Sequence[str]:
+    """Return the files in ``cwd`` that the app keeps rewriting, but that aren't persistent yet."""
     with AppFiles.of(home, app) as app_files:
         found = own_directory.find_rewritten_files(
             app_files.release(release, app.directory), app.cwd
@@ -46,6 +48,7 @@ def find_changing_files(home: Path, app: App, release: str) -> Sequence[str]:
 
 
 def copy_late_files(home: Path, app: App, before: App) -> None:
+    """Copy into the new release the files that the app wrote in ``cwd`` during the build."""
     with AppFiles.of(home, app) as app_files:
         new = app_files.release(str(app.release), app.directory)
         copied = [key for key in app.shared if own_directory.is_unused_copy(app_files, key)]
@@ -55,6 +58,7 @@ def copy_late_files(home: Path, app: App, before: App) -> None:
 
 
 def attach_app_files(home: Path, app: App, before: App, release: str, directory: str) -> None:
+    """Link an app's persistent files into a new release, for its release command."""
     with AppFiles.of(home, app) as app_files:
         new = app_files.release(release, directory)
         if app.release is None and app.cwd:
@@ -65,11 +69,13 @@ def attach_app_files(home: Path, app: App, before: App, release: str, directory:
 
 
 def detach_app_files(home: Path, app: App, release: str, directory: str) -> None:
+    """Unlink an app's persistent files from a new release, after its release command."""
     with AppFiles.of(home, app) as app_files:
         attachment.unlink_app_files(app_files.release(release, directory), app)
 
 
 def apply_replacements(home: Path, app: App, release: str, directory: str) -> None:
+    """Give the app the persistent files that its release command has replaced."""
     with AppFiles.of(home, app) as app_files:
         attachment.apply_replacements(app_files.release(release, directory), app)
 
@@ -77,6 +83,7 @@ def apply_replacements(home: Path, app: App, release: str, directory: str) -> No
 def hand_over_files(
     home: Path, app: App, before: App | None, named: Collection[str], overlaps: bool
 ) -> None:
+    """Give an app's new release its persistent files, before the new workers start."""
     assert app.release is not None, "only releases share data"
     create_data_directory(home, find_account(app.user, app.group))
     with AppFiles.of(home, app, named) as app_files:
@@ -87,7 +94,7 @@ def hand_over_files(
         ):
             complete_handover(
                 app_files.current(before)
-            )  # earlier versions left all shared paths parked
+            )  # earlier versions left all persistent paths parked
         new = app_files.release(app.release, app.directory)
         if not new.has_manifest or new.created_record.exists():
             new.handover.created = _created_files(new, before)

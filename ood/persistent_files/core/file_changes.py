@@ -47,7 +47,7 @@ _NOT_TEXT = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
 
 @dataclass(frozen=True)
 class FileChanges(WrittenPaths):
-    """All that an app has written.
+    """The files that an app has written into its release, grouped by how they are kept.
 
     :ivar along: the data outside of ``persistent``.
     :ivar data: the files that the next release needs, whether ``persistent`` or ``along``.
@@ -78,10 +78,10 @@ def classify_changes(
     closed: Container[str] = (),
     declared: Collection[str] = (),
 ) -> FileChanges:
-    """Compare a release's files with those that it shipped.
+    """Find the files that an app has written into its release, and decide how to keep each.
 
     :param caches: directories that are tagged as caches.
-    :param tops: the app's working directories, whose entries are shared however many there are.
+    :param tops: the app's working directories, whose entries are persistent however many there are.
     :param closed: paths at which the app may not add to a release.
     :param declared: paths at which everything is the app's, even code that it hasn't changed.
     """
@@ -159,11 +159,12 @@ def deleted_files(before: Files, now: Files) -> set[str]:
 
 
 def is_link(version: FileVersion) -> bool:
+    """Whether a file's version record stands for a symlink."""
     return version[1] < 0
 
 
 def is_same_version(path: str, first: FileVersion | None, second: FileVersion | None) -> bool:
-    """Whether both exist and are equal; only the times of regular files count."""
+    """Whether two versions of a file exist and match; mtimes count only for regular files."""
     if first is None or second is None:
         return False
     return first[1] == second[1] if path.endswith("/") or is_link(first) else first == second
@@ -177,13 +178,13 @@ def belongs_to_release(path: str, version: FileVersion) -> bool:
 
 
 def is_build_output(path: str) -> bool:
-    """Whether a file that a release shipped at ``path`` is taken for the result of its build."""
+    """Whether a path is in a usual build directory, such as ``dist``, and isn't a database."""
     *directories, name = path.rpartition("/standalone/")[2].split("/")
     return not OUTPUT.isdisjoint(directories) and not name.endswith(DATABASES)
 
 
 def database_of_sidecar(path: str, files: Collection[str]) -> str | None:
-    """Return the database in ``files`` whose auxiliary file ``path`` is."""
+    """Return the SQLite database in ``files`` that a -wal, -shm or -journal file is for."""
     if not path.endswith(SQLITE_SIDECARS):
         return None
     database = path.rpartition("-")[0]
@@ -242,6 +243,7 @@ def parents(path: str) -> Iterator[str]:
 
 
 def is_below(path: str, directories: Collection[str]) -> bool:
+    """Whether ``path`` is strictly inside one of ``directories``."""
     while directories and (path := path.rpartition("/")[0]):
         if path in directories:
             return True
@@ -249,6 +251,7 @@ def is_below(path: str, directories: Collection[str]) -> bool:
 
 
 def is_within(path: str, paths: Collection[str]) -> bool:
+    """Whether ``path`` is one of ``paths``, or is inside one."""
     return path in paths or is_below(path, paths)
 
 

@@ -44,14 +44,20 @@ _PACKAGE_DIRECTORY = re.compile(rf"(^|/){PACKAGES}(/@[^/]+)?\Z")
 
 
 class CodeLoadPaths:
-    """The places where a release with the files ``shipped`` looks for code and package settings."""
+    """The set of paths at which a new file could change the code that a release loads.
+
+    :param shipped: the files that the release came with.
+    """
 
     def __init__(self, shipped: Files) -> None:
         self._shipped = shipped
 
     @cached_property
     def _index(self) -> _Index:
-        """Built on demand: it covers all packages, and most releases have nothing to judge."""
+        """The index of the release's modules.
+
+        Built on demand: it covers all packages, and most releases have nothing to judge.
+        """
         return _Index(self._shipped)
 
     def __contains__(self, path: object) -> bool:
@@ -84,7 +90,10 @@ class _Index:
         self._code = directories_with_files(code)
 
     def includes(self, path: str) -> bool:
-        """:param path: ends with a slash if it is a directory."""
+        """Whether a file at ``path`` could be loaded as code or package settings.
+
+        :param path: ends with a slash if it is a directory.
+        """
         entry = path if path in self._shipped else outermost_new(path, self._held)
         directory, _, name = entry.rpartition("/")
         has_code = directory in self._code or posixpath.basename(directory) == SETTINGS

@@ -22,6 +22,7 @@ ENTRIES_MAX = 20_000
 
 
 def report_abandoned_logs(old: ReleaseTree) -> None:
+    """Warn if the app's log rotation will no longer delete the logs of the release ``old``."""
     app_files, own_path = old.app_files, f"/releases/{old.name}/".encode()
     parked = (
         (app_files.data, path) for path, _ in islice(app_files.data.scan(UNWATCHED), ENTRIES_MAX)

@@ -28,14 +28,14 @@ DIGESTS_MAX = 5_000
 
 
 class CommittedFiles:
-    """The files that a new release ships, before the app's own take their place."""
+    """Saves and reports committed files of a new release that the app's own versions hide."""
 
     def __init__(self, new: ReleaseTree) -> None:
         self._new, self._data = new, new.app_files.data
         self._waiting: list[str] = []
 
     def compare(self, old: ReleaseTree | None) -> None:
-        """Remember their digests, and keep those that have changed and are about to be hidden."""
+        """Record the digests of shipped files, and save changed ones that will be hidden."""
         new = self._new
         sizes = {
             path: version[1]
@@ -93,8 +93,9 @@ class CommittedFiles:
                 ("ood", "restart", app_files.home.name),
             )
             notes[key] = (
-                f"warning: the committed {format_paths([key])} isn't in use, because the app has its own "
-                f"version. To use the committed version: {' && '.join(map(join, replace))}. To "
+                f"warning: the committed {format_paths([key])} isn't in use, because the app has "
+                "its own version. To use the committed version: "
+                f"{' && '.join(map(join, replace))}. To "
                 f"keep the app's version: {join((*run, 'rm', committed))}"
             )
         app_files.pending.notes += [*notes.values()][:NAMED_MAX]

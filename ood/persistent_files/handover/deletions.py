@@ -16,7 +16,10 @@ RETURNED = "warning: the app deleted these files, but they are back because a co
 
 
 def set_aside_deleted(release: ReleaseTree) -> list[str]:
-    """Set aside the parked paths whose links the app has deleted; return the paths of the links."""
+    """Move persistent files to ``.set-aside`` if the app has deleted their symlinks.
+
+    Return the paths of those symlinks in the release.
+    """
     app_files, linked = release.app_files, release.handover.linked
     missing = [path for path in linked if release.tree.status(path) is None]
     if not missing:
@@ -37,7 +40,10 @@ def set_aside_deleted(release: ReleaseTree) -> list[str]:
 
 
 def delete_shipped(source: ReleaseTree, target: ReleaseTree) -> None:
-    """Delete the shipped files that the app has deleted, unless a commit has changed them."""
+    """Delete from ``target`` the release files that the app has deleted in ``source``.
+
+    Files that a commit has changed since are kept.
+    """
     for path in sorted(source.deleted - {*source.handover.deleted}):
         place = target.counterpart(path, source)
         source.handover.deleted.append(path)
@@ -50,7 +56,7 @@ def delete_shipped(source: ReleaseTree, target: ReleaseTree) -> None:
 
 
 def repeat_late_deletions(source: ReleaseTree, target: ReleaseTree) -> None:
-    """Take out of ``target`` what the app has deleted in ``source`` since it was passed on."""
+    """Repeat in the release ``target`` the deletions made in ``source`` since the handover."""
     for path in set_aside_deleted(source):
         for place in target.places(source.key(path)):
             if target.linked_key(place):
@@ -67,7 +73,10 @@ def repeat_late_deletions(source: ReleaseTree, target: ReleaseTree) -> None:
 
 
 def is_unlinked(path: str, source: ReleaseTree, place: str, target: ReleaseTree) -> bool:
-    """Whether ``target`` has deleted or renamed its hard link to a file after the last write."""
+    """Whether the app has deleted or renamed a handed-over file in the release ``target``.
+
+    That counts only if it happened after the last write to the file.
+    """
     status = source.tree.status(path) if source.has_passed_on(path, source, path) else None
     if status is None or status.st_ctime_ns <= status.st_mtime_ns:
         return False
@@ -76,7 +85,7 @@ def is_unlinked(path: str, source: ReleaseTree, place: str, target: ReleaseTree)
 
 
 def drop_outdated_files(release: ReleaseTree, current: ReleaseTree, *, is_idle: bool) -> None:
-    """Take out of a release that has had the app's files those that have changed since.
+    """Remove stale versions of the app's files from an earlier release before it runs again.
 
     :param is_idle: whether its workers have ended, and all that they wrote was gathered. Any other
         data in it was left behind by a restore.

@@ -54,7 +54,9 @@ BUSY_NS = 10**9
 
 
 def complete_handover(release: ReleaseTree) -> bool:
-    """Make the current release the only holder of the app's files, once no other has workers.
+    """Finish a switch of releases by moving persistent files into the current one.
+
+    Call it once no other release has workers; those lose their links to the files.
 
     :return: False if that has to wait for a snapshot.
     """
@@ -94,9 +96,9 @@ def _vacate(app_files: AppFiles, key: str, superseded: FileVersion | None) -> No
 
 
 def move_to_data_directory(release: ReleaseTree) -> None:
-    """Bring what an app wrote into the data directory when no other release takes it over.
+    """Move the files that an app wrote in its last release to its data directory.
 
-    Copies, backups and moves contain no release of an app that runs in its own directory.
+    Snapshots, backups and moves contain no release of an app that runs in its own directory.
     """
     parking.park_all(release)
     app_files, changes = release.app_files, release.changes
@@ -112,9 +114,12 @@ def move_to_data_directory(release: ReleaseTree) -> None:
 
 
 def link_parked_entries(source: ReleaseTree, target: ReleaseTree) -> None:
-    """Pass on the changes in directories that ``source`` links as a whole, and ``target`` doesn't.
+    """Symlink into ``target`` the files that old workers have added to the data directory.
 
-    Its workers write straight into the data directory, so their release shows none of it.
+    This concerns directories that the release ``source`` links as a whole, and ``target`` doesn't.
+    Links to deleted files are removed.
+
+    The old workers write straight into the data directory, so their release shows none of it.
     """
     data, linked = source.app_files.data, target.handover.linked
     for directory in filter(data.is_directory, {*source.links.values()}):
@@ -171,12 +176,12 @@ def _names_directory(path: str) -> bool:
 
 
 class FileHandover:
-    """Shares data between a new release and the previous one, whose workers are still running.
+    """Gives a new release the persistent files of the previous one, which may still run.
 
-    A path that was taken out of the setting ``persistent`` counts as found, so the app keeps its
+    A path that was taken out of the setting ``shared`` counts as found, so the app keeps its
     data.
 
-    :param persistent: the setting ``persistent``; ``earlier`` is its value for the old release.
+    :param persistent: the setting ``shared``; ``earlier`` is its value for the old release.
     """
 
     def __init__(
@@ -238,7 +243,9 @@ class FileHandover:
         return key in self._declared
 
     def run(self, *, is_idle: bool, overlaps: bool) -> None:
-        """:param is_idle: whether no workers are left in the new release from an earlier time.
+        """Link the app's files into the new release.
+
+        :param is_idle: whether no workers are left in the new release from an earlier time.
         :param overlaps: whether the workers of both releases will run at once.
         """
         old, new = self._old, self._new
@@ -311,7 +318,10 @@ class FileHandover:
                 holder.tree.remove(place)
 
     def needs_parking(self, key: str, since_ns: float = inf) -> bool:
-        """:param since_ns: the time from which a change shows that a directory is in use."""
+        """Whether a path has to move to the data directory, instead of being hard-linked.
+
+        :param since_ns: the time from which a change shows that a directory is in use.
+        """
         app_files, old, new = self._app_files, self._old, self._new
         if parking.is_parked(app_files, key) or parking.stays_parked(app_files, key):
             return True
@@ -328,7 +338,7 @@ class FileHandover:
         return files_open_for_writing(self._app_files.account)
 
     def take_from(self, old: ReleaseTree, keys: Collection[str]) -> None:
-        """Park shared paths."""
+        """Move persistent paths from a release to the data directory, leaving symlinks."""
         self._clear_shortcuts()
         deletions.set_aside_deleted(old)
         known = old.handover.shortcuts
@@ -366,7 +376,7 @@ class FileHandover:
         parking.park(old, place, key)
 
     def _is_wanted(self, old: ReleaseTree, place: str, key: str, *, found: bool) -> bool:
-        """Whether a file in the old release is to become the shared one."""
+        """Whether a file in the old release is to become the persistent one."""
         if place in old.changes.data:
             return True
         is_written = old.shipped.get(place) != old.tree.version(place)
@@ -390,7 +400,7 @@ class FileHandover:
             make_writable(new.tree, place)
 
     def _links(self, path: str) -> Iterator[tuple[str, str]]:
-        """Yield the places and keys of the links for a shared path."""
+        """Yield the places and keys of the links for a persistent path."""
         key, places = path.rstrip("/"), self._new.places(path.rstrip("/"))
         if self._old is None and parking.shortcut_release(self._app_files, key) == self._new.name:
             yield from ((place, key) for place in places if self._new.linked_key(place))

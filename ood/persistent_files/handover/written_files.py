@@ -39,7 +39,9 @@ REPLACED = "because only this release had them before it was restored"
 def link_written_files(
     paths: Collection[str], source: ReleaseTree, target: ReleaseTree, *, started: bool
 ) -> dict[str, str]:
-    """Hard-link written files into ``target``; return the new paths of those that it now has.
+    """Hard-link files that the app wrote from one release into another.
+
+    Return the new path of each file that ``target`` now has.
 
     :param started: whether workers have run in ``target``, so that its files take precedence.
     """
@@ -138,7 +140,7 @@ def _is_open_database(tree: UserTree, path: str) -> bool:
 
 
 def follow_renames(release: ReleaseTree, *, has_failed: bool = False) -> None:
-    """Move the shared paths whose links the app has renamed to their new names.
+    """Rename the persistent files whose symlinks the app has renamed.
 
     Otherwise the next file with the old name would replace them, as when a journal is rotated.
 
@@ -173,7 +175,7 @@ def follow_renames(release: ReleaseTree, *, has_failed: bool = False) -> None:
 def collect_late_writes(
     source: ReleaseTree, target: ReleaseTree, *, replaced: bool, static: bool, ended: bool
 ) -> None:
-    """Bring what the workers of ``source`` have written into the current release.
+    """Bring the files that old workers wrote in ``source`` into the release ``target``.
 
     :param replaced: whether ``source`` was current. What a failed release has deleted stays.
     :param ended: whether those workers have all ended.
@@ -205,7 +207,7 @@ def collect_late_writes(
 
 
 def set_aside_unique_files(home: Path, name: str, saved: Path | None = None) -> None:
-    """Set aside the written files that only a release has, which is about to be removed.
+    """Save app-written files that exist only in one release, before it is removed.
 
     :param home: the directory ``apps/APP``.
     :param saved: a copy of the release that takes its place.

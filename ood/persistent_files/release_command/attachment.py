@@ -43,7 +43,9 @@ CREATED = (
 
 
 def park_current_paths(new: ReleaseTree, app: App, earlier: Collection[str]) -> dict[str, bool]:
-    """Park the shared paths of the current release, except for files among its content.
+    """Move the current release's persistent paths to the data directory, leaving symlinks.
+
+    A release command can reach them there. Single files among the release's content stay.
 
     :param earlier: the setting ``shared`` without the paths that were just found.
     :return: all its keys, each with whether it was declared.
@@ -71,7 +73,10 @@ def park_current_paths(new: ReleaseTree, app: App, earlier: Collection[str]) -> 
 
 
 def copy_from_own_directory(new: ReleaseTree, app: App) -> dict[str, bool]:
-    """Copy the shared paths of an app that has stopped in ``cwd``; return the keys that exist."""
+    """Copy a stopped app's persistent paths from its ``cwd`` to its data directory.
+
+    Return the paths that exist, each marked as declared.
+    """
     app_files, persistent = (
         new.app_files,
         [path.rstrip("/") for path in outermost_paths(app.shared)],
@@ -85,7 +90,7 @@ def copy_from_own_directory(new: ReleaseTree, app: App) -> dict[str, bool]:
 
 
 def link_app_files(new: ReleaseTree, keys: Mapping[str, bool], app: App) -> None:
-    """Link shared paths, and the other files that ``app`` has written, into a release.
+    """Link the files that an app has written into a new release, for its release command.
 
     :param keys: whether each was declared, and so may hold code of a sandboxed app.
     """
@@ -177,7 +182,7 @@ def _is_attached(new: ReleaseTree, attached: AttachmentRecord, place: str) -> bo
 
 
 def apply_replacements(new: ReleaseTree, app: App) -> set[str]:
-    """Give the app the files that the command has replaced; return their places.
+    """Give the app the data files that its release command replaced; return their paths.
 
     :raises ReleaseError: the app is writing to one of them, or the command has renamed a link.
     """
@@ -192,8 +197,8 @@ def apply_replacements(new: ReleaseTree, app: App) -> set[str]:
     backups = {place for place, tree, path, _ in found.values() if tree.version(path)}
     if lost := set(renamed.values()) - backups:
         raise ReleaseError(
-            f"the release command renamed {format_paths(lost)}, which the app would lose with the next "
-            "update",
+            f"the release command renamed {format_paths(lost)}, which the app would lose with "
+            "the next update",
             "have the command copy them instead, and add the new paths to the setting shared",
         )
     for backup, place in renamed.items():  # the link would lead to the new version
@@ -238,7 +243,9 @@ def _renamed_links(new: ReleaseTree, attached: AttachmentRecord) -> dict[str, st
 
 
 def unlink_app_files(new: ReleaseTree, app: App) -> None:
-    """Give a release its own files back, in place of the app's.
+    """Remove the links to the app's files from a release after its release command.
+
+    The release gets its own files back in their place.
 
     :raises ReleaseError: see :func:`apply_replacements`.
     """
@@ -258,7 +265,10 @@ def unlink_app_files(new: ReleaseTree, app: App) -> None:
 
 
 def _keep_created(new: ReleaseTree, attached: AttachmentRecord, now: Files) -> None:
-    """New files count as shipped, but may be converted data, or moved out of a shared path."""
+    """Record the files that the release command has created, and set possible data aside.
+
+    New files count as shipped, but may be converted data, or moved out of a persistent path.
+    """
     before, built, others = attached.files, list[str](), list[str]()
     newest = max((time for time, _ in before.values()), default=0)
     for path in sorted(classify_changes(before, now).data - before.keys()):

@@ -24,7 +24,7 @@ _KEY_NAME = re.compile(r"(?i)(?:\.key|\.pem|secrets?(?:\.json|\.txt)?)\Z")
 def inherit_created_files(
     old: ReleaseTree, new: ReleaseTree, closed: Container[str]
 ) -> Iterator[str]:
-    """Copy what release commands have created into a new release; yield the paths.
+    """Copy files that earlier release commands created into a new release; yield the paths.
 
     A file that the app has changed since is its data, and is passed on as such.
     """
@@ -55,7 +55,7 @@ def _copy(path: str, old: ReleaseTree, new: ReleaseTree) -> bool:
 
 
 def set_aside_replaced_keys(old: ReleaseTree, new: ReleaseTree) -> None:
-    """Keep the keys that a build has made anew, as data may be encrypted with them."""
+    """Save old key files that a build has regenerated, as data may be encrypted with them."""
     for key, digest in old.handover.committed.items():
         if _KEY_NAME.search(key) and new.handover.committed.get(key, digest) != digest:
             place = next(filter(old.tree.is_real, old.places(key)), None)

@@ -23,7 +23,9 @@ LOGS = ("-wal", "-journal")
 
 
 class ReplacedFile(NamedTuple):
-    """:ivar place: the command's version, in the new release.
+    """A persistent file that a release command has replaced with a new version.
+
+    :ivar place: the command's version, in the new release.
     :ivar path: the app's version, in ``tree``.
     :ivar is_outdated: whether the app has saved that over its own link, unseen by the command.
     """
@@ -40,7 +42,9 @@ def has_content(tree: UserTree, path: str) -> bool:
 
 
 def adopt_replaced_files(new: ReleaseTree, replacements: Iterable[ReplacedFile]) -> None:
-    """Move the command's versions to the app, and set the app's aside. Neither is ever deleted.
+    """Replace the app's files with the versions that its release command wrote.
+
+    The previous versions are moved to ``.set-aside``; neither is ever deleted.
 
     :raises ReleaseError: the app would lose writes to one of them, so none is applied.
     """
@@ -75,7 +79,8 @@ def _check_unused(new: ReleaseTree, replacements: list[ReplacedFile]) -> None:
         new.app_files.set_aside(new.tree, path, REFUSED, move=True)
     name = new.app_files.home.name
     raise ReleaseError(
-        f"the release command replaced {format_paths(used)} while in use, so {name} keeps its own files",
+        f"the release command replaced {format_paths(used)} while in use, so {name} keeps its "
+        "own files",
         "if the command records which migrations it ran, roll the data back first. Then have it "
         "change these files in place, or stop the app before updating again: ood stop "
         f"{quote(name)}",
