@@ -1,4 +1,4 @@
-"""A proxy process's knowledge of the apps' hashed files."""
+"""A proxy process's index of the apps' assets that have a content hash in their name."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ WAITING_MAX = 1024
 
 
 class AppAssetIndex:
-    """One app's hashed files, by the path of a request for them.
+    """An index of one app's content-hashed assets, by URL path.
 
-    :ivar kept: for each, its directory and its path below that.
+    :ivar kept: the directory and relative path of each file that ood serves instead of a worker.
     """
 
     __slots__ = ("assets", "current", "kept", "prefixes", "waiting")
@@ -38,7 +38,7 @@ class AppAssetIndex:
         self.waiting: list[Deferred[None]] = []
 
     def when_changed(self) -> Deferred[None] | None:
-        """Return a Deferred for the next news about the app; None if too many wait."""
+        """Return a Deferred that fires when the app's assets change; None if too many wait."""
         if len(self.waiting) >= WAITING_MAX:
             return None
         self.waiting.append(Deferred())
@@ -46,10 +46,12 @@ class AppAssetIndex:
 
 
 class AssetIndex:
-    """:ivar by_app: the apps that have hashed files.
+    """An index of all apps' content-hashed assets, and of the apps whose assets are cached.
+
+    :ivar by_app: the apps that have hashed files.
     :ivar cached_apps: the apps whose assets are kept in memory. An app with ``cache`` has its own
         rules.
-    :ivar restricted: the apps that may refuse a client for who it is.
+    :ivar restricted: the apps that have access rules.
     :ivar fetching: number of assets that are being fetched.
     """
 
@@ -82,7 +84,7 @@ class AssetIndex:
                     waiter.callback(None)
 
     def is_hashed(self, app: str, target: bytes) -> bool:
-        """Whether ``target`` is a hashed file that a release has given to a stranger."""
+        """Whether ``target`` is a hashed file that a release has served without authentication."""
         index, path = self.by_app.get(app), target.partition(b"?")[0]
         return index is not None and (path in index.current or path in index.kept)
 

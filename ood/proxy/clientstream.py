@@ -1,4 +1,4 @@
-"""What HTTP/1.1 and HTTP/2 clients' connections share: slow-client detection, lingering close."""
+"""The base of HTTP/1.1 and HTTP/2 client connections: slow-client detection, lingering close."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class ClientStream(Stream):
         self._read_rate.begin(self.live.now)
 
     def keeps_up(self) -> bool:
-        """Check after some of the backlog was sent; return False if the client is too slow."""
+        """Whether the client reads fast enough; call it after some of the backlog was sent."""
         if not self.backlog:
             self._behind = False
         read_rate = self._read_rate

@@ -197,7 +197,10 @@ classImplements(NestedPoller, IReactorFDSet, IReadDescriptor)  # as for Stream
 
 
 class ManagedConnection(Protocol):
-    """:ivar deadline: when to call :meth:`expired`, by :attr:`ConnectionRegistry.now`."""
+    """A connection that :class:`ConnectionRegistry` can time out, drain and reset.
+
+    :ivar deadline: when to call :meth:`expired`, by :attr:`ConnectionRegistry.now`.
+    """
 
     deadline: float
 

@@ -50,7 +50,7 @@ class ProxyContext:
     :param ports: for HTTP and HTTPS; 0 if disabled.
     :param app_log: writes to an app's log.
     :param secret: key for sticky cookies; random if absent.
-    :param opener: opens files for which this process lacks the rights; also an attribute.
+    :param opener: opens files for which this process lacks the permissions; also an attribute.
 
     :ivar apps: the workers or servers of each app.
     :ivar traffic: counts and logs requests.

@@ -78,7 +78,10 @@ def current_date() -> bytes:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Handler:
-    """Serves a request. By default it ignores events, and aborts when something goes wrong."""
+    """Base class of the objects that produce the response to a request.
+
+    By default it ignores events, and aborts when something goes wrong.
+    """
 
     __slots__ = ("_downstream",)
 
@@ -91,30 +94,30 @@ class Handler:
         """Take a part of the request's body, without framing and never empty."""
 
     def body_ended(self, trailers: bytes) -> None:
-        """The request's body is complete.
+        """Handle the end of the request's body.
 
         :param trailers: the trailer fields as received, each with its line end.
         """
 
     def body_failed(self, page: LocalReply) -> None:  # noqa: ARG002
-        """The body's framing is broken: answer with ``page`` or abort, now."""
+        """Handle broken framing of the body: answer with ``page`` or abort, now."""
         self.cancel()
 
     def client_flushed(self) -> None:
-        """The client has received some data, so it is alive."""
+        """Called when the client has received some data, which shows that it is alive."""
 
     def client_drained(self) -> None:
-        """The downstream is no longer full."""
+        """Called when the downstream is no longer full."""
 
     def client_failed(self) -> None:
-        """The client is gone and the request over: release everything, and call nothing more."""
+        """Release everything because the client is gone; make no more calls to it."""
 
     def expired(self) -> None:
-        """The deadline has passed: move it, or end the request."""
+        """Handle a passed deadline: move it, or end the request."""
         self.cancel()
 
     def drain(self) -> None:
-        """The service is stopping: end endless responses now."""
+        """End an endless response now, because the service is stopping."""
 
     def cancel(self) -> None:
         """Abort, so that the client notices that its answer is incomplete."""
@@ -123,7 +126,9 @@ class Handler:
 
 
 class Downstream(Protocol):
-    """:ivar stats: the request's statistics; handlers record there how it is served.
+    """The client's side of one request, through which a handler sends the response.
+
+    :ivar stats: the request's statistics; handlers record there how it is served.
     :ivar peer: the request's origin.
     """
 

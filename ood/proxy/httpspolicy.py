@@ -30,7 +30,7 @@ _IPV4 = re.compile(r"[0-9.]+")
 
 
 def validation_token(target: bytes) -> str | None:
-    """Return the token in a validation's target, otherwise None."""
+    """Return the token from the path of an ACME http-01 challenge; None for other paths."""
     if not target.startswith(ACME_PREFIX):
         return None
     token = target[len(ACME_PREFIX) :]
@@ -38,7 +38,7 @@ def validation_token(target: bytes) -> str | None:
 
 
 def is_local(host: str) -> bool:
-    """Whether a host can't have a certificate that browsers trust."""
+    """Whether a host is a localhost name or an IP address, and so has no trusted certificate."""
     if host == "localhost" or host.endswith(".localhost"):
         return True
     return host.startswith("[") or _IPV4.fullmatch(host) is not None
@@ -62,7 +62,7 @@ _OWN_HSTS = re.compile(rb"(?i:(?:^|\n)strict-transport-security:)")
 
 
 class HstsChange(msgspec.Struct, frozen=True):
-    """Adds the field, unless the app has set it itself.
+    """Adds Strict-Transport-Security to a response, unless the app has set it.
 
     :ivar line: the field with its line end.
     """
@@ -80,7 +80,7 @@ class HstsChange(msgspec.Struct, frozen=True):
 
 
 class HttpsPolicy:
-    """The apps' settings for HTTPS.
+    """Applies the apps' HTTPS settings: redirects, HSTS, and answers to ACME challenges.
 
     :param https_port: 0 if nothing listens for HTTPS.
     :ivar unaffected: apps whose requests and answers stay unchanged, except for a CA's challenges.

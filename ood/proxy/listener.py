@@ -1,6 +1,4 @@
-"""Accepts connections, assigns their clients to proxy processes, and limits those without a
-request.
-"""
+"""Accepts connections, assigns them to proxy processes, and limits those without a request."""
 
 from __future__ import annotations
 
@@ -111,7 +109,7 @@ class _Accepting(Protocol):
 
 
 class Listener:
-    """A listening socket.
+    """Accepts visitors' connections on a listening socket, and passes them to a receiver.
 
     :param ceiling: pause accepting once a connection gets a descriptor this high. The kernel always
         assigns the lowest free descriptor, so its number shows how many are in use.
@@ -295,8 +293,8 @@ class ClientSharding:
     def share(self, receiver: Receiver, entry: EntryPoint) -> Receiver:
         """Return a receiver for ``entry`` that gives ``receiver`` this proxy process's share.
 
-        It also gets connections that others accepted there for this proxy process, even when this
-        proxy process no longer accepts.
+        It also gets connections that others accepted there for this process, even after it has
+        stopped accepting.
         """
         self._receivers[entry.port] = receiver, entry
         return partial(self._accepted, receiver)
@@ -307,9 +305,7 @@ class ClientSharding:
             receiver(incoming)
 
     def _pass_on(self, incoming: UnreadConnection) -> bool:
-        """Pass a connection to its proxy process; return False if that is this proxy process, or
-        isn't reading.
-        """
+        """Pass a connection to its client's process; False if that is this one, or is blocked."""
         channel = self._channels.get(self._process_of(*incoming.address))
         if channel is None or channel.blocked:
             return False
@@ -320,8 +316,9 @@ class ClientSharding:
         return True
 
     def _process_of(self, address: str, port: int) -> int:
-        """Rendezvous hashing: when a proxy process is replaced, the others keep most of their
-        clients.
+        """Return the number of the proxy process that serves a client.
+
+        With rendezvous hashing, the others keep most of their clients when one is replaced.
         """
         key, rules = client_key(address), self._rules
         is_trusted = rules.behind_proxy and (
@@ -348,6 +345,8 @@ class ClientSharding:
 
 
 class PendingClient(Protocol):
+    """A connection without a complete request, which :class:`PendingLimiter` may evict."""
+
     @property
     def address(self) -> str: ...
 
@@ -355,7 +354,7 @@ class PendingClient(Protocol):
 
 
 class PendingLimiter:
-    """Counts connections without a complete request, per client and overall."""
+    """Limits the connections without a complete request, per client and overall."""
 
     def __init__(self) -> None:
         self._clients: dict[PendingClient, bytes] = {}

@@ -11,9 +11,10 @@ from ood.proxy.downstream import Downstream, Handler
 
 
 class PausedRequest(Handler):
-    """Waits for the end of maintenance, the check of a password, or another visitor's page.
+    """A handler that holds a request until a Deferred fires or a timeout expires.
 
-    Another handler then takes its place. The request's body is held back meanwhile.
+    It may wait for the end of maintenance, a password check or a cache fetch. Another handler then
+    takes its place. The request's body is held back meanwhile.
 
     :param ready: fires at the end of the wait.
     :param seconds: timeout.

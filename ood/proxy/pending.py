@@ -27,7 +27,7 @@ Head = Request | Preface | MalformedError
 
 
 def classify_head(context: ProxyContext, data: bytes) -> Head:
-    """Classify the start of ``data``; return the error if the request must be refused."""
+    """Classify a connection's first bytes as a request, another preface, or an error."""
     context.live.wake()  # the tick expires cached heads, even after an immediate hand-off
     try:
         return classify_first_bytes(data, context.heads.request)
@@ -39,9 +39,10 @@ def classify_head(context: ProxyContext, data: bytes) -> Head:
 
 @implementer(IReadDescriptor)
 class PendingConnection:
-    """A parked connection.
+    """A client connection that is left unread until its next request head has arrived.
 
-    :param take: gets it back, with the kind of its first bytes and their number; they are unread.
+    :param take: called with the connection, with the kind of its first bytes and their number; they
+        are unread.
     :ivar deadline: when it times out.
     """
 

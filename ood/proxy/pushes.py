@@ -23,7 +23,7 @@ UNANSWERED_MAX = 64
 
 @implementer(IPushHooks)
 class PushForwarder:
-    """Forwards forges' webhook requests to the service.
+    """Forwards git push webhook requests from a proxy process to the service.
 
     :param targets: the webhooks' paths by app.
     """
@@ -57,6 +57,8 @@ class PushForwarder:
 
 
 class PushHandler(Handler):
+    """Reads a git push webhook request, and replies with the service's response to it."""
+
     def __init__(
         self, hooks: IPushHooks, downstream: Downstream, app: str, request: Request
     ) -> None:

@@ -168,7 +168,7 @@ class ReverseProxy(Service):
         """
         self._close_ports()
         self.context.draining = True
-        self.context.cached_apps.stop()  # the service no longer sends this proxy process invalidations
+        self.context.cached_apps.stop()  # the service no longer sends it invalidations
         self.context.cache.resize(0)
         for member in self.context.live:
             if isinstance(member, Http2Connection):

@@ -24,7 +24,7 @@ _ANSWER = localreply.LocalReply(200, _SERVED)
 
 
 def answer_probe(sock: RawSocket) -> None:
-    """Answer a probe at its other end, if its request can be read."""
+    """Answer the proxy's test request to its own port, if it can be read; close the socket."""
     try:
         if isinstance(classify_first_bytes(sock.recv(HEAD_BYTES_MAX, DONTWAIT)), Request):
             answer = localreply.render(
@@ -36,7 +36,7 @@ def answer_probe(sock: RawSocket) -> None:
 
 
 class SelfProbe(Stream):
-    """The client's end of such a request.
+    """A test request from the proxy to its own listening socket, to check that it is served.
 
     :param listening: the socket to check.
     :raises OSError: this machine can't connect to it.

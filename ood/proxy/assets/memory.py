@@ -1,7 +1,7 @@
 """Serves assets from memory.
 
-When a visitor's response looks like an asset, ood requests the same URL as a stranger, and keeps
-that second response. Hits take the cache's way out.
+When a visitor's response looks like an asset, ood requests the same URL anonymously, and caches
+that second response. Hits are sent like any other cached response.
 """
 
 from __future__ import annotations
@@ -35,9 +35,7 @@ from ood.proxy.downstream import Downstream
 from ood.proxy.paused import PausedRequest
 
 FETCHES_MAX: Final = 32
-"""Maximum number of assets that a proxy process fetches at once; a later visitor brings up the
-others.
-"""
+"""Maximum concurrent asset fetches in a proxy process; later visitors trigger the others."""
 FETCH_SECONDS: Final = 10.0
 """Timeout for an asset's whole response."""
 CODING: Final = b"accept-encoding"
@@ -45,11 +43,11 @@ IDENTITY: Final = "identity"
 FRESH: Final = Freshness(0.0, float(sharing.FRESH_SECONDS), personal=False)
 
 DOT: Final = ord(".")
-"""Every asset's name has one. Searching bytes for a number is much faster than for ``b"."``."""
+"""The dot in every asset's name. Searching for a number is much faster than for ``b"."``."""
 
 
 def may_be_asset(context: ProxyContext, app: str, request: Request) -> bool:
-    """Whether ood should see a request that could otherwise go straight to a worker."""
+    """Whether a request may be for an asset, and so shouldn't go straight to a worker."""
     target = request.target
     if DOT not in target:
         return False
@@ -83,7 +81,7 @@ def serve_asset(
     original: Request,
     forwarding: HandlerFactory,
 ) -> bool:
-    """Serve a request that may be for an asset; return False if it isn't, and nothing was done."""
+    """Serve a request through the asset cache; if it is ineligible, just return False."""
     if not _is_eligible(context, routed.app, routed.request):
         return False
     has_files = routed.app in context.statics or routed.app in context.frontends
@@ -97,7 +95,7 @@ def serve_asset(
 
 
 def _is_plain_file(context: ProxyContext, routed: RoutedRequest) -> bool:
-    """Whether a file never changes, and has only the guards of its URL."""
+    """Whether a file never changes, and has only the access rules of its URL."""
     target = routed.request.target
     return not context.rules.restricts_files(routed) and (
         context.assets.is_hashed(routed.app, target)
@@ -143,7 +141,11 @@ def _best_coding(accepted: bytes | None) -> Mapping[bytes, bytes]:
 
 
 def _is_usable(request: CacheableRequest, entry: CacheEntry, now: float) -> bool:
-    """An app isn't woken for its release's files. Others it may have withdrawn before it slept."""
+    """Whether a cached asset may be served without asking the app.
+
+    A sleeping app isn't woken for its release's hashed files. It is woken for other files, which it
+    may have withdrawn before it slept.
+    """
     context, app = request.context, request.routed.app
     if now - entry.stored.created < sharing.FRESH_SECONDS:
         return True
@@ -188,7 +190,7 @@ def _bytes_max(context: ProxyContext) -> int:
 
 
 def _fetch(request: CacheableRequest) -> InFlightFetch | None:
-    """Request an asset as a stranger, unless that is under way; return None if it isn't done."""
+    """Start or join an anonymous fetch of an asset; return None if it won't be fetched."""
     context, key = request.context, request.key
     flight = context.cache.flights.get(key)
     if flight is not None:
@@ -219,7 +221,7 @@ async def _fetch_variants(request: CacheableRequest, flight: InFlightFetch) -> N
 
 
 async def _variants(request: CacheableRequest) -> list[StoredResponse]:
-    """Return the stranger's response in each coding; nothing if it isn't an asset."""
+    """Fetch an asset anonymously and return it in each coding; empty if it isn't an asset."""
     context, own = request.context, AppFieldsRecorder()
     routed = _as_anonymous(request, own)
     subrequest = Subrequest(context, routed, _bytes_max(context))
@@ -262,7 +264,7 @@ async def _compressed(
 
 
 def _as_anonymous(request: CacheableRequest, own: AppFieldsRecorder) -> RoutedRequest:
-    """Return the same request with nothing of its visitor, but with the app's own fields."""
+    """Return the request without the visitor's identity, but with the configured headers."""
     routed, head, peer = request.routed, request.routed.request, request.routed.peer
     replaced = request.context.cached_apps.replaced_fields.get(routed.host_app, frozenset())
     lines = [
@@ -290,7 +292,10 @@ def _as_anonymous(request: CacheableRequest, own: AppFieldsRecorder) -> RoutedRe
 
 
 def _stored(request: CacheableRequest, coding: str, fields: bytes, body: bytes) -> StoredResponse:
-    """:param coding: empty if all clients get the same."""
+    """Build the stored response for one variant of an asset.
+
+    :param coding: its content coding; empty if all clients get the same body.
+    """
     routed = request.routed
     return StoredResponse(
         app=routed.app,

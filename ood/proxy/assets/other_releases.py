@@ -1,6 +1,6 @@
 """Sends the hashed files that a worker lacks, because they belong to another release.
 
-Such a file was public in its own release. The app is still asked first, in the visitor's name, so
+Such a file was public in its own release. The app is still asked first, on the visitor's behalf, so
 that a refusal stands.
 """
 
@@ -30,7 +30,7 @@ NO_REFUSAL = frozenset((200, 404))
 def other_release_handler(
     context: ProxyContext, downstream: Downstream, routed: RoutedRequest, original: Request
 ) -> Handler | None:
-    """Return the handler for a request that a worker may be unable to answer; else None."""
+    """Return a handler for an asset of another release, or None to leave it to the app."""
     request, index = routed.request, context.assets.by_app[routed.app]
     if not request.target.startswith(index.prefixes) or request.method not in READ_METHODS:
         return None
@@ -40,6 +40,8 @@ def other_release_handler(
 
 
 class _OtherReleaseFile:
+    """A request for a hashed asset that may belong to a release other than the worker's."""
+
     def __init__(
         self,
         context: ProxyContext,

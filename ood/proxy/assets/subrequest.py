@@ -14,7 +14,7 @@ from ood.traffic.traffic import RequestTracker
 
 
 class Subrequest(NullDownstream):
-    """A request without a client.
+    """A request that the proxy itself sends to an app, collecting the response in memory.
 
     :param bytes_max: size of the longest body to keep.
     :ivar answered: fires when the request is over, with or without an answer.

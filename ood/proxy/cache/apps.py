@@ -29,7 +29,7 @@ CLIENT_INDEPENDENT: Final = frozenset(keys_where(App, lambda key: key.cacheable)
 
 
 class CachedApps:
-    """The apps whose responses are stored.
+    """Tracks which apps have response caching enabled, and computes their cache keys.
 
     :ivar default_lifetimes: by app, the lifetime in seconds of responses that don't specify any.
     :ivar client_independent: the apps without rules that depend on the client.
@@ -102,7 +102,10 @@ def _seconds(app: App) -> float:
 
 
 def _replaced_fields(app: App) -> frozenset[bytes]:
-    """Browsers' fields stay in the key, because ood's own compression reads the client's."""
+    """Return the names of the request headers that an app's rules overwrite or remove.
+
+    Browsers' fields stay in the key, because ood's own compression reads the client's.
+    """
     names = [*app.request_headers, *(("x-request-id", "traceparent") if app.request_id else ())]
     return frozenset(name.lower().encode("ascii") for name in names) - BROWSER_FIELDS
 
@@ -115,7 +118,7 @@ def _fingerprint(name: str, app: App) -> bytes:
     by_path = {path: rule.headers for path, rule in app.rules.items() if rule.headers}
     headers = (app.headers, by_path, app.request_headers, app.hsts)
     has_files = app.type == STATIC or (bool(app.frontend) and not app.cache)
-    # A front end's fallback is stored under URLs that its own guards don't cover.
+    # A front end's fallback is stored under URLs that its own access rules don't cover.
     file_rules = (app.rules, app.basic_auth_paths) if app.frontend else ()
     files = (app.cwd, app.frontend, app.cache_control, app.restricts_access) if has_files else ()
     shaping = (headers, file_rules, files, app.compress, app.upstreams, _seconds(app))

@@ -22,7 +22,10 @@ QUEUED_BYTES_MAX = 32 << 20
 
 
 class CompressedBodies:
-    """Compressed bodies by ``version``, which identifies the original's content."""
+    """Compresses file bodies in a thread, once each, and caches the results.
+
+    A ``version`` argument identifies the content of the uncompressed body.
+    """
 
     def __init__(
         self,

@@ -45,7 +45,7 @@ Refresh = Callable[[CacheableRequest, CacheEntry | None], None]
 
 
 class AppFieldsRecorder:
-    """Records the fields of the app's response, before an app's rules change them."""
+    """Records a response's header fields as the app sent them, before rules change them."""
 
     __slots__ = ("fields",)
 

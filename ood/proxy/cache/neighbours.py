@@ -3,20 +3,20 @@
 Each proxy process has a copy of all stored responses, and tells the others what it adds and
 removes. The alternatives were measured, in microseconds per response:
 
-==========================  =======  ========  =========
-Size                        2,000 B  20,000 B  200,000 B
-==========================  =======  ========  =========
-in the proxy process's own memory    0.1      0.1       0.1
-in shared memory            0.8      2         21
-fetched from another proxy process   110      75        240
-copied to one more proxy process     2        2         98
-==========================  =======  ========  =========
+============================  =======  ========  =========
+Size                          2,000 B  20,000 B  200,000 B
+============================  =======  ========  =========
+in the process's own memory   0.1      0.1       0.1
+in shared memory              0.8      2         21
+fetched from another process  110      75        240
+copied to one more process    2        2         98
+============================  =======  ========  =========
 
-Responses are read far more often than they are stored, and there are four proxy processes at most
-by default. Asking a neighbour costs more than all the rest of a request. Shared memory would hold
-four times as much, but takes an allocator that survives the death of any proxy process in the
-middle of a write. With a copy each, losing a proxy process loses no responses, so the others can
-still cover for an app that is down.
+Responses are read far more often than they are stored, and there are four processes at most by
+default. Asking a neighbour costs more than all the rest of a request. Shared memory would hold four
+times as much, but takes an allocator that survives the death of any process in the middle of a
+write. With a copy each, losing a process loses no responses, so the others can still cover for an
+app that is down.
 """
 
 from __future__ import annotations
@@ -47,33 +47,34 @@ COPIED_MAX: Final = 4_096
 
 
 class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True, gc=False):
-    """Base of messages between proxy processes. Times are on the monotonic clock, which all proxy
-    processes share.
-    """
+    """Base of messages between proxy processes. Times are on their shared monotonic clock."""
 
 
 class Kept(_Message, frozen=True):
-    """The sender stored a response that it requested from the app at ``requested_at``."""
+    """A message that replicates a newly cached response to another proxy process.
+
+    :ivar requested_at: when the sender requested the response from the app.
+    """
 
     stored: StoredResponse
     requested_at: float
 
 
 class Dropped(_Message, frozen=True):
-    """Invalidate the responses stored for ``key``."""
+    """A message telling another proxy process to invalidate its cached responses for ``key``."""
 
     key: bytes
     now: float
 
 
 class FlightBegan(_Message, frozen=True):
-    """The sender started a fetch; other proxy processes may wait for the response."""
+    """A message that a proxy process is fetching a response, so that others can wait for it."""
 
     key: bytes
 
 
 class FlightEnded(_Message, frozen=True):
-    """The fetch has completed or failed.
+    """A message that a proxy process's fetch of a cacheable response has completed or failed.
 
     :ivar shared: whether the response could be shared with other visitors.
     """
@@ -105,9 +106,7 @@ class CacheReplicator:
         cache.neighbours = self
 
     def resize(self, size: int | None) -> None:
-        """Set the total size of all proxy processes' caches; None means a default that depends on
-        the machine.
-        """
+        """Set the total size of all processes' caches; None for a share of the memory."""
         self._size = size
         total = psutil.virtual_memory().total // MEMORY_SHARE if size is None else size
         self._cache.resize(total // (1 + len(self._links)))

@@ -21,8 +21,9 @@ if TYPE_CHECKING:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class NullDownstream:
-    """A :class:`~ood.proxy.downstream.Downstream` without a client, which accepts all data
-    immediately.
+    """A stand-in for the client of a background request, which discards the response.
+
+    It is a :class:`~ood.proxy.downstream.Downstream` that accepts all data immediately.
 
     :param stats: counts a request of ood itself; None if it was counted for its client.
     """

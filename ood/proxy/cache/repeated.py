@@ -47,7 +47,9 @@ _Key = tuple[bytes | None, bytes, bytes, bool, tuple[tuple[bytes, bytes], ...]]
 
 
 class RepeatedResponse:
-    """:ivar request: what :class:`~ood.proxy.core.forward.HeadCache` returns for the same bytes.
+    """A cached response, serialised so that it can be resent to an identical request.
+
+    :ivar request: what :class:`~ood.proxy.core.forward.HeadCache` returns for the same bytes.
     :ivar port: the local port of the request.
     :ivar local: its Host is only for clients on this machine.
     :ivar entry: the stored response; the answer is valid as long as it is stored.
@@ -72,7 +74,9 @@ class RepeatedResponse:
 
 
 class RepeatedResponses:
-    """Hits are added to the statistics of ``cache``, ``counters`` and ``traffic`` in batches.
+    """A short-lived cache of serialised responses, which bypasses rules and cache lookups.
+
+    Hits are added to the statistics of ``cache``, ``counters`` and ``traffic`` in batches.
 
     :ivar by_request: the responses by ``id()`` of their request.
     """

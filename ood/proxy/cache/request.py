@@ -30,7 +30,9 @@ PIECE_BYTES: Final = 65_536
 
 
 class CacheableRequest:
-    """:ivar original: the request as the client sent it; ``routed`` is what the app sees.
+    """A request that may be answered from the response cache, with its cache key.
+
+    :ivar original: the request as the client sent it; ``routed`` is what the app sees.
     :ivar fields: the client's fields that reach the app, by their names in lower case.
     :ivar path: the path that the client sent.
     :ivar key: identifies the requested resource.

@@ -60,7 +60,7 @@ class InFlightFetch:
 
 
 class CacheEntry:
-    """A stored response in use.
+    """A response in the cache, with its eviction state and its most recently built head.
 
     :ivar used: whether it was requested since the last eviction sweep.
     :ivar gone: whether it was removed.
@@ -90,7 +90,7 @@ class AppCacheStats:
 
 
 class ParsedFields:
-    """A request's fields, without those that ood drops.
+    """A request's parsed header fields, without those that the proxy doesn't forward.
 
     :ivar fields: by their names in lower case.
     :ivar simple: whether none of them affects how a stored response is used.

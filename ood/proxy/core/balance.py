@@ -13,6 +13,8 @@ _HASHES = 1 << 64
 
 
 class WeightedServer(Protocol):
+    """A server with the stable identifier and the weight that consistent hashing needs."""
+
     @property
     def place(self) -> bytes:
         """Identifies the server, also after a restart."""
@@ -26,7 +28,7 @@ W = TypeVar("W", bound=WeightedServer)
 
 
 def round_robin(servers: Sequence[S]) -> S:
-    """Smooth weighted round robin."""
+    """Pick the next server by smooth weighted round robin."""
     total = 0
     for server in servers:
         server.turn += server.weight
@@ -76,7 +78,7 @@ def pick_at_random(servers: Sequence[S], chance: float) -> S:
 
 
 def pick_by_hash(servers: Sequence[W], key: bytes) -> W:
-    """Weighted rendezvous hashing: every proxy process and machine maps ``key`` to the same server.
+    """Pick a server by weighted rendezvous hashing, the same in every process and machine.
 
     When a server is removed only its own keys move, and they move back when it returns.
     """

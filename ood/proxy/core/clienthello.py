@@ -48,7 +48,9 @@ class HelloError(Exception):
 
 
 class ClientHello(msgspec.Struct, frozen=True):
-    """:ivar server_name: the requested host, in lower case without a final dot; empty if missing or
+    """The server name (SNI) and protocols (ALPN) from a TLS ClientHello.
+
+    :ivar server_name: the requested host, in lower case without a final dot; empty if missing or
         an IP address, which RFC 6066 forbids but some clients send.
     :ivar protocols: in order of preference; may be empty.
     """
@@ -58,12 +60,12 @@ class ClientHello(msgspec.Struct, frozen=True):
 
 
 def alert_record(alert: int) -> bytes:
-    """Encode a fatal alert before the version is negotiated."""
+    """Encode a fatal TLS alert, for use before the version is negotiated."""
     return b"\x15\x03\x03\x00\x02\x02" + bytes([alert])
 
 
 def read_hello(data: bytes) -> ClientHello | None:
-    """Parse the message at the start of ``data``; return None if it is incomplete.
+    """Parse the TLS ClientHello at the start of ``data``; return None if it is incomplete.
 
     :raises HelloError: it is invalid, or too long.
     """

@@ -171,7 +171,7 @@ class Compression:
 
 
 def with_app_etags(request: Request) -> Request:
-    """Replace our ETags in a request's conditions by the app's own ones."""
+    """Restore the app's own ETags, which compression altered, in a conditional request."""
     if _MARK not in request.fields:
         return request
     fields = _CONDITION.sub(
@@ -187,7 +187,7 @@ def _marked(fields: bytes) -> frozenset[bytes]:
 
 
 def with_coding(fields: bytes, coding: str) -> bytes:
-    """Return a response's fields for its compressed body, without a length."""
+    """Adapt response headers to a compressed body: add the coding, and drop the length."""
     fields = _STRONG_TAG.sub(_TAG_OF_CODED, _IDENTITY_ONLY_FIELDS.sub(b"", b"\n" + fields))[1:]
     return fields + b"Content-Encoding: %b\r\n" % coding.encode("ascii")
 

@@ -1,6 +1,6 @@
 """The cookie for sticky sessions.
 
-Its value has two parts: the worker's place within its app, and the worker itself. Both are keyed
+Its value has two parts: the worker's slot within its app, and the worker itself. Both are keyed
 hashes: a client can neither read nor forge them, and can only choose among values that it was
 given.
 """
@@ -27,7 +27,7 @@ NAMES_MAX = 1024
 
 
 def routed_name(secret: bytes, app: str) -> bytes:
-    """Return the cookie's name for an app below another app's host.
+    """Return the name of the sticky cookie for an app that is routed below another app's host.
 
     Both may set cookies, and clients store only one of each name for a host.
     """
@@ -35,7 +35,7 @@ def routed_name(secret: bytes, app: str) -> bytes:
 
 
 def read_value(fields: bytes, name: bytes = NAME) -> bytes:
-    """Return the cookie's value in a request's fields; may be empty."""
+    """Return the sticky cookie's value from a request's headers; empty if there is none."""
     match = _pattern(name).search(b"\n" + fields)
     return b"" if match is None else match[1]
 
@@ -49,17 +49,18 @@ def _pattern(name: bytes) -> re.Pattern[bytes]:
 
 
 def make_value(secret: bytes, worker: Backend) -> bytes:
+    """Return the value of the sticky cookie that pins a client to ``worker``."""
     slot = _slot(worker.app, worker.place)
     return _part(secret, slot) + _part(secret, b"%b\0%d" % (slot, worker.number))
 
 
 def slot_of(wanted: bytes) -> bytes:
-    """Return the part of a cookie's value that identifies the worker's place."""
+    """Return the half of a sticky cookie's value that identifies the worker's slot."""
     return wanted[:_PART_CHARACTERS]
 
 
 def slot_hashes(secret: bytes, app: str, count: int) -> frozenset[bytes]:
-    """Return the place part of the cookie for each of an app's ``count`` workers."""
+    """Return the slot hashes that the sticky cookies of an app's ``count`` workers begin with."""
     return frozenset(_part(secret, _slot(app, b"%d" % number)) for number in range(count))
 
 
@@ -72,7 +73,7 @@ def _part(secret: bytes, text: bytes) -> bytes:
 
 
 def find_worker(secret: bytes, workers: Sequence[Backend], wanted: bytes) -> Backend | None:
-    """Return the worker that a cookie names, or its successor."""
+    """Return the worker that a sticky cookie names, or its successor."""
     successor = None
     for worker in workers:
         own = make_value(secret, worker)
@@ -84,7 +85,7 @@ def find_worker(secret: bytes, workers: Sequence[Backend], wanted: bytes) -> Bac
 
 
 def is_cross_site(fields: bytes, host: bytes) -> bool:
-    """Whether a request was made by a page of another app.
+    """Whether a request was made by a page of another website.
 
     Browsers that don't say so, such as Safari before 16.4, send the page's origin.
     """
@@ -99,7 +100,7 @@ def is_cross_site(fields: bytes, host: bytes) -> bool:
 def set_cookie_field(
     value: bytes, *, secure: bool, cross_site: bool = False, name: bytes = NAME
 ) -> bytes:
-    """Return the Set-Cookie field.
+    """Return the Set-Cookie header line for a sticky session.
 
     :param cross_site: whether the request is cross-site. Browsers then only send cookies that allow
         it and are secure, and often only partitioned ones.

@@ -44,7 +44,7 @@ class _Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def head_with_envelope(routed: RoutedRequest) -> bytes:
-    """Return the request's head for another machine."""
+    """Encode a request's head for another cluster member, with a header for route and client."""
     peer = routed.peer
     envelope = _Envelope(
         app=routed.app,
@@ -65,7 +65,7 @@ def head_with_envelope(routed: RoutedRequest) -> bytes:
 
 
 def read_envelope(request: Request) -> RoutedRequest | None:
-    """Return a request as another machine has routed it; None if its data is invalid."""
+    """Decode the route and client of a request from another cluster member; None if invalid."""
     found = _FIELD.findall(b"\n" + request.fields)
     try:
         envelope = msgspec.msgpack.decode(urlsafe_b64decode(found[-1]), type=_Envelope)
@@ -89,7 +89,7 @@ def read_envelope(request: Request) -> RoutedRequest | None:
 
 
 def declined_reply(app: str) -> LocalReply:
-    """Return the response if there is no worker, and no worker has seen the request."""
+    """Return the 503 that tells a cluster member to try elsewhere: no worker saw the request."""
     return LocalReply(503, f"{app} has no worker here.", fields=_DECLINED)
 
 

@@ -78,7 +78,7 @@ UNCERTIFIED = "!"
 
 
 class Peer(msgspec.Struct, frozen=True):
-    """Where a request came from.
+    """The client of a request: its address, and how it reached the proxy.
 
     :ivar address: the client's address.
     :ivar port: the client's port.
@@ -132,6 +132,7 @@ def forwarded_fields(peer: Peer, host: bytes) -> bytes:
 
 
 def may_forward(request: Request) -> bool:
+    """Whether the Max-Forwards header, if any, allows a request to be forwarded."""
     if request.method not in _WITH_MAX_FORWARDS:
         return True
     found = _MAX_FORWARDS.search(b"\n" + request.fields)
@@ -159,7 +160,7 @@ def request_fields(request: Request) -> bytes:
 def with_destination(
     fields: bytes, host: bytes, peer: Peer, scheme: bytes, own_host: bytes = b""
 ) -> bytes:
-    """Return a request's fields with Destination rewritten for the upstream.
+    """Return a request's fields with WebDAV's Destination rewritten for the upstream.
 
     Servers reject a scheme other than their own. URLs of other hosts are left alone.
 
@@ -192,11 +193,11 @@ def request_head(
     loop_mark: bytes = b"",
     own_host: bytes = b"",
 ) -> bytes:
-    """Return the head for the upstream.
+    """Encode the request line and headers to send to the upstream.
 
-    :param pipe: whether the upstream is a pipe into a worker. The guard then sets the client's
-        address and forwarding fields, as on a handed-off connection; only values from a proxy in
-        front of ood are written here.
+    :param pipe: whether the upstream is a pipe into a worker. The preload module then sets the
+        client's address and forwarding fields, as on a handed-off connection; only values from a
+        proxy in front of ood are written here.
     :param scheme: the upstream's scheme.
     :param fields: the result of :func:`request_fields`, if already known.
     :param loop_mark: see :func:`loop_mark`.
@@ -237,7 +238,9 @@ def request_head(
 
 
 def unchanged_head(request: Request, more: bytes) -> bytes:
-    """Return the head for another machine's proxy, which rewrites it like a client's.
+    """Encode a request's head for another cluster member, without adding forwarding headers.
+
+    That member's proxy rewrites the head like a client's.
 
     :param more: a field that only ood may set.
     """
@@ -326,7 +329,7 @@ def last_chunks(payload: bytes, trailers: bytes) -> bytes:
 
 
 def legacy_peer(request: Request) -> Peer | None:
-    """Parse a request's origin as sent by the guard of an older release."""
+    """Parse the client's address from ``X-Ood-Peer``, which older preload modules send."""
     match = _PEER.search(b"\n" + request.fields)
     if match is None:
         return None
@@ -341,7 +344,7 @@ def _drop(pattern: re.Pattern[bytes], fields: bytes) -> bytes:
 
 
 class HeadCache:
-    """Caches recent heads, because clients and apps often repeat them.
+    """Caches recently parsed HTTP heads, because clients and apps often repeat them.
 
     Parsing and rewriting them for each short request would add half to the proxy's cost, and the
     result depends only on the data.

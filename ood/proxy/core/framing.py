@@ -29,7 +29,7 @@ _END = b"\r\n"
 
 
 class Body(Protocol):
-    """A body that is being received.
+    """An incremental decoder for the body of an HTTP/1.1 message.
 
     :ivar done: whether it is complete.
     :ivar trailers: the fields after it, each with its line end.
@@ -46,7 +46,7 @@ class Body(Protocol):
 
 
 class FixedLengthBody:
-    """A body of known length."""
+    """The decoder for an HTTP body of known length."""
 
     __slots__ = ("_left", "done", "trailers")
 
@@ -67,7 +67,7 @@ class FixedLengthBody:
 
 
 class CloseDelimitedBody:
-    """A body that ends with its connection: the reader sets :attr:`done`."""
+    """The decoder for a body that ends with its connection; the reader sets :attr:`done`."""
 
     __slots__ = ("done", "trailers")
 
@@ -80,7 +80,7 @@ class CloseDelimitedBody:
 
 
 class ChunkedBody:
-    """A chunked body, decoded without extensions."""
+    """The decoder for a chunked HTTP body, which drops chunk extensions."""
 
     __slots__ = ("_extensions", "_held", "_left", "_out", "_step", "done", "trailers")
 
@@ -166,7 +166,10 @@ def _check_line(data: bytes, at: int, limit: int) -> None:
 
 
 def new_body(length: int) -> Body:
-    """Return the body that follows a head; ``length`` is as :func:`body_length` returns it."""
+    """Return the decoder for an HTTP body.
+
+    :param length: a number of bytes, :data:`CHUNKED` or :data:`UNTIL_CLOSE`.
+    """
     if length >= 0:
         return FixedLengthBody(length)
     return CloseDelimitedBody() if length == UNTIL_CLOSE else ChunkedBody()
@@ -178,4 +181,5 @@ def encode_chunk(payload: bytes) -> bytes:
 
 
 def encode_end(trailers: bytes) -> bytes:
+    """Encode the last chunk of a chunked body, with its trailers."""
     return b"0\r\n%b\r\n" % trailers

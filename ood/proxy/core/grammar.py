@@ -97,7 +97,7 @@ def drop_connection_fields(fields: bytes, options: Iterable[bytes]) -> bytes:
 
 
 def explain_fields(lines: bytes) -> str:
-    """Explain why ``lines`` (each with its CRLF) are invalid; return "" if they are valid."""
+    """Explain why header ``lines`` (each with its CRLF) are invalid; empty if they are valid."""
     for line in lines.split(b"\r\n")[:-1]:
         problem = _explain_line(line)
         if problem:

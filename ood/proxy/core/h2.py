@@ -39,7 +39,7 @@ class StreamError(Exception):
 def read_request(
     fields: Sequence[Field], *, ended: bool, key: Callable[[], bytes] = bytes
 ) -> Request:
-    """Convert a stream's head to a request.
+    """Convert the header fields of an HTTP/2 stream to a request.
 
     :param ended: there is no body.
     :param key: generates a Sec-WebSocket-Key for a WebSocket (RFC 8441).
@@ -149,7 +149,7 @@ def _websocket_fields(regular: list[Field], key: bytes) -> bytes:
 
 
 def request_to_h2(request: Request, scheme: bytes) -> list[Field]:
-    """Convert a request for an HTTP/1.1 upstream to HTTP/2."""
+    """Convert an HTTP/1.1 request head to HTTP/2 header fields, for an upstream."""
     return [
         (b":method", request.method),
         (b":scheme", scheme),

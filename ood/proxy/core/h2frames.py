@@ -18,12 +18,12 @@ _PRIORITY: Final = 2
 
 
 def _uint24(data: bytes, at: int) -> int:
-    """Unlike ``int.from_bytes``, this compiles to code that allocates nothing."""
+    """Read a 24-bit number; unlike ``int.from_bytes``, this allocates nothing when compiled."""
     return data[at] << 16 | data[at + 1] << 8 | data[at + 2]
 
 
 class FrameReader:
-    """Parses frame headers.
+    """Scans HTTP/2 frame headers for protocol errors that the library ignores.
 
     :ivar late: size of data for closed streams.
     """

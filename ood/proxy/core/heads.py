@@ -285,7 +285,7 @@ def _explain_request(head: bytes) -> tuple[int, str]:
 
 
 class Preface(enum.Enum):
-    """Opening bytes that aren't an HTTP/1.1 request."""
+    """The kinds of opening bytes on a connection, other than a parsed HTTP/1.1 request."""
 
     INCOMPLETE = "too short to classify"
     LONG = "a request whose head is longer than most apps accept"
@@ -476,4 +476,5 @@ def body_length(found: dict[bytes, bytes], modern: bool, otherwise: int, status:
 
 
 def without_length(fields: bytes) -> bytes:
+    """Remove Content-Length from a block of header fields."""
     return _LENGTH_FIELD.sub(b"", b"\n" + fields)[1:]

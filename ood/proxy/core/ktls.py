@@ -24,7 +24,7 @@ _NONCE_BYTES = 12
 
 
 class Cipher(msgspec.Struct, frozen=True):
-    """A cipher in the kernel.
+    """The parameters of a cipher that kernel TLS supports.
 
     :ivar number: the kernel's constant for it.
     :ivar key: length of the key.
@@ -60,7 +60,9 @@ _HASHES: Mapping[str, type[hashes.HashAlgorithm]] = {
 
 
 class KtlsKeys(msgspec.Struct, frozen=True):
-    """:ivar sending: for encryption.
+    """A connection's keys for both directions, in the format of kernel TLS.
+
+    :ivar sending: for encryption.
     :ivar receiving: for decryption.
     """
 
@@ -73,7 +75,7 @@ class KtlsKeys(msgspec.Struct, frozen=True):
 
 
 def split_records(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield type and content of each complete record in ``data``."""
+    """Yield type and content of each complete TLS record in ``data``."""
     at = 0
     while at < len(data):
         end = at + _HEADER_BYTES + int.from_bytes(data[at + 3 : at + 5], "big")
@@ -87,7 +89,7 @@ def dummy_keys(cipher: Cipher) -> bytes:
 
 
 def tls13_keys(cipher: Cipher, secrets: Mapping[bytes, bytes], last_flight: bytes) -> KtlsKeys:
-    """Return the keys of a TLS 1.3 connection.
+    """Derive the kernel TLS keys for a TLS 1.3 connection.
 
     :param last_flight: what the server sent after the client's Finished: session tickets, which use
         the same key as the following data, and so increase the record number.
@@ -106,7 +108,9 @@ def tls13_keys(cipher: Cipher, secrets: Mapping[bytes, bytes], last_flight: byte
 def tls12_keys(
     cipher: Cipher, master: bytes, server_random: bytes, client_random: bytes, sent: bytes
 ) -> KtlsKeys:
-    """Return the keys of a TLS 1.2 connection, on which each side has sent one encrypted record.
+    """Derive the kernel TLS keys for a TLS 1.2 connection.
+
+    Each side must have sent exactly one encrypted record.
 
     :param sent: everything that the server has sent, including the nonce of its encrypted record,
         which must never be used again.

@@ -53,7 +53,7 @@ _PROTECTED = _PROTECTED_IF_CACHEABLE | {"cache-control"}
 
 
 class LocalReply(msgspec.Struct, frozen=True):
-    """A response of the proxy itself.
+    """A response that the proxy generates itself, such as an error page or a redirect.
 
     :ivar text: the error, for the client.
     :ivar reason: the reason, for the administrator; may be empty.
@@ -109,6 +109,7 @@ def redirect(status: int, location: bytes, *, cacheable: bool = False) -> LocalR
 
 
 def gone() -> LocalReply:
+    """Return the 410 response for a page that was removed."""
     return LocalReply(410, "This page was removed.", cacheable=True)
 
 
@@ -128,11 +129,12 @@ def https_only() -> LocalReply:
 
 
 def misdirected() -> LocalReply:
-    """Return the page for an app that requires a separate connection."""
+    """Return the 421 response for an app that requires a connection of its own."""
     return LocalReply(421, "This connection was opened for a different site.")
 
 
 def unauthorized(realm: str) -> LocalReply:
+    """Return the 401 response that asks for Basic authentication."""
     challenge = f'WWW-Authenticate: Basic realm="{realm}", charset="UTF-8"\r\n'
     return LocalReply(
         401, "Please sign in with your user name and password.", fields=challenge.encode("ascii")
@@ -140,10 +142,12 @@ def unauthorized(realm: str) -> LocalReply:
 
 
 def forbidden() -> LocalReply:
+    """Return the 403 response for a client whose address is not allowed."""
     return LocalReply(403, "Access from your address is not allowed.")
 
 
 def not_from_trusted_proxy() -> LocalReply:
+    """Return the 403 response for a client that bypasses the required trusted proxies."""
     return LocalReply(
         403,
         "This server can't be visited directly.",
@@ -162,6 +166,7 @@ def no_client_certificate(*, asked: bool) -> LocalReply:
 
 
 def rate_limited(seconds: int) -> LocalReply:
+    """Return the 429 response that tells a client to retry after ``seconds``."""
     return LocalReply(429, "Too many requests. Please try again shortly.", retry_after=seconds)
 
 
@@ -173,12 +178,13 @@ def too_many_logins() -> LocalReply:
 
 
 def maintenance(message: str, retry_after: int) -> LocalReply:
+    """Return the 503 response for an app in maintenance mode."""
     text = message or "This site is down for maintenance and will be back soon."
     return LocalReply(503, text, retry_after=retry_after, name="maintenance")
 
 
 def malformed(status: int, why: str) -> LocalReply:
-    """Return the page for a request that is refused."""
+    """Return the error page for a request that violates HTTP or a limit."""
     text = _TEXTS.get(status)
     if text is None:
         return LocalReply(status, f"The server can't process this request: {why}.")
@@ -210,6 +216,7 @@ def buffers_full() -> LocalReply:
 
 
 def unknown_host(host: bytes | None) -> LocalReply:
+    """Return the 404 response for a host name that no app serves."""
     name = (host or b"").decode("latin-1")
     return LocalReply(
         404,
@@ -220,6 +227,7 @@ def unknown_host(host: bytes | None) -> LocalReply:
 
 
 def localhost_only() -> LocalReply:
+    """Return the 404 response for a remote client that asks for a ``.localhost`` name."""
     return LocalReply(
         404,
         "Names that end in .localhost only work on the server itself, and without a proxy's "
@@ -274,7 +282,7 @@ def accept_field(fields: bytes) -> bytes:
 
 
 def render(page: LocalReply, *, date: bytes, accept: bytes, to_head: bool, close: bool) -> bytes:
-    """Return the whole response.
+    """Encode one of the proxy's own pages as a complete HTTP/1.1 response.
 
     :param date: the current time as an HTTP date.
     :param accept: the request's Accept: HTML, JSON, or else plain text.

@@ -56,9 +56,9 @@ class FrameFloodLimit:
 
 
 class MinRate:
-    """Measures the rate in consecutive periods.
+    """Detects a transfer that falls below the minimum rate, measured in consecutive periods.
 
-    :param now: start of the first one.
+    :param now: start of the first period.
     """
 
     __slots__ = ("_bytes", "_since")
@@ -88,7 +88,7 @@ class MinRate:
 
 
 class ReadDeadline:
-    """The deadline for a client with a full window, extended by the data that it has accepted.
+    """The deadline by which a slow client must read more, extended by the data that it accepts.
 
     HTTP/2 has windows of megabytes, and slow clients only enlarge them after reading half of it.
 

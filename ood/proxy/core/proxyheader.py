@@ -27,7 +27,9 @@ _SIZES = {0x11: (4, ipaddress.IPv4Address), 0x21: (16, ipaddress.IPv6Address)}
 
 
 class ProxyHeader(msgspec.Struct, frozen=True):
-    """:ivar length: its size.
+    """A parsed PROXY protocol header, in which a load balancer names the real client.
+
+    :ivar length: its size.
     :ivar address: the client's address; empty for a connection of the balancer itself.
     :ivar port: the client's port.
     """
@@ -38,7 +40,7 @@ class ProxyHeader(msgspec.Struct, frozen=True):
 
 
 def read_proxy_header(data: bytes) -> ProxyHeader | None:
-    """Parse the header at the start of ``data``; return None if it is incomplete.
+    """Parse the PROXY protocol header at the start of ``data``; return None if it is incomplete.
 
     :raises ValueError: it is missing or invalid.
     """

@@ -12,7 +12,9 @@ _Key = tuple[str, bytes, bytes]
 
 
 class RetryPolicy:
-    """Remembers requests after which two workers died in a row.
+    """Decides whether a request may be retried after its worker has died.
+
+    It remembers requests after which two workers died in a row.
 
     Such a request is probably the cause, so it isn't retried: each recurrence then kills one
     worker, not two. A response shows that it was harmless or that the app was fixed, and the

@@ -34,7 +34,7 @@ def normalise_host(host: bytes) -> str:
 
 
 class RoutedApp(Protocol):
-    """The relevant part of :class:`ood.model.document.App`."""
+    """The settings of an :class:`ood.model.document.App` that routing by host name needs."""
 
     @property
     def default(self) -> bool:
@@ -53,7 +53,9 @@ class RoutedApp(Protocol):
 
 
 class HostTable:
-    """``table[host]`` is the app for a Host as sent; None if there is none.
+    """The routing table from Host headers to apps.
+
+    ``table[host]`` is the app for a Host as sent; None if there is none.
 
     An exact name wins over ``*.example.com``, a longer wildcard over a shorter one, and unknown
     hosts go to the default app: the one with this setting, or the only one.

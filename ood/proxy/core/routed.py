@@ -39,7 +39,7 @@ class ReplacedBody:
 
 
 def replaces_body(filters: Sequence[BodyFilter]) -> bool:
-    """Whether the app's body is dropped, and so are its trailers."""
+    """Whether any of ``filters`` drops the app's response body, and so its trailers."""
     return any(isinstance(body_filter, ReplacedBody) for body_filter in filters)
 
 
@@ -57,7 +57,9 @@ class ResponseChange(Protocol):
 
 
 class RoutedRequest(msgspec.Struct, frozen=True):
-    """:ivar app: the app for the request.
+    """A request that has passed the rules, with its target app, limits and response changes.
+
+    :ivar app: the app for the request.
     :ivar request: with target and fields for the app.
     :ivar peer: its origin.
     :ivar changes: changes of the final response, in order.

@@ -1,1 +1,1 @@
-"""Apps of type proxy."""
+"""Apps of type proxy, whose requests go to upstream servers."""

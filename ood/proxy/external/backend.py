@@ -1,4 +1,4 @@
-"""One server of an app that ood does not run."""
+"""One upstream server of an app of type proxy."""
 
 from __future__ import annotations
 
@@ -48,7 +48,10 @@ LOOP_REPORTED_SECONDS = 60.0
 
 
 class UpstreamDependencies(Protocol):
-    """Shared by all external servers of a proxy process; ``ExternalApps`` describes the attributes."""
+    """The dependencies that all upstream servers in a proxy process share.
+
+    :class:`~ood.proxy.external.loadbalancer.ExternalApps` describes the attributes.
+    """
 
     reactor: Any
     clock: IReactorTime
@@ -61,18 +64,18 @@ class UpstreamDependencies(Protocol):
 
 
 class ServerGroup(Protocol):
-    """The servers of one app."""
+    """The interface through which an upstream server reaches its app's load balancer."""
 
     name: str
     app: App
     deps: UpstreamDependencies
 
     def changed(self) -> None:
-        """One of the servers has become available or unavailable."""
+        """Called when one of the servers has become available or unavailable."""
 
 
 class ExternalBackend(Backend):
-    """An external server, as the proxy sees it.
+    """An upstream server, with its name resolution, health checks and request counts.
 
     :ivar server: as configured.
     :ivar weight: its share of the requests.

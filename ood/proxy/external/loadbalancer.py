@@ -33,10 +33,10 @@ UNKNOWN_SECONDS = 5.0
 
 @implementer(IBackends)
 class LoadBalancer:
-    """The servers of one app of type proxy.
+    """Balances one app's requests across its upstream servers.
 
     :ivar app: its settings.
-    :ivar deps: what all such apps of the proxy process share.
+    :ivar deps: the dependencies that all load balancers in the process share.
     """
 
     def __init__(self, deps: UpstreamDependencies, name: str, app: App) -> None:
@@ -189,12 +189,12 @@ class LoadBalancer:
 
 
 class ExternalApps(Service):
-    """All apps of type proxy.
+    """Keeps a load balancer for each app that forwards to upstream servers.
 
     :ivar reactor: for checks and name resolution.
     :ivar send: sends the service a message.
     :ivar secret: makes the marks that identify returning requests.
-    :ivar opener: opens files and sockets for which this process lacks the rights.
+    :ivar opener: opens files and sockets for which this process lacks the permissions.
     :ivar chance: returns a random number from 0 to 1.
     :ivar checks: whether this proxy process checks the servers' health; one does it for all.
     """

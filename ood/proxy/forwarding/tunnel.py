@@ -12,7 +12,7 @@ from ood.proxy.upstream.connection import UpstreamConnection
 
 
 class Tunnel(Handler):
-    """Joins a client and an upstream after the upstream's 101.
+    """Relays data between a client and an upstream after an upgrade, as to a WebSocket.
 
     There is no deadline while both sides are open: an idle WebSocket is a healthy one.
     """
@@ -114,7 +114,7 @@ def open_tunnel(
     response: Response,
     data: bytes,
 ) -> None:
-    """Join both sides after a 101.
+    """Start relaying between the client and the upstream after 101 Switching Protocols.
 
     :param data: bytes received after the 101.
     :raises MalformedError: the client did not ask for this protocol; nothing was done.

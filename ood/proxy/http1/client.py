@@ -33,8 +33,9 @@ _DONTWAIT = socket.MSG_DONTWAIT
 
 
 class ClientConnection(ClientStream):
-    """An HTTP/1.1 connection, and the :class:`~ood.proxy.downstream.Downstream` of its current
-    request.
+    """A client's HTTP/1.1 connection, which serves requests one at a time.
+
+    It is also the :class:`~ood.proxy.downstream.Downstream` of its current request.
 
     :ivar input: received, unprocessed data.
     :ivar request: the current request; None between requests.

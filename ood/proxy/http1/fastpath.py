@@ -23,8 +23,7 @@ from ood.traffic.traffic import RequestTracker
 def serve_fast(
     context: ProxyContext, incoming: UnreadConnection, request: Request, peeked: int
 ) -> bool:
-    """Send a connection's first request, still unread, to its app; return False if nothing was
-    done.
+    """Serve a connection's unread first request on the fast path; False if it is ineligible.
 
     This applies if the request is the connection's only one, no rule affects it, and there is an
     idle connection to the app.

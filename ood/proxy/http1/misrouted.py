@@ -26,11 +26,11 @@ EntryOf = Callable[[int], EntryPoint]
 
 
 class MisroutedStream(ClientConnection):
-    """A stream of one client's requests, which begins with the client's socket.
+    """A stream on which a worker returns a client's requests that it must not serve itself.
 
-    Guards of the last release send ``X-Ood-Peer`` instead of a socket, and use one stream for
-    several clients. The app's code could forge that field, so it is only trusted for the app
-    itself.
+    It begins with the client's socket. Preload modules of ood's previous version send
+    ``X-Ood-Peer`` instead of a socket, and use one stream for several clients. The app's code could
+    forge that field, so it is only trusted for the app itself.
 
     :param app: the app of the worker.
     """
@@ -80,7 +80,7 @@ class MisroutedStream(ClientConnection):
         super()._start(request)
 
     def _use_legacy_peer(self, request: Request) -> Request:
-        """Use the guard's data about the client, as far as it can be trusted."""
+        """Use the preload module's data about the client, as far as it can be trusted."""
         reported = legacy_peer(request) or self._peer
         self._set_visitor(
             Visitor((reported.address, reported.port), reported.local_port), reported.scheme

@@ -44,7 +44,7 @@ _HEAD_REFUSED = replace(_REFUSED, method=b"HEAD")
 
 
 class Http2Connection(ClientStream):
-    """A client's connection.
+    """A client's HTTP/2 connection, which multiplexes its requests.
 
     The streams' methods only queue data; everything from one turn of the reactor is written
     together.

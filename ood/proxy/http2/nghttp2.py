@@ -47,7 +47,7 @@ _GONE = (ngh2.StreamProtocolError, ngh2.ConnectionStateError)
 
 
 class BaseSession:
-    """Base of client and server sessions.
+    """Base of the HTTP/2 client and server sessions, which wrap an ngh2 connection.
 
     :param connection: new, without any data sent.
     """
@@ -114,7 +114,7 @@ class BaseSession:
 
 
 class ServerSession(BaseSession):
-    """A :class:`~ood.proxy.http2.session.Http2Session` with ngh2."""
+    """The ngh2 implementation of :class:`~ood.proxy.http2.session.Http2Session`."""
 
     def __init__(self) -> None:
         connection = ngh2.Connection(ngh2.Role.SERVER, _CONFIGURATION)
@@ -160,7 +160,7 @@ class ServerSession(BaseSession):
 
 
 class ClientSession(BaseSession):
-    """The client's side of a connection.
+    """The client's side of an HTTP/2 connection to an upstream, without I/O.
 
     :ivar ending: the server accepts no more requests on it.
     """

@@ -35,7 +35,7 @@ RESET_BURST, RESETS_PER_SECOND = 1_000, 33
 
 
 class HeadReceived(msgspec.Struct, frozen=True):
-    """The head of a request, or of a response to ood.
+    """An HTTP/2 event: the headers of a request or response have arrived.
 
     :ivar fields: unchanged, checked by the library against HTTP/2's own rules.
     :ivar ended: there is no body.
@@ -47,7 +47,7 @@ class HeadReceived(msgspec.Struct, frozen=True):
 
 
 class DataReceived(msgspec.Struct, frozen=True):
-    """A piece of the peer's body.
+    """An HTTP/2 event: a piece of the peer's body has arrived.
 
     :ivar ended: it is the last one, and no trailers follow.
     """
@@ -58,14 +58,14 @@ class DataReceived(msgspec.Struct, frozen=True):
 
 
 class TrailersReceived(msgspec.Struct, frozen=True):
-    """Trailer fields that end a body."""
+    """An HTTP/2 event: the trailer fields that end a body have arrived."""
 
     stream: int
     fields: Sequence[Field]
 
 
 class StreamClosed(msgspec.Struct, frozen=True):
-    """The end of a stream.
+    """An HTTP/2 event: a stream has ended or was reset.
 
     :ivar code: HTTP/2's error code; 0 after a regular end.
     :ivar by_peer: the peer reset it.
@@ -77,7 +77,10 @@ class StreamClosed(msgspec.Struct, frozen=True):
 
 
 class ConnectionEnded(msgspec.Struct, frozen=True):
-    """The connection has to be closed after the result of :meth:`Http2Session.take` is written."""
+    """An HTTP/2 event: the connection is over.
+
+    Close it after writing the result of :meth:`Http2Session.take`.
+    """
 
     code: int
 

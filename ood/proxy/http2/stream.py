@@ -38,7 +38,7 @@ _FOR_HTTP1_ONLY = frozenset((b"sec-websocket-accept",))
 
 
 class Http2Stream:
-    """A :class:`~ood.proxy.downstream.Downstream` that shares its connection with others.
+    """One request on a client's HTTP/2 connection; a :class:`~ood.proxy.downstream.Downstream`.
 
     :ivar body_ended: the client sends no more on it.
     :ivar handler: serves the request; None once it has ended.

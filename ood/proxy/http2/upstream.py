@@ -35,7 +35,7 @@ _SETTINGS = b"\x04"
 
 
 class Http2Upstream(UpstreamConnection):
-    """Sends one request after another, each on its own stream.
+    """An HTTP/2 connection to an app, which sends one request at a time, each on a new stream.
 
     For its user it is an HTTP/1.1 connection, so that requests and responses obey the same rules.
     """
@@ -55,7 +55,7 @@ class Http2Upstream(UpstreamConnection):
         self, reactor: IReactorFDSet, connections: AppConnections, upstream: BackendConnection
     ) -> None:
         super().__init__(reactor, connections, upstream)
-        self.pipe = False  # no guard reads X-Ood-Peer in HTTP/2, so send forwarding fields
+        self.pipe = False  # nothing reads X-Ood-Peer in HTTP/2, so send forwarding fields
         self._session = ClientSession()
         self._stream = 0
         self._body: Body = new_body(0)

@@ -1,1 +1,1 @@
-"""What a proxy process exchanges with the service."""
+"""Communication between a proxy process and the service."""

@@ -21,7 +21,7 @@ SIGNED_MAX = 512
 
 @implementer(ICertificates)
 class ProxyCertificates:
-    """Finds the certificate for a name.
+    """A proxy process's view of the service's TLS certificates, looked up by host name.
 
     :param state: holds the service's certificates; call :meth:`changed` after an update.
     :param send: asks the service to sign a certificate for a local name.

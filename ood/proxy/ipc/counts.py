@@ -53,12 +53,12 @@ class AccessLogBuffer:
 
 
 class TrafficReporter:
-    """Reports counts to the service, soon after they change.
+    """Reports a proxy process's request counts to the service, soon after they change.
 
     The service keeps the sums: a proxy process counts an app's requests from zero after each
     report.
 
-    :param on_report: called with each report, so that other parts can send theirs.
+    :param on_report: called with each report, so that other subsystems can send theirs.
     :ivar traffic: where the proxy process counts its requests.
     """
 
@@ -121,6 +121,7 @@ def _counts(counts: RequestCounts) -> m.ResponseCounts:
 
 
 def totals_of(http: ProxyCounters, tls: TlsCounters) -> m.ProxyTotals:
+    """Combine a proxy process's HTTP and TLS counters into a report for the service."""
     return m.ProxyTotals(
         connections=http.connections,
         handed_off=http.handed_off,

@@ -27,7 +27,7 @@ ToProxy = _Order | Update
 
 
 class Begin(_Order, frozen=True):
-    """The first message.
+    """The service's first message to a new proxy process, with its startup parameters.
 
     :ivar number: the proxy process's number, starting at 1.
     :ivar secret: key for sticky cookies and loop marks.
@@ -46,29 +46,29 @@ class Allow(_Message, frozen=True):
 
 
 class Adopt(_Order, frozen=True):
-    """Passes on a client's idle connection that a worker returned.
+    """Gives a proxy process an idle client connection that a worker has returned.
 
-    :ivar preferred_worker: the number of the process that should get it; 0: any may.
+    :ivar preferred_worker: the number of the worker that should get it; 0: any may.
     """
 
     preferred_worker: int
 
 
 class MisroutedRequests(_Order, frozen=True):
-    """Passes on a stream of requests that a worker of ``app`` received for other hosts."""
+    """Gives a proxy process a stream of requests that a worker received for other hosts."""
 
     app: str
 
 
 class Signed(_Order, frozen=True):
-    """The answer to :class:`Sign`."""
+    """The service's reply to :class:`Sign`, with the certificate for a local host name."""
 
     name: str
     certificate: Certificate | None
 
 
 class Answered(_Order, frozen=True):
-    """The answer to :class:`Push`."""
+    """The service's reply to :class:`Push`, with the HTTP response for the webhook request."""
 
     number: int
     status: int = 0
@@ -76,42 +76,45 @@ class Answered(_Order, frozen=True):
 
 
 class Settle(_Order, frozen=True):
-    """Accept no more connections; answer with :class:`Done` when the earlier ones are served."""
+    """Tells a proxy process to stop accepting connections, and to serve those that it has.
+
+    It then replies with :class:`Done`.
+    """
 
     number: int
 
 
 class Ping(_Order, frozen=True):
-    """Answer with :class:`Done`."""
+    """Asks a proxy process to reply with :class:`Done`, which shows that it is responsive."""
 
     number: int
 
 
 class Pause(_Order, frozen=True):
-    """Pause accepting, leaving visitors to other proxy processes; answer with :class:`Done`."""
+    """Tells a proxy process to leave new connections to others; it replies with :class:`Done`."""
 
     number: int
 
 
 class Resume(_Order, frozen=True):
-    """Resume accepting connections."""
+    """Tells a paused proxy process to accept connections again."""
 
 
 class Probe(_Order, frozen=True):
-    """Send a self-probe to each public port; answer with :class:`Done`."""
+    """Tells a proxy process to test each public port, and to reply with :class:`Done`."""
 
     number: int
 
 
 class AwaitServers(_Order, frozen=True):
-    """Answer with :class:`Done` once the health of an app's servers is known."""
+    """Asks a proxy process for a :class:`Done` once an app's upstream servers were checked."""
 
     number: int
     app: str
 
 
 class ClearCache(_Order, frozen=True):
-    """Forget an app's stored responses; answer with :class:`Done`.
+    """Tells a proxy process to drop an app's cached responses, and to reply with :class:`Done`.
 
     :ivar path: only clear responses at or below this path; empty for all.
     """
@@ -122,23 +125,26 @@ class ClearCache(_Order, frozen=True):
 
 
 class RunHealthChecks(_Order, frozen=True):
-    """Check the servers of apps of type proxy, for all proxy processes."""
+    """Tells one proxy process to check the health of upstream servers on behalf of all."""
 
 
 class Retire(_Order, frozen=True):
-    """Stop accepting, and exit after the last client has left, even if the service ends first."""
+    """Tells a proxy process to stop accepting, and to exit after its last client has left.
+
+    It keeps serving them even if the service ends first.
+    """
 
 
 class Stop(_Order, frozen=True):
-    """Exit once all responses are sent."""
+    """Tells a proxy process to exit once all responses are sent."""
 
 
 class FromProxy(_Message, frozen=True):
-    """A message from a proxy process."""
+    """Base of the messages that a proxy process sends to the service."""
 
 
 class Done(FromProxy, frozen=True):
-    """A numbered request has completed or failed.
+    """A proxy process's reply that a numbered request of the service has completed or failed.
 
     :ivar error: the reason for a failure.
     """
@@ -149,25 +155,25 @@ class Done(FromProxy, frozen=True):
 
 
 class Drained(FromProxy, frozen=True):
-    """A worker that stopped accepting has acknowledged every connection from this proxy process."""
+    """Reports that a draining worker has acknowledged every connection from this proxy process."""
 
     number: int
 
 
 class OutOfDescriptors(FromProxy, frozen=True):
-    """A process had no file descriptor for a connection."""
+    """Tells the service that a worker had no file descriptor left for a connection."""
 
     number: int
 
 
 class Wake(FromProxy, frozen=True):
-    """A request is waiting for a sleeping app."""
+    """Asks the service to wake a sleeping app, because a request is waiting for it."""
 
     app: str
 
 
 class RedirectLoop(FromProxy, frozen=True):
-    """A proxy in front brings an app's visitors back to its redirect to HTTPS.
+    """Tells the service that a proxy in front of ood makes an app's HTTPS redirect loop.
 
     :ivar proxy: its address; empty if trusting its headers wouldn't end the loop.
     """
@@ -177,14 +183,17 @@ class RedirectLoop(FromProxy, frozen=True):
 
 
 class Misbehaved(FromProxy, frozen=True):
-    """A process broke the protocol."""
+    """Tells the service that a worker has violated the hand-off protocol."""
 
     number: int
     why: str
 
 
 class Use(FromProxy, frozen=True):
-    """How the proxy process uses a process; see :class:`~ood.interfaces.Backend`."""
+    """Tells the service how much load a proxy process puts on one worker.
+
+    :class:`~ood.interfaces.Backend` describes the fields.
+    """
 
     number: int
     pipes: int
@@ -194,7 +203,10 @@ class Use(FromProxy, frozen=True):
 
 
 class ResponseCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Answers since the last report; see :class:`~ood.traffic.traffic.RequestCounts`."""
+    """Response statistics since a proxy process's last report.
+
+    :class:`~ood.traffic.traffic.RequestCounts` describes the fields.
+    """
 
     classes: tuple[int, ...]
     buckets: tuple[int, ...]
@@ -217,7 +229,7 @@ class AppCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class ProxyTotals(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Counts since the start of the proxy process.
+    """A proxy process's connection, request and TLS counts since it started.
 
     The names are those of :class:`~ood.proxy.reporting.counters.ProxyCounters` and
     :class:`~ood.proxy.reporting.counters.TlsCounters`.
@@ -236,14 +248,17 @@ class ProxyTotals(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Counted(FromProxy, frozen=True):
-    """New counts; also serves as a heartbeat."""
+    """A proxy process's periodic traffic report, which also serves as its heartbeat."""
 
     totals: ProxyTotals
     apps: tuple[AppCounts, ...] = ()
 
 
 class CacheUse(FromProxy, frozen=True):
-    """An app's :class:`~ood.proxy.cache.store.AppCacheStats` since the proxy process began."""
+    """Reports an app's cache statistics since the start of the proxy process.
+
+    :class:`~ood.proxy.cache.store.AppCacheStats` describes the fields.
+    """
 
     app: str
     hits: int
@@ -253,7 +268,7 @@ class CacheUse(FromProxy, frozen=True):
 
 
 class AccessLines(FromProxy, frozen=True):
-    """Lines of an app's access log.
+    """A batch of lines that a proxy process sends to the service for an app's access log.
 
     :ivar lines: each with the number of the worker that answered, or -1.
     :ivar lost: number of dropped lines.
@@ -265,7 +280,7 @@ class AccessLines(FromProxy, frozen=True):
 
 
 class AppLogLine(FromProxy, frozen=True):
-    """A line that ood writes to an app's log.
+    """A line that a proxy process sends to the service for an app's log.
 
     :ivar kind: kind of the event to publish, too; empty for none.
     """
@@ -276,7 +291,7 @@ class AppLogLine(FromProxy, frozen=True):
 
 
 class Log(FromProxy, frozen=True):
-    """A line for ood's own log."""
+    """A line that a proxy process sends to the service for ood's own log."""
 
     level: str
     source: str
@@ -284,9 +299,7 @@ class Log(FromProxy, frozen=True):
 
 
 class ServerHealth(FromProxy, frozen=True):
-    """A proxy process's health result for an external server, to be passed to the other proxy
-    processes.
-    """
+    """Reports an upstream server's health, which the service passes to other proxy processes."""
 
     app: str
     address: str
@@ -294,7 +307,7 @@ class ServerHealth(FromProxy, frozen=True):
 
 
 class Servers(FromProxy, frozen=True):
-    """The state of an app of type proxy."""
+    """Reports the status of an app and its upstream servers to the service."""
 
     status: AppStatus
 
@@ -306,7 +319,7 @@ class Sign(FromProxy, frozen=True):
 
 
 class Push(FromProxy, frozen=True):
-    """A forge's webhook request, to be answered with :class:`Answered`."""
+    """Passes a git push webhook request to the service, which replies with :class:`Answered`."""
 
     number: int
     app: str

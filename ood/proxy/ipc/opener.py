@@ -22,7 +22,7 @@ ANSWER_BYTES_MAX = 4200
 
 OpenKind = Literal["site", "socket", "tls"]
 Allowlist = Mapping[OpenKind, Set[str]]
-"""Files for proxy processes: the roots of static apps, unix sockets, and files for TLS."""
+"""Files for proxy processes: the roots of static sites, unix sockets, and files for TLS."""
 OpenedFile = tuple[int, bytes]
 """A descriptor, and :attr:`OpenReplyMessage.path`."""
 ANSWER_SECONDS = 2.0
@@ -40,10 +40,12 @@ _CACHED_ERRORS = frozenset((errno.ENOENT, errno.EISDIR))
 
 
 class OpenRequestMessage(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One request; the answer comes with a descriptor if there is no error.
+    """A proxy process's request that the privileged helper open a file or socket for it.
+
+    On success, the reply comes with a descriptor.
 
     :ivar number: identifies the answer.
-    :ivar place: one of :data:`Allowlist`.
+    :ivar place: a root directory, socket or file from the :data:`Allowlist`.
     :ivar path: path of a file below a root.
     """
 
@@ -54,7 +56,7 @@ class OpenRequestMessage(msgspec.Struct, frozen=True, array_like=True, gc=False)
 
 
 class OpenReplyMessage(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The helper's reply to a :class:`OpenRequestMessage`.
+    """The privileged helper's reply to a request to open a file or socket.
 
     :ivar error: why there is no descriptor, an ``errno``; 0 if there is one.
     :ivar path: where an app's file is below its root, without symbolic links.
@@ -71,7 +73,7 @@ decode_answer = msgspec.msgpack.Decoder(OpenReplyMessage).decode
 
 
 class OpenerClient:
-    """Asks the helper to open files and sockets for apps. Calls block, but only briefly.
+    """Asks the privileged helper to open apps' files and sockets. Calls block briefly.
 
     Each method returns a descriptor, which belongs to the caller, or raises an ``OSError``.
     """
@@ -83,7 +85,7 @@ class OpenerClient:
         self._numbers = itertools.count(1)
 
     def open_static_file(self, root: str, path: bytes) -> OpenedFile:
-        """Open the file at ``path`` below the root of a static app, if everybody may read it.
+        """Open the file at ``path`` below the root of a static site, if everybody may read it.
 
         :raises IsADirectoryError: it is a directory.
         :raises NotADirectoryError: the root is not a directory.
@@ -91,11 +93,11 @@ class OpenerClient:
         return self._recent.open(root, path)
 
     def connect_unix_socket(self, path: str) -> int:
-        """Connect to a server of an app of type proxy."""
+        """Connect to an upstream server's unix socket."""
         return self._ask("socket", path)[0]
 
     def open_tls_file(self, path: str) -> int:
-        """Open a file for TLS to such a server."""
+        """Open a certificate or key file for TLS to an upstream server."""
         return self._ask("tls", path)[0]
 
     def _ask(self, kind: OpenKind, place: str, path: bytes = b"") -> OpenedFile:

@@ -26,7 +26,7 @@ MACHINES = "machines"
 
 
 class ListeningPort(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A listening socket.
+    """A port on which the service tells proxy processes to accept connections.
 
     :ivar app: the app whose own port it is; empty where Host decides.
     :ivar scheme: ``http``, ``https`` or :data:`MACHINES`.
@@ -38,9 +38,9 @@ class ListeningPort(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class WorkerState(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A process of an app.
+    """The service's description of a worker for proxy processes: how to reach it, and when.
 
-    :ivar instance: its worker's place within the app.
+    :ivar instance: the worker's slot within the app.
     :ivar port: where it listens; 0 if connections are handed over on a socket into it.
     :ivar server: which of its servers takes them; None: none.
     :ivar owner: the user whose program listens on the port; None: any.
@@ -75,7 +75,7 @@ class Availability(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class RuleFiles(msgspec.Struct, frozen=True, dict=True):
-    """The contents of an app's files.
+    """The contents of the files that an app's rules name: error pages, redirects, client CAs.
 
     :ivar error_pages: by their status or name.
     :ivar redirects: None if it has no list.
@@ -95,7 +95,9 @@ NO_FILES = RuleFiles()
 
 
 class MachineState(msgspec.Struct, frozen=True):
-    """:ivar address: its IP address.
+    """A cluster member's address and apps, for forwarding requests to it.
+
+    :ivar address: its IP address.
     :ivar port: for forwarded requests.
     :ivar secret: for the cookies of sticky sessions with its workers.
     :ivar apps: the apps that it serves, each with the number of its workers.
@@ -119,7 +121,9 @@ class MachinesCertificate(msgspec.Struct, frozen=True):
 
 
 class ClusterState(msgspec.Struct, frozen=True):
-    """:ivar me: the name of the proxy's own machine.
+    """The members and shared certificate of a cluster, as sent to proxy processes.
+
+    :ivar me: the name of the proxy's own machine.
     :ivar machines: all answering machines by name, including this one.
     """
 
@@ -129,7 +133,9 @@ class ClusterState(msgspec.Struct, frozen=True):
 
 
 class ProxyState(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """The whole state of a proxy process; in an update, only the changed parts.
+    """The configuration and state that the service replicates to each proxy process.
+
+    In an :class:`Update`, it holds only the changed entries.
 
     :ivar settings: those that the proxy needs.
     :ivar sites: apps by name, without the secrets of their programs and sources.
@@ -184,7 +190,9 @@ class ProxyState(msgspec.Struct, kw_only=True, omit_defaults=True):
 
 
 class Update(msgspec.Struct, frozen=True, tag=True, array_like=True):
-    """Changes of a proxy process's state.  A socket that comes along belongs to the only key.
+    """A message from the service with changes to a proxy process's state.
+
+    If a socket is attached, the update has a single key, to which the socket belongs.
 
     :ivar removed: keys by section; a key that is also in ``changed`` has moved in the order.
     """

@@ -38,7 +38,7 @@ _pipes = attrgetter("pipes")
 
 
 class WorkerBackend(Backend):
-    """A process of an app.
+    """A proxy process's handle on one worker of an app.
 
     It either listens on a port or receives connections over a channel from this proxy process.
 
@@ -197,7 +197,7 @@ class WorkerBackend(Backend):
 
 @implementer(IBackends)
 class WorkerPool:
-    """The workers of one app.
+    """Distributes a proxy process's connections among the workers of one app.
 
     :ivar all: the current workers.
     """
@@ -348,7 +348,7 @@ class WorkerPool:
 
 @implementer(IBackendsByApp)
 class WorkerPools:
-    """The workers of all apps.
+    """A proxy process's worker pools, one for each app.
 
     :param reactor: for the sockets into them.
     :param others: the servers of apps that run elsewhere.
@@ -385,7 +385,10 @@ class WorkerPools:
         self._apps = {name: self._pool(name) for name in programs}
 
     def _pool(self, app: str) -> WorkerPool:
-        """Return an app's pool. Its workers keep it while the app is no app: it may become one."""
+        """Return an app's pool.
+
+        Its workers keep the pool while the app takes no requests, because it may do so later.
+        """
         pools = (worker.pool for worker in self._workers.values() if worker.app == app)
         return self._apps.get(app) or next(pools, None) or WorkerPool(app, self._clock, self._send)
 

@@ -18,10 +18,10 @@ from ood.traffic.traffic import RequestTracker
 
 
 class MachineConnection(ClientConnection):
-    """Each request names its app and its client.
+    """An incoming connection on which another cluster member forwards requests.
 
-    Its body is only requested when it is needed: if no worker is found, the other machine can still
-    send all of it elsewhere.
+    Each request names its app and its client. Its body is only requested when it is needed: if no
+    worker is found, the other machine can still send all of it elsewhere.
     """
 
     __slots__ = ("_body_requested", "_last")

@@ -69,7 +69,7 @@ def _only_if_good(_: SSL.Connection, __: object, ___: int, ____: int, good: int)
 
 
 class MachineHandshakes(UpstreamTlsContexts):
-    """Handshakes for connections to other machines.
+    """Creates the client TLS handshakes for connections to other cluster members.
 
     :raises ValueError: the certificate can't be used.
     """
@@ -96,7 +96,7 @@ class MachineHandshakes(UpstreamTlsContexts):
 
 
 def server_context(certificate: MachinesCertificate) -> SSL.Context:
-    """Return the context for connections from other machines.
+    """Return the mutual TLS context for connections from other cluster members.
 
     :raises ValueError: the certificate can't be used.
     """

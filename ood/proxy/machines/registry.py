@@ -31,7 +31,7 @@ just gone.
 
 
 class MachineBackend(Backend):
-    """Another machine, as a backend of one app.
+    """Another cluster member, acting as a backend for one app's requests.
 
     :ivar machine: the same for all apps.
     :ivar until: monotonic time until which it is avoided for this app.
@@ -71,7 +71,9 @@ class MachineBackend(Backend):
 
 
 class RemoteMachine:
-    """:ivar state: its last reported state.
+    """Another cluster member, to which the proxy can forward requests.
+
+    :ivar state: its last reported state.
     :ivar until: monotonic time until which it is avoided for all apps.
     """
 
@@ -109,7 +111,7 @@ class RemoteMachine:
 
 
 class RemoteMachines:
-    """The other machines of the cluster.
+    """Tracks the other cluster members, and chooses the one to forward a request to.
 
     :ivar handshakes: returns the handshake for a new connection to a machine.
     """

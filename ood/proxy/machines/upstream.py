@@ -18,7 +18,7 @@ _VANISHED = frozenset((errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.ENETUNREACH))
 
 
 class MachineUpstream(UpstreamConnection):
-    """Sends one request after another to another machine.
+    """An outgoing connection that forwards requests to another cluster member, one at a time.
 
     If a connection fails, or breaks without a response, the whole machine is avoided. The result of
     a request concerns only its app.

@@ -1,4 +1,4 @@
-"""Entry point of a proxy process process, which is unprivileged and has its own reactor."""
+"""Entry point of a proxy process, which is unprivileged and has its own reactor."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def run_proxy_process(
 
     :param sock: connects to the service.
     :param opener_sock: connects to the opener of files and sockets; None if the proxy process has
-        the service's rights.
+        the service's permissions.
     """
     drop_privileges(proxy_user())
     sys.modules.pop("twisted.internet.reactor", None)  # exists if another program embeds ood

@@ -1,4 +1,4 @@
-"""Drops all rights that a proxy process doesn't need, to limit the damage if it is compromised."""
+"""Drops a proxy process's privileges, to limit the damage if it is compromised."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def proxy_user() -> pwd.struct_passwd | None:
 def drop_privileges(user: pwd.struct_passwd | None) -> None:
     """Switch to ``user``, set no_new_privs, and forbid writing to files.
 
-    :raises OSError: root's rights can't be given up.
+    :raises OSError: root's privileges can't be given up.
     """
     if user is not None:
         os.setgroups([])

@@ -35,7 +35,7 @@ class ProxyRuntime:
     :param begin: the initial message.
     :param ended: called once the proxy process has stopped, on request or because the service
         exited.
-    :param opener: opens files and sockets for which a proxy process lacks the rights.
+    :param opener: opens files and sockets for which a proxy process lacks the permissions.
     :ivar send: sends the service a message.
     """
 
@@ -104,7 +104,7 @@ class ProxyRuntime:
         return totals_of(self._context.counters, self._context.tls_counters)
 
     def _report_state(self) -> None:
-        """Report how processes and caches are used, and the state of external servers."""
+        """Report how workers and caches are used, and the state of external servers."""
         self._workers.report_use()
         for name, use in self._context.cache.stats.items():
             report = m.CacheUse(name, use.hits, use.misses, use.entries, use.size)
@@ -157,7 +157,7 @@ class ProxyRuntime:
             self._handle_with_socket(message, sock)
 
     def _update(self, update: Update, sock: socket.socket | None) -> None:
-        """Apply an update; a part that fails doesn't stop the others."""
+        """Apply an update; a subsystem that fails doesn't stop the others."""
         for number in update.removed.get("ports", ()):
             closed = self._state.ports[cast(int, number)]
             self._proxy.unlisten(closed.port)

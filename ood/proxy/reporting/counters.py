@@ -15,7 +15,9 @@ UNUSABLE = "unusable_certificate"
 
 
 class ProxyCounters:
-    """:ivar connections: client connections accepted.
+    """A proxy process's counts of connections, requests and response statuses.
+
+    :ivar connections: client connections accepted.
     :ivar handed_off: connections given to workers.
     :ivar proxied: requests forwarded.
     :ivar tunnels: connections that became WebSockets on the proxied path.
@@ -35,8 +37,10 @@ class ProxyCounters:
 
 
 class TlsCounters:
-    """:ivar handshakes: completed ones by version of TLS.
-    :ivar refused: failed ones by reason, one of the words above.
+    """A proxy process's counts of TLS handshakes and their outcomes.
+
+    :ivar handshakes: completed ones by version of TLS.
+    :ivar refused: failed ones by reason, such as :data:`UNKNOWN_NAME`.
     :ivar ktls: connections whose TLS the kernel handles after the handshake.
     :ivar passed_through: connections whose TLS an app handles.
     """

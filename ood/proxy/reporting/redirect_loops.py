@@ -1,4 +1,4 @@
-"""Notices visitors whom a proxy in front brings back to the same redirect to HTTPS."""
+"""Detects endless redirects to HTTPS, caused by a proxy in front of ood."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ _TRUSTABLE = re.compile(rb'x-forwarded-proto:[ \t]*https|proto="?https', re.I)
 
 
 class RedirectLoopDetector:
-    """:ivar report: called with the app and the proxy; see ``messages.RedirectLoop``."""
+    """Detects HTTPS redirects that loop because a proxy in front connects over plain HTTP.
+
+    :ivar report: called with the app and the proxy; see ``messages.RedirectLoop``.
+    """
 
     def __init__(self, clock: IReactorTime) -> None:
         self._clock = clock

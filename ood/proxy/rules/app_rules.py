@@ -54,7 +54,7 @@ _PLAIN_HOST = re.compile(rb"(?:[A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(?::[0-9]*)?")
 
 
 class MaintenanceHold(msgspec.Struct, frozen=True):
-    """A request that waits for the end of maintenance.
+    """The rules' verdict that a request must wait for the end of an app's maintenance.
 
     :ivar app: whose maintenance it is.
     :ivar seconds: how long it may wait.
@@ -67,7 +67,7 @@ class MaintenanceHold(msgspec.Struct, frozen=True):
 
 
 class PendingLogin(msgspec.Struct, frozen=True):
-    """A request whose password has to be checked.
+    """The rules' verdict that a request must wait for its password to be checked.
 
     :ivar page: the response if too many checks are pending.
     """
@@ -80,7 +80,7 @@ Verdict = RoutedRequest | LocalReply | MaintenanceHold | PendingLogin
 
 
 class RuleContext(msgspec.Struct, frozen=True):
-    """Inputs of a decision other than the rules and the request.
+    """The time, password cache and random source needed to evaluate request rules.
 
     :ivar now: the clock's seconds.
     :ivar again: the request is being re-evaluated after a wait, so it isn't rate-limited twice.
@@ -93,10 +93,10 @@ class RuleContext(msgspec.Struct, frozen=True):
 
 
 class AppRules:
-    """The compiled rules of one app.
+    """One app's compiled request rules: access, limits, redirects, routes and headers.
 
     :ivar app: the app's settings.
-    :ivar parent: the app whose guards cover the app too; empty if there are none.
+    :ivar parent: the app whose access rules cover this component too; empty if there are none.
     :ivar restricts_paths: access depends on the path, or may do so through ``parent``.
     :ivar by_address: access depends on the client's address.
     :ivar every_request: some rule must see every request of the app.
@@ -384,7 +384,10 @@ def _limit(app: App) -> tuple[str | None, int | None]:
 def apply_rules(
     by_app: Mapping[str, AppRules], name: str, request: Request, peer: Peer, context: RuleContext
 ) -> Verdict:
-    """Apply all rules of an app for which :meth:`AppRules.decide_uniform` has no verdict."""
+    """Apply an app's rules to a request: route it, answer it, or make it wait.
+
+    This is the full evaluation, for when :meth:`AppRules.decide_uniform` has no verdict.
+    """
     app_rules = by_app[name]
     path = app_rules.path(request)
     if isinstance(path, LocalReply):

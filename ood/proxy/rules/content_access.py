@@ -1,7 +1,7 @@
-"""Applies the guards of a piece of content to requests that reach it by another way in.
+"""Applies access rules to requests that reach protected content by another host or URL.
 
-An app's guards cover its parts under any host name, and a file's guards cover every URL for which
-that file is sent.
+An app's access rules cover its components under any host name, and a file's access rules cover
+every URL for which that file is sent.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _UNSHARED = HeaderChange({"Cache-Control": "private, no-store"})
 def check_component_access(
     by_app: RulesByApp, routed: RoutedRequest, original: Request, context: RuleContext
 ) -> Verdict:
-    """Apply the guards of the apps to which the requested apps belong as parts.
+    """Check a request for a component against the access rules of the component's parent apps.
 
     :param original: the request as the client sent it.
     """
@@ -61,7 +61,10 @@ def check_file_access(
     names: Iterable[FileName],
     context: RuleContext,
 ) -> Verdict:
-    """Apply the guards of a file's names, as far as the request's URL doesn't have them too."""
+    """Check a request for a static file against the access rules of the file's other paths.
+
+    Rules that also cover the request's URL were applied already, and are skipped.
+    """
     checks: dict[Hashable, _AccessCheck] = {}
     try:
         known = _access_checks(_locations(by_app, routed, routed.request.target))
@@ -84,7 +87,7 @@ def check_file_access(
 def _locations(
     by_app: RulesByApp, routed: RoutedRequest, target: bytes
 ) -> Iterator[ContentLocation]:
-    """Yield the places of what ``routed.app`` has at ``target``."""
+    """Yield each app and path at which ``target`` of ``routed.app`` is reachable."""
     path = read_target(target)
     yield by_app[routed.app], path
     yield from _enclosing(by_app, routed, routed.app, path)
@@ -99,9 +102,9 @@ def _locations(
 def _enclosing(
     by_app: RulesByApp, routed: RoutedRequest, name: str, path: UrlPath, below: tuple[str, ...] = ()
 ) -> Iterator[ContentLocation]:
-    """Yield the places that a path of the part ``name`` has in the apps above it.
+    """Yield the locations of a path of the component ``name`` in its parent apps.
 
-    :param below: the parts on the way here, since ``partOf`` may go round in a circle.
+    :param below: the components on the way here, since ``partOf`` may go round in a circle.
     """
     app_rules = by_app.get(by_app[name].parent)
     if app_rules is None or name in below:
@@ -109,7 +112,7 @@ def _enclosing(
     if app_rules.name == routed.host_app and not below:
         return  # the request came through that app
     if name == routed.host_app and routed.peer.local:
-        return  # the app's own server calls the part's port, and has no password
+        return  # the app's own server calls the component's port, and has no password
     routes = (
         (prefix, route) for prefix, route in app_rules.app.routes.items() if route.app == name
     )
@@ -136,7 +139,7 @@ class _AccessCheck(msgspec.Struct, frozen=True):
 
 
 def _access_checks(locations: Iterable[ContentLocation]) -> dict[Hashable, _AccessCheck]:
-    """Return the guards of some places; those that admit the same clients have the same key."""
+    """Return the access checks for ``locations``; equivalent checks have the same key."""
     found: dict[Hashable, _AccessCheck] = {}
     for app_rules, path in locations:
         for rules in app_rules.rules_at(path):
@@ -157,7 +160,7 @@ def _run_checks(
 ) -> Verdict:
     """Return the request after it has passed ``checks``, or what stops it.
 
-    :param known: the guards that it has passed already.
+    :param known: the access rules that it has passed already.
     """
     new = [check for key, check in checks.items() if key not in known]
     rates = [check.rules.rate for check in known.values()]

@@ -35,7 +35,7 @@ _PEM_CONTENT = re.compile(rb"-----BEGIN [A-Z0-9 ]+-----([^-]+)")
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class RuleEngine:
-    """The rules of all apps, and the state that they share.
+    """Evaluates all apps' request rules, and holds the state that they share.
 
     :ivar client_cas: the CAs of the certificates that clients need, by app.
     :ivar renamed: apps by their former names, which waiting requests and open connections have.
@@ -180,7 +180,7 @@ class RuleEngine:
         return verdict
 
     def restricts_files(self, routed: RoutedRequest) -> bool:
-        """Whether a file may have other guards than the URL for which it is sent."""
+        """Whether a file may have other access rules than the URL for which it is sent."""
         involved = (self._by_app.get(routed.host_app), self._by_app.get(routed.app))
         return any(rules is not None and rules.restricts_paths for rules in involved)
 

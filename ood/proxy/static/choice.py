@@ -1,4 +1,4 @@
-"""Chooses the file for a request to a static app or a front end, and applies the file's guards."""
+"""Chooses the file for a request to a static site or front end, and checks access to it."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def file_handler(
     original: Request,
     app_handler: AppHandler,
 ) -> Handler:
-    """Return the handler for a request that a file may answer, of this release or a kept one.
+    """Return the handler for a request for a static file, of this release or an earlier one.
 
     :param original: the request as the client sent it.
     :param app_handler: returns the handler if the request is for the app's workers.
@@ -51,7 +51,7 @@ def file_handler(
 
 
 class _Choice:
-    """One request, which may have to wait for the check of a password, or for compression."""
+    """Chooses one request's file, waiting for a password check or compression if necessary."""
 
     def __init__(
         self,
@@ -89,7 +89,7 @@ class _Choice:
         return found
 
     def _is_hashed(self, path: bytes) -> bool:
-        """A release's files are known; elsewhere only the name can tell."""
+        """Whether a file is content-hashed, by its release's index or else by its name."""
         assets, app = self._context.assets, self._routed.app
         if app in assets.by_app:
             return assets.is_hashed(app, FileName(path).target)
@@ -150,7 +150,7 @@ class _Choice:
         return self._wait(verdict) if isinstance(verdict, PendingLogin) else self._to_app(routed)
 
     def _names(self, site: StaticSite) -> Sequence[FileName]:
-        """Return the names of the file that ``site`` would send, if a guard may depend on them."""
+        """Return the names of the file that ``site`` would send, if access depends on them."""
         if not self._context.rules.restricts_files(self._routed):
             return ()
         found = find_response(self._routed.request, site, epoch_seconds())

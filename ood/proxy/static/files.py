@@ -92,7 +92,7 @@ class MemoryFile(StaticFile):
 
 
 class DocumentRoot:
-    """A context manager with the root directory for one request.
+    """A context manager that opens files below a static site's root, for one request.
 
     The directory remains the same one while the last part of its path (a link to the release) is
     replaced.
@@ -214,7 +214,7 @@ def _is_hidden(path: bytes) -> bool:
 
 
 def _has_settings(file: StaticFile) -> bool:
-    """Whether it is the app's ``package.json``, with settings that may include secrets."""
+    """Whether a file is the app's ``package.json``, with settings that may include secrets."""
     return file.path == b"package.json" and (
         file.size > PACKAGE_BYTES_MAX
         or _SETTINGS_KEY.search(os.pread(file.descriptor, file.size, 0)) is not None

@@ -66,7 +66,9 @@ _METHOD = LocalReply(
 
 
 class StaticSite(msgspec.Struct, frozen=True):
-    """A static app. Attributes mirror the app's keys of the same names.
+    """The settings for serving a directory of static files.
+
+    Attributes mirror the app's keys of the same names.
 
     :ivar root: the document root.
     :ivar indexes: the names of a directory's page, the best one first.
@@ -84,7 +86,7 @@ class StaticSite(msgspec.Struct, frozen=True):
 
 
 class FileResponse(msgspec.Struct, frozen=True):
-    """A file, or a part of it, to send.
+    """The response to a request for a static file: its head, and the byte range to send.
 
     :ivar file: None without a body.
     :ivar names: the paths by which the file was found.
@@ -108,7 +110,7 @@ class FileResponse(msgspec.Struct, frozen=True):
 
 
 class FilePolicy(msgspec.Struct, frozen=True):
-    """What ood adds to files by itself.
+    """Decides which static files are compressed, and which browsers may cache for good.
 
     :ivar compresses: tells whether to compress a file of the given size.
     :ivar is_hashed: tells whether the file at a path never changes.
@@ -124,11 +126,12 @@ DEFAULT_POLICY = FilePolicy()
 
 
 def static_sites(document: Document, opener: OpenerClient | None = None) -> dict[str, StaticSite]:
+    """Return the file-serving settings of each static site, by app name."""
     return {name: _site(app, opener) for name, app in document.apps.items() if app.type == STATIC}
 
 
 def frontend_sites(document: Document, opener: OpenerClient | None = None) -> dict[str, StaticSite]:
-    """Return the files that are served in front of apps."""
+    """Return the file-serving settings of each app's static front end, by app name."""
     front = {name: app for name, app in document.apps.items() if app.frontend}
     return {
         name: _site(structs.replace(app, cwd=app.frontend, fallback=FRONT_PAGE), opener)
@@ -157,7 +160,7 @@ def find_response(
     below: bytes = b"",
     policy: FilePolicy = DEFAULT_POLICY,
 ) -> FileResponse | LocalReply:
-    """Find the requested file; the caller has to close it.
+    """Return the response to a request for a static file; the caller has to close the file.
 
     :param now: seconds since the epoch.
     :param below: the root's path for clients, if it isn't ``/``.
@@ -188,7 +191,7 @@ def _preflight(request: Request) -> FileResponse:
 
 
 class _Search(msgspec.Struct, frozen=True):
-    """A request below a root."""
+    """The search for one request's file below a document root."""
 
     request: Request
     site: StaticSite
@@ -264,7 +267,10 @@ class _Search(msgspec.Struct, frozen=True):
         return _MISSING if file is None else self._answer(fallback, file, derived=False)
 
     def _answer(self, path: bytes, file: StaticFile, *, derived: bool = True) -> FileResponse:
-        """:param derived: whether ``path`` follows from the requested one."""
+        """Build the response for an open file, honouring conditions, ranges and codings.
+
+        :param derived: whether ``path`` follows from the requested one.
+        """
         request, now = self.request, int(self.now)
         found = file.path
         conditions = conditional.conditional_fields(request.fields)
@@ -316,7 +322,10 @@ class _Search(msgspec.Struct, frozen=True):
         return FileResponse(response, body, piece.start, length, tuple(names), pending)
 
     def _cache_control(self, path: bytes, real: bytes) -> bytes:
-        """:param real: the file's path without links, which can lead elsewhere tomorrow."""
+        """Return the value of Cache-Control for a file.
+
+        :param real: the file's path without links, which can lead elsewhere tomorrow.
+        """
         if self.site.cache_control is not None:
             return self.site.cache_control
         if real == path and self.policy.is_hashed(path):

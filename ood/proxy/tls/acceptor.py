@@ -45,7 +45,10 @@ WARNING_SECONDS = 60.0
 
 
 class TlsAcceptor(TlsServer):
-    """:param dispatcher: hands connections off to workers."""
+    """Selects the certificate, protocol and app for each new connection on the HTTPS port.
+
+    :param dispatcher: hands connections off to workers.
+    """
 
     log = Logger()
 
@@ -72,7 +75,7 @@ class TlsAcceptor(TlsServer):
     def converge(self, document: Document) -> None:
         default = self.context.routes.default
         self._default_hosts = () if default is None else document.apps[default].hosts(default)
-        # No guard would apply to a connection that is passed through, so it is refused instead.
+        # No access rule would apply to a passed-through connection, so it is refused instead.
         self._passthrough_apps = {
             name: None if app.maintenance is None else network_matcher(app.maintenance_allow)
             for name, app in document.apps.items()
@@ -237,7 +240,7 @@ class TlsContextCache:
 
 
 def challenge_context(certificate: Certificate) -> SSL.Context:
-    """Return a context that can only answer a validation."""
+    """Return a TLS context that can only answer an ACME tls-alpn-01 challenge."""
     return make_context(certificate, _chooser((ACME,)))
 
 

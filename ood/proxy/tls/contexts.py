@@ -52,7 +52,7 @@ AlpnSelector = Callable[[SSL.Connection, list[bytes]], bytes]
 def make_context(
     certificate: Certificate, choose: AlpnSelector, client_ca: bytes = b""
 ) -> SSL.Context:
-    """Return a server's context.
+    """Return a server's TLS context for ``certificate``.
 
     :param client_ca: clients are asked for a certificate of these CAs, and may have none.
     :raises ValueError: certificate or key can't be read, or don't belong together.
@@ -90,7 +90,7 @@ def _request_client_certificate(context: SSL.Context, client_ca: bytes) -> None:
 
 
 def common_context(method: int) -> SSL.Context:
-    """Return a context with the settings that servers and clients share."""
+    """Return a TLS context with the settings that servers and clients share."""
     context = SSL.Context(method)
     context.set_min_proto_version(SSL.TLS1_2_VERSION)
     context.set_options(SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION)

@@ -53,6 +53,8 @@ _TLS13 = "TLSv1.3"
 
 
 class HandshakeQueue:
+    """Runs a few TLS handshake steps per reactor turn, so that they don't delay requests."""
+
     log = Logger()
 
     def __init__(self, clock: IReactorTime) -> None:
@@ -100,7 +102,7 @@ class HandshakeQueue:
 
 
 class TlsServer:
-    """Begins the handshakes of a port; subclasses decide about the connections.
+    """Base class that accepts TLS connections; subclasses pick certificates and serve them.
 
     :ivar limiter: counts connections until their first request.
     :ivar handshake_queue: the queue of their handshakes.
@@ -141,7 +143,9 @@ class _State(enum.Enum):
 
 @implementer(IReadWriteDescriptor)
 class TlsHandshake:
-    """:ivar incoming: the connection and its origin.
+    """Drives a client's TLS connection from its ClientHello to its first request.
+
+    :ivar incoming: the connection and its origin.
     :ivar deadline: when it is closed.
     """
 

@@ -60,7 +60,7 @@ class KtlsSupport:
 
 
 def probe_ktls() -> KtlsSupport:
-    """Test the kernel's support with a connection of this process to itself.
+    """Find the ciphers that kernel TLS supports, by trying them on a loopback connection.
 
     For root the kernel loads its module.
     """
@@ -93,7 +93,7 @@ def _supports(cipher: Cipher) -> bool:
 
 
 def describe_support(support: KtlsSupport) -> str:
-    """Return a human-readable summary of ``support``."""
+    """Return a human-readable summary of the kernel's TLS support."""
     if not support:
         return (
             f"the kernel can't do TLS: {support.why_not} (modprobe tls); ood does the encryption "
@@ -116,7 +116,7 @@ def keep_secrets(connection: SSL.Connection, line: bytes) -> None:
 
 
 class KernelHandshake:
-    """A handshake after which the kernel may take over.
+    """A server's TLS handshake, done in memory so that kernel TLS can take over afterwards.
 
     :param settings: its keylog callback must be :func:`keep_secrets`.
     """

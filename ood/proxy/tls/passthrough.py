@@ -14,7 +14,7 @@ from ood.proxy.upstream.connection import UpstreamConnection
 
 
 class TlsPassthrough(Stream):
-    """Relays between a client, whose ClientHello is still unread, and the app.
+    """Relays a TLS connection, from its unread ClientHello on, to an app that decrypts it.
 
     :ivar deadline: idle timeout; none while both sides are open.
     """

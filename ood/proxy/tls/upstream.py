@@ -57,7 +57,7 @@ class _CachedContext(msgspec.Struct, frozen=True):
 
 
 class UpstreamTlsContexts:
-    """An LRU cache of client contexts.
+    """An LRU cache of TLS contexts for connections to upstream servers.
 
     :param opener: opens files that this process may not; None if there is none.
     :ivar handshake_queue: the queue of handshakes.
@@ -107,7 +107,7 @@ def _stamp(tls: UpstreamTlsOptions, files: TlsFileReader) -> _Stamp:
 
 
 def make_client_context(tls: UpstreamTlsOptions, files: TlsFileReader) -> SSL.Context:
-    """Return a client's context.
+    """Return a TLS context for connecting to an upstream server.
 
     :raises ValueError: a file can't be used; with its name and the reason.
     """
@@ -207,7 +207,7 @@ def _names(found: x509.Certificate) -> list[str]:
 
 
 class UpstreamTls:
-    """TLS state for a server: its options, and a session to resume."""
+    """TLS state for an upstream server: its options, and a session to resume."""
 
     def __init__(self, contexts: UpstreamTlsContexts, tls: UpstreamTlsOptions) -> None:
         self._contexts = contexts
@@ -266,7 +266,7 @@ def _is_address(name: str) -> bool:
 
 
 class ClientHandshake:
-    """An :class:`~ood.common.handshake.Handshake` as a client."""
+    """The non-blocking TLS :class:`~ood.common.handshake.Handshake` with an upstream server."""
 
     __slots__ = ("_connection", "_upstream_tls", "begun", "http2")
 
@@ -319,7 +319,10 @@ class ClientHandshake:
 
 
 class TlsFileReader:
-    """:param opener: opens files that this process may not; None if there is none."""
+    """Reads certificate and key files, through the privileged helper if permission is denied.
+
+    :param opener: opens files that this process may not; None if there is none.
+    """
 
     def __init__(self, opener: OpenerClient | None = None) -> None:
         self._opener = opener

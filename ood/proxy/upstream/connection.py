@@ -22,23 +22,23 @@ from ood.traffic.traffic import MACHINE, PIPE, TCP
 
 
 class UpstreamUser(Protocol):
-    """User of an upstream connection: an exchange or a tunnel."""
+    """The receiver of an upstream connection's events, such as an exchange or a tunnel."""
 
     def upstream_connected(self) -> None: ...
 
     def upstream_received(self, data: bytes) -> None: ...
 
     def upstream_ended(self) -> None:
-        """The upstream sends no more; the connection is still open."""
+        """Called when the upstream sends no more; the connection is still open."""
 
     def upstream_drained(self) -> None: ...
 
     def upstream_failed(self) -> None:
-        """The connection broke, or could not be made; it is closed."""
+        """Called when the connection broke, or could not be made; it is closed."""
 
 
 class UpstreamOwner(Protocol):
-    """A client, which may keep the connection on which it has authenticated."""
+    """A client to which an upstream connection can be pinned, as NTLM authentication requires."""
 
     peer: Peer
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class UpstreamPool:
-    """All connections to workers.
+    """The pool of keep-alive connections to all apps' workers and upstream servers.
 
     :ivar logins: whether any of them has used connection-based authentication.
     :ivar descriptors_per_app: one app's share of the descriptors; other apps need some, too.

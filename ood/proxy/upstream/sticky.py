@@ -23,7 +23,7 @@ SECRET_BYTES = 32
 
 
 class AddressAffinity:
-    """Affinity by the client's address.
+    """Keeps a client with the same worker by hashing its IP address.
 
     :param machines: other machines whose workers are included; None without a cluster.
     """
@@ -47,7 +47,7 @@ class AddressAffinity:
 
 
 class CookieAffinity:
-    """Affinity by cookie, which holds even while the worker drains.
+    """Keeps a client with the same worker by a cookie, even while that worker drains.
 
     :param secret: key for the cookies' values; ``naming`` is the key for their names.
     :param machines: other machines whose workers are included; None without a cluster.

@@ -1,1 +1,1 @@
-"""Assets: files whose URL names one content for good, such as a build's hashed scripts."""
+"""Assets: files whose content never changes for a URL, such as a build's hashed scripts."""

@@ -1,6 +1,6 @@
 """Recognises assets by their names.
 
-A file that is wrongly taken for hashed stays in browsers for a year, and on the app after its
+A file that is wrongly taken for hashed stays in browsers for a year, and is still served after its
 deletion. One that is overlooked only costs a revalidation. So a doubtful name doesn't count.
 """
 
@@ -41,7 +41,7 @@ _SIGNATURE = re.compile(
 
 
 def is_hashed(path: str) -> bool:
-    """Whether a file's path alone shows that its content never changes."""
+    """Whether a file's path shows that it is content-hashed, so that it never changes."""
     if not _is_eligible(path):
         return False
     if _FRAMEWORK_DIRECTORY.search(path) or _SIGNATURE.search(path):
@@ -52,9 +52,9 @@ def is_hashed(path: str) -> bool:
 
 
 def select_hashed(built: Collection[str]) -> list[str]:
-    """Return the hashed ones of the files that a build has written.
+    """Return the files of a build that have a content hash in their name.
 
-    Some hashes read like words. They count beside a file that proves a bundler at work.
+    A hash that reads like a word only counts if a neighbouring file clearly comes from a bundler.
     """
     certain = {path for path in built if is_hashed(path)}
     bundled = {posixpath.dirname(path) for path in certain}
@@ -91,7 +91,7 @@ def _is_random(text: str) -> bool:
 
 
 def without_hash(path: str) -> str:
-    """Return what the versions of a hashed file have in common."""
+    """Return an asset's path without its content hash, which is the same for all versions."""
     directory, name = posixpath.split(path)
     found = _HASH.search(name)
     stem = "" if found is None else name[: found.start()]
@@ -99,5 +99,5 @@ def without_hash(path: str) -> str:
 
 
 def url_spellings(path: str) -> set[bytes]:
-    """Return the targets by which pages name a hashed file; only some escape its brackets."""
+    """Return the URL encodings by which pages may refer to a path; only some escape brackets."""
     return {quote(path, safe=safe).encode("ascii") for safe in ("/", "/@+$()", "/@+$()[]")}

@@ -11,10 +11,10 @@ from ood.proxy.core.assets.names import without_hash
 
 
 class HashedFiles(msgspec.Struct, frozen=True):
-    """Hashed files in one directory tree.
+    """The content-hashed assets in one directory tree, and the URL path that serves them.
 
     :ivar root: the directory.
-    :ivar base: its path for visitors, with a slash at both ends.
+    :ivar base: its URL path, with a slash at both ends.
     :ivar names: paths below ``root``.
     """
 
@@ -24,19 +24,19 @@ class HashedFiles(msgspec.Struct, frozen=True):
 
     @property
     def prefix(self) -> str:
-        """The longest directory that the paths of all files for visitors begin with."""
+        """The deepest directory that the URL paths of all the files have in common."""
         common = posixpath.commonpath([posixpath.dirname(name) for name in self.names])
         return self.base + (common and f"{common}/")
 
 
 class AssetSurvey(msgspec.Struct, frozen=True):
-    """What a release gave to a stranger.
+    """A record of which content-hashed assets a release serves to unauthenticated requests.
 
     :ivar public: the hashed files that it sent.
     :ivar refused: the paths of those that it has, but didn't send.
-    :ivar guards: identifies the guards that it had when it was last current; empty without any.
+    :ivar guards: a digest of its access rules when it was last current; empty without any.
     :ivar launch: identifies the settings with which it ran; empty once that is outdated.
-    :ivar in_place: it is of the app's own directory, not of a release.
+    :ivar in_place: whether it describes the app's own directory rather than a release.
     """
 
     public: tuple[HashedFiles, ...] = ()
@@ -47,11 +47,11 @@ class AssetSurvey(msgspec.Struct, frozen=True):
 
 
 class AppAssets(msgspec.Struct, frozen=True):
-    """An app's public hashed files, for proxy processes.
+    """An app's public content-hashed assets across releases, as sent to proxy processes.
 
     :ivar current: those of the releases that answer now.
     :ivar kept: those that ood sends, because a worker, or the current release, lacks them.
-    :ivar prefixes: the directories of a program's files of all releases, for visitors.
+    :ivar prefixes: the URL prefixes of a program's assets in all releases.
     :ivar surveying: a new release answers, and its files aren't known yet.
     """
 
@@ -67,7 +67,7 @@ def static_site_assets(
     """Return the assets of an app whose files ood serves itself.
 
     :param surveys: by release, oldest first.
-    :param rules_digest: see :attr:`AssetSurvey.guards`; those in force.
+    :param rules_digest: a digest of the current access rules, as in :attr:`AssetSurvey.guards`.
     """
     kept = [files for name, files in _lasting(surveys, rules_digest) if name != current]
     return AppAssets(surveys.get(current, AssetSurvey()).public, tuple(kept))
@@ -80,11 +80,11 @@ def program_assets(
     *,
     has_workers: bool,
 ) -> AppAssets:
-    """Return the assets of an app whose workers decide who gets a file.
+    """Select the hashed assets, current and retained, of an app that is served by workers.
 
-    A file is kept if its own release gave it to a stranger, and no running release withholds
-    another version of it. That of an earlier release also needs a running one that gives out files
-    from the same directory.
+    A file is kept if its own release served it without authentication, and no running release
+    withholds another version of it. A file of an earlier release also needs a running release that
+    serves files from the same directory.
 
     :param running: the releases of its workers; without any, the one that they will run.
     """
@@ -113,9 +113,10 @@ def program_assets(
 def _lasting(
     surveys: Mapping[str, AssetSurvey], rules_digest: str
 ) -> Iterator[tuple[str, HashedFiles]]:
-    """Yield the files that may outlast their release, each with its name.
+    """Yield the files that may outlast their release, each with the release's name.
 
-    An app's own directory can change at any time, and new guards may not cover an old release.
+    An app's own directory can change at any time, and new access rules may not cover an old
+    release.
     """
     for name, survey in surveys.items():
         if not survey.in_place and survey.guards in ("", rules_digest):
@@ -127,7 +128,7 @@ def _top(prefix: str) -> Sequence[str]:
 
 
 def url_paths(trees: Iterable[HashedFiles]) -> set[str]:
-    """Return the paths of files for visitors."""
+    """Return the URL paths of all the assets in ``trees``."""
     return {files.base + name for files in trees for name in files.names}
 
 

@@ -1,7 +1,7 @@
 """Decides whether a response is an asset that everybody may have.
 
 The answer to a visitor proves nothing: file servers say ``public`` behind a login, too. ood keeps
-only what the app gives to a stranger, who sends no credentials and has no privileged address.
+only what the app returns for a request without credentials, from an unprivileged address.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ _ASSET_TYPE = re.compile(
 )
 _PERSONAL = re.compile(rb"private|no-store", re.IGNORECASE)
 _HARMLESS_VARY = frozenset((b"accept-encoding", b"origin"))
-"""Requests from other origins go to the app."""
+"""Names in Vary that don't prevent caching; requests from other origins go to the app."""
 
 
 def is_personal(fields: Mapping[bytes, bytes]) -> bool:
-    """Whether a response says that it is for one visitor."""
+    """Whether a response's caching headers say ``private`` or ``no-store``."""
     stated = fields.get(b"cache-control", b"") + fields.get(b"cdn-cache-control", b"")
     return _PERSONAL.search(stated) is not None
 
@@ -47,6 +47,7 @@ def is_shareable(fields: Mapping[bytes, bytes]) -> bool:
 
 
 def is_immutable(fields: Mapping[bytes, bytes]) -> bool:
+    """Whether a response's Cache-Control marks it as immutable, with a long enough lifetime."""
     directives = read.parse_cache_control(fields.get(b"cache-control", b""))
     return (
         b"immutable" in directives

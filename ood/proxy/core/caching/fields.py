@@ -35,7 +35,7 @@ _ASCTIME = re.compile(rb"[a-z]{3} ([a-z]{3}) ([0-9 ][0-9]) " + _TIME + rb" ([0-9
 
 
 def fields_by_name(fields: bytes) -> dict[bytes, bytes]:
-    """Return fields by lower-case name, joining repeated ones."""
+    """Parse header fields to a mapping by lower-case name, joining repeated ones."""
     found: dict[bytes, bytes] = {}
     for name, value in _FIELD.findall(fields):
         key, stripped = name.lower(), value.rstrip(b" \t")
@@ -44,7 +44,7 @@ def fields_by_name(fields: bytes) -> dict[bytes, bytes]:
 
 
 def list_members(value: bytes) -> Iterator[bytes]:
-    """Yield the non-empty members of a list."""
+    """Yield the non-empty members of a comma-separated header value."""
     for member in _MEMBER.findall(value):
         stripped = member.strip(b" \t")
         if stripped:
@@ -88,13 +88,13 @@ def _number(value: bytes) -> int:
 
 
 def directive_seconds(found: Mapping[bytes, bytes], name: bytes) -> int | None:
-    """Return a directive's time; None without the directive."""
+    """Return the number of seconds in a Cache-Control directive; None if it is absent."""
     value = found.get(name)
     return None if value is None else _number(value)
 
 
 def parse_age(value: bytes) -> int:
-    """Return the seconds in Age; 0 if it is invalid."""
+    """Return the seconds in an Age header; 0 if it is invalid."""
     return _number(value.partition(b",")[0].strip(b" \t"))
 
 

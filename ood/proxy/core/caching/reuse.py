@@ -25,7 +25,9 @@ _TAG = re.compile(rb'(?:W/)?("[^"]*")')
 
 
 class FreshnessState(Enum):
-    """:cvar FRESH: use it.
+    """How a cached response may be used at its current age.
+
+    :cvar FRESH: use it.
     :cvar REVALIDATING: use it, and fetch a new one meanwhile.
     :cvar STALE: ask the app first.
     """
@@ -76,7 +78,7 @@ def build_response(
     get: bool,
     status: bytes,
 ) -> tuple[Response, int, int]:
-    """Return the response to a request, with the start and end offsets in the stored body.
+    """Answer a request from the cache: return the head, and the body's start and end offsets.
 
     :param status: the value for Cache-Status.
     """
@@ -188,7 +190,7 @@ def merge_304_fields(fields: bytes, response_fields: bytes) -> bytes:
 
 
 def fields_to_store(fields: bytes, status: int, size: int) -> bytes:
-    """Return the fields of a response whose body was received in full."""
+    """Return the header fields to cache: without Age and Trailer, and with the actual length."""
     fields = _without(_NOT_STORED, fields)
     if status == 204:
         return fields

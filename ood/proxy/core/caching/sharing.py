@@ -21,7 +21,7 @@ BROWSER_FIELDS = frozenset(
     b" sec-fetch-dest sec-fetch-mode sec-fetch-site sec-fetch-user sec-fetch-storage-access"
     b" sec-ch-ua sec-ch-ua-mobile sec-ch-ua-platform".split()
 )
-"""Fields that browsers send to any app, unasked and without a login."""
+"""Fields that browsers send to any website, unasked and without a login."""
 UNKEYED = frozenset(
     b"* forwarded x-forwarded-for x-real-ip x-request-id traceparent tracestate cdn-loop".split()
 )
@@ -37,7 +37,7 @@ _CDN_FRAMEWORK_NAMES = re.compile(rb"next\.js|nuxt|next-router-", re.IGNORECASE)
 
 
 def is_anonymous(fields: bytes) -> bool:
-    """Whether a request's unparsed fields are only those of a browser."""
+    """Whether a request has only standard browser headers, none of which identify a visitor."""
     return BROWSER_FIELDS.issuperset(_NAME.findall(b"\n" + fields.lower()))
 
 

@@ -27,7 +27,7 @@ _BROWSER_FORMATS = re.compile(
 
 
 class StoredResponse(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A stored response.
+    """A cached HTTP response, with its cache key and freshness.
 
     :ivar path: the path that the visitor asked for, which decides the rules for its headers.
     :ivar selecting: the request's fields that Vary names, with their normalised values.
@@ -70,7 +70,7 @@ def _normalised(path: bytes) -> bytes:
 def selecting_fields(
     vary: Iterable[bytes], request_fields: Mapping[bytes, bytes], *, implicit: bool
 ) -> tuple[tuple[bytes, bytes], ...]:
-    """Return the request's fields on which its response depends.
+    """Return the request headers, with normalised values, that select a cached variant.
 
     :param vary: the names in the response's Vary.
     :param implicit: the app doesn't expect to be cached, so it may have left out Vary.

@@ -33,7 +33,7 @@ _LIFETIMES = frozenset((b"s-maxage", b"max-age", b"no-cache"))
 
 
 class Freshness(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """How a stored response may be used. Times are in seconds.
+    """The age and lifetimes of a cached response, in seconds.
 
     :ivar age: its age on arrival.
     :ivar lifetime: its freshness lifetime.
@@ -54,7 +54,7 @@ class Freshness(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class ResponseTiming(msgspec.Struct, frozen=True):
-    """Timing of a response.
+    """When a response arrived and how long it took, for computing its age.
 
     :ivar now: in seconds since the epoch.
     :ivar delay: how long the app took.
@@ -73,7 +73,7 @@ def compute_freshness(
     default_lifetime: float = 0.0,
     own_fields: Mapping[bytes, bytes] | None = None,
 ) -> Freshness | str:
-    """Return how a response to GET may be used, or why it must not be stored.
+    """Return how long a response to GET may be cached, or the reason why it must not be.
 
     An app's ``headers`` may give a lifetime to a response that any visitor could have got. They
     can't make a response less private than the app did.
@@ -119,7 +119,7 @@ def _stated(
     arrival: ResponseTiming,
     default_lifetime: float,
 ) -> Freshness | str:
-    """Return what a response's fields allow, whoever asked for it."""
+    """Return the freshness that a response's headers alone allow, or why it is uncacheable."""
     get = response_fields.get
     if b"private" in (get(b"cache-control", b"") + get(b"cdn-cache-control", b"")).lower():
         return "private"  # in either field, however malformed

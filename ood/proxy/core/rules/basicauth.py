@@ -24,6 +24,8 @@ _BASIC = re.compile(rb"[ \t]*(?i:basic)[ \t]+([A-Za-z0-9+/]{1,2048}={0,2})[ \t]*
 
 
 class Credentials(msgspec.Struct, frozen=True):
+    """A user name and password from HTTP Basic authentication."""
+
     user: str
     password: bytes
 
@@ -61,7 +63,7 @@ def parse_credentials(fields: bytes) -> Credentials | None:
 
 
 def without_credentials(fields: bytes) -> bytes:
-    """Remove the credentials that ood has checked."""
+    """Remove the Authorization header, which ood has checked, from a request's fields."""
     return _AUTHORIZATION.sub(b"", b"\n" + fields)[1:]
 
 
@@ -99,7 +101,9 @@ class PasswordCache:
 
 
 class BasicAuth:
-    """:param users: the hash by user.
+    """An access rule that requires HTTP Basic authentication for some or all paths.
+
+    :param users: the hash by user.
     :param paths: protected prefixes; empty: everything.
     """
 

@@ -56,7 +56,7 @@ class PathSettings(Generic[V]):
 
 
 class ExtensionHeaders:
-    """Headers for files with an extension."""
+    """Response header rules that apply by file extension, such as ``*.css``."""
 
     def __init__(self, rules: Mapping[str, PathRule]) -> None:
         self._changes = {

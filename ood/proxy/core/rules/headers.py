@@ -13,7 +13,9 @@ from ood.proxy.core.routed import BodyFilter
 
 
 class FieldChange:
-    """:param fields: new values by name; an empty one removes the field.
+    """Sets or removes fields in a block of HTTP headers.
+
+    :param fields: new values by name; an empty one removes the field.
     :param underscores: also remove names with ``_`` for ``-``, which an app may treat as equal.
     """
 
@@ -32,7 +34,7 @@ class FieldChange:
 
 
 class HeaderChange:
-    """Changes the fields of an app's responses.
+    """Applies an app's configured headers to its responses.
 
     Fields that allow caching aren't added to errors, which would be cached just as long.
     """
@@ -99,7 +101,7 @@ class PathRestore(msgspec.Struct, frozen=True):
 
 
 RandomHex = Callable[[int], str]
-"""``fresh(count)`` returns ``count`` random bytes in hexadecimal."""
+"""``random_hex(count)`` returns ``count`` random bytes in hexadecimal."""
 
 _ID = re.compile(rb"\n(?i:x[-_]request[-_]id):[ \t]*([^\r\n]*?)[ \t]*\r(?=\n)")
 _SANE_ID = re.compile(rb"[A-Za-z0-9._:+/=@-]{1,128}")
@@ -111,7 +113,7 @@ _STATE = re.compile(rb"\n(?i:tracestate):[^\n]*(?=\n)")
 
 
 def with_request_id(fields: bytes, *, trusted: bool, random_hex: RandomHex) -> bytes:
-    """Return a request's fields with a trustworthy id and trace.
+    """Add X-Request-Id and traceparent to a request's fields, unless it has usable ones.
 
     :param trusted: a trusted proxy sent it; its id is kept.
     """

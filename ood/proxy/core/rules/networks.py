@@ -15,7 +15,7 @@ Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 def read_address(text: str) -> Address | None:
-    """Parse an address; an IPv4 address within IPv6 is returned as IPv4."""
+    """Parse an IP address, or return None; an IPv4 address within IPv6 is returned as IPv4."""
     try:
         address = ipaddress.ip_address(text)
     except ValueError:
@@ -58,7 +58,7 @@ class NetworkTable:
 
 
 class AddressRules:
-    """``allow`` and ``deny``: with an ``allow``, other clients are refused."""
+    """Allows or denies clients by IP address; with an ``allow`` list, others are refused."""
 
     def __init__(self, allow: Iterable[str], deny: Iterable[str]) -> None:
         allowed = tuple(allow)
@@ -73,7 +73,7 @@ class AddressRules:
 
 
 def network_matcher(networks: Iterable[str]) -> NetworkTable:
-    """Return an object that matches ``networks``."""
+    """Return a table for testing whether an IP address is in any of ``networks``."""
     return NetworkTable((network, True) for network in networks)
 
 

@@ -64,7 +64,7 @@ class PathPatterns(Generic[V]):
 
 
 class Destination(msgspec.Struct, frozen=True):
-    """A path or URL, to which the rest of the requested path may be appended.
+    """The target of a redirect or rewrite, to which the rest of the path may be appended.
 
     :ivar base: the part before the rest.
     :ivar open: whether to append the rest.
@@ -93,8 +93,10 @@ def _target(text: str, *, for_host: bool = False) -> Destination:
 
 
 class CompiledRedirect(msgspec.Struct, frozen=True):
-    """:ivar host: a target that is a host only, which keeps scheme, port, path and query of the
-    request.
+    """A redirect rule's status and parsed target.
+
+    :ivar host: the target if it is only a host; the request's scheme, port, path and query are
+        kept.
     """
 
     status: int
@@ -110,6 +112,8 @@ def _compiled(redirect: Redirect, *, for_host: bool = False) -> CompiledRedirect
 
 
 class Redirects:
+    """An app's redirect rules, matched by host or by path."""
+
     def __init__(self, redirects: Mapping[str, Redirect]) -> None:
         paths = []
         self._hosts: dict[str, CompiledRedirect] = {}
@@ -219,7 +223,9 @@ class Rewrites:
 
 
 class RouteMatch(msgspec.Struct, frozen=True):
-    """:ivar app: the app for the request.
+    """The result of routing a request's path to another app.
+
+    :ivar app: the app for the request.
     :ivar target: the target for the app.
     :ivar below: the removed path.
     :ivar restore: whether to add that to the app's responses again.
@@ -232,7 +238,7 @@ class RouteMatch(msgspec.Struct, frozen=True):
 
 
 class Routes:
-    """Routes paths to other apps."""
+    """An app's table of the path prefixes that other apps serve."""
 
     def __init__(self, routes: Mapping[str, Route]) -> None:
         entries = ((path.rstrip("/") + "/*", route) for path, route in routes.items())

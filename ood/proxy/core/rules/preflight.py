@@ -1,4 +1,4 @@
-"""CORS preflights: browsers' requests for permission before a page sends data to another app."""
+"""CORS preflights: browsers' requests for permission to send a cross-origin request."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def is_preflight(request: Request) -> bool:
     """Whether the request is a CORS preflight.
 
     Browsers send no credentials with it (Fetch standard, CORS-preflight fetch), so requiring some
-    would exclude pages of other apps.
+    would exclude pages of other origins.
     """
     return (
         request.method == b"OPTIONS"
@@ -31,7 +31,7 @@ def is_preflight(request: Request) -> bool:
 
 
 class PreflightFilter:
-    """Reduces the response to a preflight to what browsers need.
+    """Reduces the response to a CORS preflight to what browsers need.
 
     Anybody can send one, and some apps answer OPTIONS like GET: protected content must not be
     included.
@@ -43,12 +43,15 @@ class PreflightFilter:
 
 
 def has_preflight_filter(routed: RoutedRequest) -> bool:
-    """Whether the client has shown no password, so that it gets no interim responses either."""
+    """Whether a request is a CORS preflight that was let through without a password.
+
+    Its response is filtered, and it gets no interim responses.
+    """
     return any(isinstance(change, PreflightFilter) for change in routed.changes)
 
 
 class PreflightGrant:
-    """Grants a preflight that the app doesn't handle.
+    """Grants a CORS preflight that the app doesn't handle.
 
     Many apps only know GET and POST; which requests are allowed is in the app's ``headers``.
     """
@@ -66,5 +69,5 @@ def _needed(fields: bytes) -> bytes:
 
 
 def grants_preflights(headers: Iterable[str]) -> bool:
-    """Whether an app's own headers specify what pages of other apps may send."""
+    """Whether an app's own headers specify what pages of other origins may send."""
     return not _GRANTS.isdisjoint(name.lower() for name in headers)

@@ -19,7 +19,8 @@ from ood.model.http.urlpath import parse_path
 from ood.model.values.hostnames import parse_host, parse_url
 
 STATUS_DEFAULT = 301
-"""Such files are written when an app has moved permanently, and most programs have this default."""
+"""Such files are written when a website has moved permanently, and most programs have this default.
+"""
 ERRORS_MAX = 5
 """Maximum number of reported errors; more than that usually share one cause."""
 
@@ -53,7 +54,10 @@ _EXPRESSION = frozenset({"1", "yes", "true", "regex"})
 
 
 class RedirectRow(msgspec.Struct, frozen=True):
-    """:ivar rest: may have a status, or conditions."""
+    """One unvalidated line of a redirects file.
+
+    :ivar rest: the remaining cells, which may hold a status or conditions.
+    """
 
     source: str
     target: str
@@ -61,7 +65,7 @@ class RedirectRow(msgspec.Struct, frozen=True):
 
 
 def read_redirects(text: str) -> tuple[dict[str, Redirect], list[str]]:
-    """Return redirects, and the errors in the file.
+    """Parse a redirects file; return its redirects and its errors.
 
     Redirects are keyed by path, some with a query, and prefixed with the host if the file
     distinguishes hosts. Among duplicates the first wins.

@@ -34,7 +34,9 @@ NEVER, ALWAYS = float("inf"), float("-inf")
 
 
 class FileVersion(msgspec.Struct, frozen=True):
-    """:ivar etag: its strong entity tag, with quotes.
+    """A file's validators and size, for evaluating conditional and range requests.
+
+    :ivar etag: its strong entity tag, with quotes.
     :ivar modified: modification time, in whole seconds since the epoch.
     :ivar size: its length in bytes.
     """
@@ -69,7 +71,7 @@ def http_date(seconds: float) -> bytes:
 
 
 def conditional_fields(fields: bytes) -> dict[bytes, bytes]:
-    """Return the request's relevant fields by their names in lower case.
+    """Return a request's conditional, Range and Accept-Encoding headers by lower-case name.
 
     Repeated ones are joined, as lists are.
     """

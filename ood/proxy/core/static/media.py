@@ -102,6 +102,7 @@ _TYPES = _by_extension()
 
 
 def media_type(name: bytes) -> str:
+    """Return the Content-Type for a file name, by its extension."""
     _, dot, extension = name.rpartition(b".")
     if not dot:
         return UNKNOWN

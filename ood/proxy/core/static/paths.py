@@ -13,7 +13,7 @@ WELL_KNOWN = b".well-known"
 SETTINGS = b"ood.json"
 """The app's own settings, which are hidden: they may hold hashes of passwords, and variables."""
 PAGE_SUFFIX = b".html"
-"""Suffix that links may omit, as those of many app generators do."""
+"""Suffix that links may omit, as those of many static site generators do."""
 SUFFIXES: Mapping[str, bytes] = {"br": b".br", "zstd": b".zst", "gzip": b".gz"}
 """Suffixes of precompressed files by coding, in order of preference."""
 SEGMENTS_MAX = 64
@@ -25,7 +25,9 @@ _ESCAPE = re.compile(rb"%([0-9A-Fa-f]{2})?")
 
 
 class StaticPath(msgspec.Struct, frozen=True):
-    """:ivar names: of directories and, unless ``directory``, of the file; below the root.
+    """A request's path, decoded and validated for looking up a static file.
+
+    :ivar names: the path's segments below the root.
     :ivar directory: the target ends in a slash.
     :ivar query: the target's query with its question mark, or empty.
     """
@@ -41,9 +43,7 @@ class StaticPath(msgspec.Struct, frozen=True):
 
     @property
     def extension(self) -> bool:
-        """Whether the last name has an extension, so that it is a file, not a route of an
-        application.
-        """
+        """Whether the last segment has an extension, so that it is a file rather than a route."""
         return bool(self.names) and b"." in self.names[-1]
 
     def as_directory(self, below: bytes = b"") -> bytes:
@@ -58,11 +58,11 @@ class StaticPath(msgspec.Struct, frozen=True):
 
 
 class FileName(msgspec.Struct, frozen=True):
-    """A name of a file's content, by which a rule may guard it.
+    """One of the paths by which a static file is reachable, to be checked against access rules.
 
     :ivar path: below the root.
-    :ivar derived: it only adds or omits a suffix or an index page's name, so the guards of its
-        directory were considered with the name that it comes from.
+    :ivar derived: it only adds or omits a suffix or an index page's name, so the access rules of
+        its directory were considered with the name that it comes from.
     """
 
     path: bytes
@@ -79,7 +79,7 @@ class FileName(msgspec.Struct, frozen=True):
 
 
 def with_suffixless_names(names: Iterable[FileName]) -> Iterator[FileName]:
-    """Yield each name, and the names without suffixes for which the same content is sent."""
+    """Yield each file name, and its aliases without ``.html`` or a compression suffix."""
     for name in names:
         yield name
         path = name.path
