@@ -1,5 +1,5 @@
 """Starts, configures and watches proxy processes.
 
-Proxy processes are unprivileged processes that take visitors' connections. They run
+Proxy processes are unprivileged, and take visitors' connections. They run
 :mod:`ood.proxy`, the only code that reads data from the network.
 """

@@ -17,8 +17,9 @@ requests may still need it.
 
 
 def build_allowlist(document: Document) -> Allowlist:
-    """Return the files that proxy processes need for ``document``, whether or not they can read
-    them.
+    """Return the files and sockets that the privileged helper may open for proxy processes.
+
+    These are all that ``document`` needs, even those that proxy processes can read themselves.
     """
     found: dict[OpenKind, set[str]] = {"site": set(), "socket": set(), "tls": set()}
     for kind, path in _needed(document):
@@ -42,7 +43,7 @@ def _needed(document: Document) -> Iterator[tuple[OpenKind, str]]:
 
 
 class AllowedFiles:
-    """Reports changes of the allowed files and sockets.
+    """Maintains the list of files and sockets that the helper may open for proxy processes.
 
     :param allow: called with the new set.
     """
@@ -56,9 +57,7 @@ class AllowedFiles:
         self._roots: Set[str] = frozenset()
 
     def converge(self, document: Document) -> None:
-        """Allow the files and sockets that ``document`` needs; call before sending it to proxy
-        processes.
-        """
+        """Allow the paths that ``document`` needs; call before proxy processes get it."""
         self._named = build_allowlist(document)
         self._update()
 

@@ -1,4 +1,4 @@
-"""Apps without a program, served by the proxy processes alone: static sites and external servers."""
+"""Apps that proxy processes serve without workers: static sites and upstream servers."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class _AppWithoutProgram:
 
 @implementer(IApp)
 class UpstreamApp(_AppWithoutProgram):
-    """An app with external servers, whose status comes from the proxy processes' reports."""
+    """An app that forwards to upstream servers; proxy processes report its status."""
 
     def __init__(self, name: str, document: Document, settled: Settled, traffic: Traffic) -> None:
         super().__init__(name, document, traffic)
@@ -95,9 +95,7 @@ class UpstreamApp(_AppWithoutProgram):
         return self.settled()
 
     def status(self) -> AppStatus:
-        """Return the status as the first proxy process sees it, with request counts from all proxy
-        processes.
-        """
+        """Return the status that the first proxy process reports, with the counts of all."""
         reports = [self.reports[proxy_number] for proxy_number in sorted(self.reports)]
         if not reports:
             return self._status("launching")
@@ -107,9 +105,7 @@ class UpstreamApp(_AppWithoutProgram):
 
 
 def _summed(reports: list[AppStatus]) -> tuple[UpstreamStatus, ...]:
-    """Return the servers as seen by the first proxy process, with the sums of all proxy processes'
-    counts.
-    """
+    """Return the upstream servers of the first report, with the summed counts of all reports."""
     every: dict[str, list[UpstreamStatus]] = {one.address: [] for one in reports[0].upstreams}
     for status in reports:
         for one in status.upstreams:
@@ -127,7 +123,7 @@ def _summed(reports: list[AppStatus]) -> tuple[UpstreamStatus, ...]:
 
 
 class UpstreamApps:
-    """All apps of type proxy.
+    """The service's registry of the apps that forward to upstream servers.
 
     :ivar apps: by name.
     """
@@ -158,7 +154,7 @@ class UpstreamApps:
 
 @implementer(IApp)
 class StaticApp(_AppWithoutProgram):
-    """A static app, which is always up to date, because nothing runs."""
+    """A static site as the service sees it: it has a status, but no process to restart."""
 
     def settled(self) -> Deferred[None]:
         return succeed(None)
@@ -178,6 +174,8 @@ class StaticApp(_AppWithoutProgram):
 
 
 class StaticApps:
+    """The service's registry of static sites, by app name."""
+
     def __init__(self, traffic: Traffic) -> None:
         self._traffic = traffic
         self.apps: Mapping[str, StaticApp] = {}

@@ -19,7 +19,10 @@ from ood.proxysupervisor.processes import ProxyProcess
 
 @implementer(ICaches)
 class ProxyCaches:
-    """:param processes: returns the proxy processes."""
+    """Collects the statistics of all proxy processes' response caches, and clears the caches.
+
+    :param processes: returns the proxy processes.
+    """
 
     def __init__(self, processes: Callable[[], Iterable[ProxyProcess]]) -> None:
         self._processes = processes
@@ -61,9 +64,7 @@ class ProxyCaches:
         """
         sent = quote(path, safe=punctuation).rstrip("/")  # as browsers send it
         asked = [process.ask(m.ClearCache, app, sent) for process in self._processes()]
-        await DeferredList(
-            asked, consumeErrors=True
-        )  # a proxy process that has exited has no cache
+        await DeferredList(asked, consumeErrors=True)  # an exited process has no cache
 
     def follow(self, event: Event) -> None:
         """Clear an app's responses after a restart or a deployment."""

@@ -49,7 +49,7 @@ PRELOADED = (
     "ood.proxy.http2.upstream",
     "zstandard",
 )
-"""Modules that proxy processes import on first use, when they may lack the rights. Some are
+"""Modules that proxy processes import on first use, when they may lack the permissions. Some are
 optional.
 """
 
@@ -85,7 +85,7 @@ def start_helper() -> tuple[ForkServer, FdStore]:
 
 
 class ForkServer:
-    """Starts proxy processes.
+    """Starts proxy processes by asking the helper process to fork them.
 
     :param sock: connects to the helper.
     """
@@ -121,7 +121,7 @@ class ForkServer:
     def allow(self, openable: Allowlist) -> None:
         """Set the files that may be opened for proxy processes."""
         if os.geteuid() != 0:
-            return  # the proxy process has the service's rights
+            return  # the proxy process has the service's permissions
         with open(os.memfd_create("openable"), "w+b") as file:  # it may be long
             file.write(_encode(openable))
             file.seek(0)
@@ -245,6 +245,6 @@ class _ForkLoop:
             os._exit(status)
 
     def close(self) -> bool:
-        """Stop serving proxy processes; return whether a request to open a file is still hanging."""
+        """Stop serving proxy processes; return whether a request to open a file still hangs."""
         self._control.close()
         return not self._opener.close()

@@ -17,7 +17,7 @@ from ood.proxy import limits
 
 
 class AppPorts:
-    """The apps' own ports.
+    """Binds each app's own loopback port, and retries while a port is in use.
 
     :param opened: called with each socket and its app; the socket stays open here until ``closed``.
     :param closed: called with a socket on which proxy processes must stop accepting.
@@ -54,9 +54,7 @@ class AppPorts:
             if owner is None:
                 sock.close()
                 continue
-            self.open[owner] = (
-                sock  # it can't be bound again until proxy processes have closed it, too
-            )
+            self.open[owner] = sock  # can't be bound again until proxy processes close it
             if owner != name:
                 self._opened(sock, owner)
         self._open_missing()

@@ -1,4 +1,4 @@
-"""Whether each proxy process serves visitors on every port.
+"""Checks that each proxy process serves visitors on every port.
 
 All proxy processes accept from the same sockets, so one proxy process sends a request to itself
 while the others pause. This takes a few milliseconds.
@@ -22,12 +22,11 @@ from ood.proxysupervisor.processes import ProxyProcess
 PROBE_INTERVAL_SECONDS = 10.0
 """Interval between probes, which bounds how long an unserved port goes unnoticed."""
 ANSWER_SECONDS = limits.SELF_PROBE_SECONDS + 1.0
-"""Timeout of a proxy process's answer. A slower proxy process is hung, which is detected elsewhere.
-"""
+"""Timeout of a proxy process's answer. A slower one is hung, which is detected elsewhere."""
 
 
 class ProxyProbes:
-    """Probes the proxy processes periodically.
+    """Periodically checks that each proxy process serves the public ports, or replaces it.
 
     :param processes: returns the proxy processes that accept connections.
     :param replace: called with a proxy process that has stopped serving a port.
@@ -80,7 +79,7 @@ class ProxyProbes:
             self._replace(process)
 
     async def _probe(self, process: ProxyProcess) -> str:
-        """Return the probe's error; empty if the proxy process serves all ports, or can't be asked."""
+        """Probe a process; return the error, empty if it serves all ports or can't be asked."""
         others: list[ProxyProcess] = []
         try:
             # If it hangs or has exited, nobody would accept visitors while the others pause.

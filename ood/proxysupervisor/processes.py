@@ -1,4 +1,4 @@
-"""Keeps the desired number of proxy process processes running, replacing any that exit or hang."""
+"""Keeps the desired number of proxy processes running, replacing any that exit or hang."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ SMALL_MACHINE_BYTES = 1_000_000_000
 
 
 class ProxyProcess:
-    """The service's handle on one proxy process process.
+    """The service's handle on one proxy process.
 
     :ivar number: unique number, also among earlier proxy processes.
     :ivar send: sends it a message.
@@ -103,17 +103,19 @@ class ProxyProcess:
 
 
 class ProxyProcessOwner(Protocol):
+    """The callbacks for a proxy process's start, messages and exit."""
+
     def greet(self, process: ProxyProcess) -> None:
         """Send a new proxy process the whole state."""
 
     def received(self, process: ProxyProcess, message: m.FromProxy) -> None: ...
 
     def gone(self, process: ProxyProcess) -> None:
-        """A proxy process has exited."""
+        """Called when a proxy process has exited."""
 
 
 class ProxyProcesses:
-    """Supervises the proxy process processes.
+    """Keeps the desired number of proxy processes running, replacing any that exit or hang.
 
     :ivar begin: initial message to each proxy process, except its number.
     """
@@ -181,9 +183,7 @@ class ProxyProcesses:
         self._scale()
 
     def _scale(self) -> None:
-        """Start missing proxy processes; if there are too many, the newest ones accept no new
-        clients.
-        """
+        """Start missing proxy processes; if there are too many, drain the newest."""
         processes = self.accepting()
         if self._restart_delay is None:
             began = self._clock.seconds()

@@ -29,7 +29,7 @@ _Stamp = tuple[int, int, int] | None
 
 
 class RuleFilePaths(msgspec.Struct, frozen=True):
-    """The files that an app names; relative paths start at ``cwd``."""
+    """The paths of an app's error pages, redirects file and client CA, relative to ``cwd``."""
 
     cwd: str
     error_pages: Mapping[str, str] = {}
@@ -43,7 +43,7 @@ class RuleFilePaths(msgspec.Struct, frozen=True):
 
 
 class LoadedRuleFiles(msgspec.Struct, frozen=True):
-    """Content of an app's files.
+    """The result of reading an app's error pages, redirects file and client CA.
 
     :ivar errors: files that can't be used, with reasons.
     :ivar complete: whether every file could be read.
@@ -67,7 +67,7 @@ def _stamp(path: str) -> _Stamp:
 def read_rule_files(
     wanted: Mapping[str, RuleFilePaths], known: Mapping[str, LoadedRuleFiles]
 ) -> dict[str, LoadedRuleFiles]:
-    """Return the contents of every app's files; unchanged ones are not read again."""
+    """Read every app's error pages, redirects file and client CA, reusing unchanged results."""
     found = {}
     for name, named in wanted.items():
         before, stamps = known.get(name), named.stamps()
@@ -112,7 +112,7 @@ def _read(named: RuleFilePaths, stamps: tuple[_Stamp, ...]) -> LoadedRuleFiles:
 
 
 class RuleFilesWatch:
-    """Reads the files that a document names, and again when they change.
+    """Loads apps' error pages, redirects files and client CAs, and reloads them on change.
 
     :param changed: called with the contents of all files, by app.
     """
@@ -174,7 +174,7 @@ class RuleFilesWatch:
 
 
 def read_error_pages(cwd: str, paths: Mapping[str, str]) -> tuple[dict[str, bytes], list[str]]:
-    """Return the pages by name, and the reasons for invalid ones; blocks.
+    """Read custom error pages; return them by name, and why any are unusable. Blocks.
 
     :param cwd: the base of relative paths.
     """

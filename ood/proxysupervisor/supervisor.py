@@ -53,7 +53,7 @@ S = TypeVar("S", App, Settings)
 
 
 class SupervisorDependencies(msgspec.Struct, frozen=True):
-    """Sources of the proxy processes' state, and receivers of their reports.
+    """The subsystems and callbacks of the service that :class:`ProxySupervisor` uses.
 
     :ivar endpoints: returns the endpoints of an app's workers; None if it has no program.
     :ivar remark: ``remark(app, text)`` writes to an app's log.
@@ -212,7 +212,7 @@ class ProxySupervisor(Service):
         self._count = document.settings.edges
         self._openable.converge(document)
         self._served = document
-        if document.settings.web_domain:  # its app is not an app: no port, log or statistics
+        if document.settings.web_domain:  # a pseudo-app: no port, log or statistics
             document = document.without_app(document.settings.web_domain)
         self._files.converge(document)
         self._document = document
@@ -320,7 +320,7 @@ class ProxySupervisor(Service):
         tokens, challenges = self._deps.certificates.validations()
         self._sync.replace(tokens=dict(tokens), challenges=dict(challenges))
 
-    # -- IEdge
+    # -- IProxy
 
     def reserved(self, app: str) -> ReservedRequests:
         """Return the requests that proxy processes must see regardless of the app's rules."""
@@ -330,9 +330,7 @@ class ProxySupervisor(Service):
         )
 
     def workers_changed(self, app: str) -> None:
-        self.assets.refresh(
-            app
-        )  # proxy processes must know of a new release before they use its worker
+        self.assets.refresh(app)  # announce a new release before its worker gets requests
         self._workers.changed(app)
 
     def adopt(self, app: str, sock: socket.socket) -> None:  # noqa: ARG002 its next request decides
@@ -341,9 +339,7 @@ class ProxySupervisor(Service):
         self._send_socket(m.Adopt(0 if target is None else target.number), sock)
 
     def misrouted_requests(self, app: str, sock: socket.socket) -> None:
-        """Pass a stream of requests for other hosts, which a worker of ``app`` got, to a proxy
-        process.
-        """
+        """Give a proxy process a stream of requests that a worker got for other hosts."""
         self._send_socket(m.MisroutedRequests(app), sock)
 
     def _send_socket(self, message: m.ToProxy, sock: socket.socket) -> None:
@@ -425,7 +421,7 @@ class ProxySupervisor(Service):
 
 
 def certificate_sections(service: CertificateService) -> dict[str, dict[str, Any]]:
-    """Return the state sections for certificates, with each certificate included once."""
+    """Return the ``certificates`` and ``names`` of the proxy state, each certificate once."""
     served, local = service.served()
     names = {name: one.fingerprint for name, one in served.items()}
     return {
@@ -435,7 +431,7 @@ def certificate_sections(service: CertificateService) -> dict[str, dict[str, Any
 
 
 class DocumentRedactor:
-    """Documents for proxy processes, without secrets of apps or the service.
+    """Reduces the configuration to what proxy processes need, leaving out secrets.
 
     :ivar absent: apps whose files this machine doesn't have. Proxy processes see them as programs
         without workers, whose requests go to other machines.
@@ -446,7 +442,7 @@ class DocumentRedactor:
         self.absent: frozenset[str] = frozenset()
 
     def redact(self, document: Document) -> Document:
-        """Return the proxy processes' part of a document; an unchanged app stays the same object."""
+        """Return a document for proxy processes; an unchanged app stays the same object."""
         before, known = self._known, {}
         for name, app in document.apps.items():
             entry = before.get(name)
@@ -462,7 +458,10 @@ class DocumentRedactor:
 
 
 def _for_proxy(app: App) -> App:
-    """Proxy processes also have to tell the administrator's rate limits from the project's."""
+    """Return an app with only the settings that proxy processes need.
+
+    These include the origins that tell the administrator's rate limits from the project's.
+    """
     keys = ("rateLimit", *(f"rules.{path}" for path in app.rules))
     origins = {key: app.origins[key] for key in keys if key in app.origins}
     return msgspec.structs.replace(_only(app, APP_FIELDS), origins=origins)

@@ -13,7 +13,7 @@ from ood.proxy.ipc.state import ListeningPort, ProxyState, Update, diff_states
 
 
 class StateReceiver(Protocol):
-    """A proxy process, as a receiver of state.
+    """The interface through which the service sends state updates to a proxy process.
 
     :ivar number: unique, and never reused.
     """

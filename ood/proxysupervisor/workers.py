@@ -1,4 +1,4 @@
-"""Tells the proxy processes about the apps' processes."""
+"""Tells the proxy processes about the apps' workers."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ from ood.proxy.ipc.state import Availability, Key, ProxyState, Update, WorkerSta
 from ood.proxysupervisor.sync import ProxyStateSync, StateReceiver
 
 LOADS_SECONDS = 1.0
-"""Interval at which proxy processes get the connection counts; processes report them just as often.
-"""
+"""Interval at which proxy processes get the connection counts; workers report as often."""
 BACKLOG = 511
-"""Listen backlog for a process on Node's cluster channel."""
+"""Listen backlog for a worker on Node's cluster channel."""
 
 
 class NodeClusterPort:
-    """A loopback port for a process on Node's cluster channel, whose own ports proxy processes
-    can't use.
+    """A loopback port that passes connections to a worker over Node's cluster channel.
+
+    Proxy processes connect to it because they can't use such a worker's own ports.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class NodeClusterPort:
 
 
 class AnnouncedWorker:
-    """A process known to the proxy processes, and their load on it."""
+    """A worker that the proxy processes were told about, and the load that they put on it."""
 
     def __init__(self, endpoint: Endpoint, port: NodeClusterPort | None) -> None:
         self.endpoint = endpoint
@@ -64,19 +64,17 @@ class AnnouncedWorker:
         self._senders: set[int] = set()
 
     def add_sender(self, proxy: int) -> None:
-        """Record that ``proxy`` may give the process connections."""
+        """Record that ``proxy`` may give the worker connections."""
         self._senders.add(proxy)
         self.worker.givers = len(self._senders)
 
     def remove_sender(self, proxy: int) -> None:
-        """Record that ``proxy`` gives the process no more connections, and none is in transit."""
+        """Record that ``proxy`` gives the worker no more connections, and none is in transit."""
         self._senders.discard(proxy)
         self.worker.givers = len(self._senders)
 
     def set_use(self, proxy: int, use: m.Use | None) -> None:
-        """Record how a proxy process uses the process; None means that the proxy process has
-        exited.
-        """
+        """Record a proxy process's load on the worker; None if that process has exited."""
         if use is None:
             self._users.pop(proxy, None)
         else:
@@ -88,7 +86,7 @@ class AnnouncedWorker:
 
 
 class WorkerSync:
-    """Keeps the proxy processes' data about apps' processes up to date.
+    """Keeps the proxy processes' data about apps' workers up to date.
 
     :param endpoints: returns the endpoints of an app's workers; None if it has no program.
     :ivar available_changed: called when :meth:`available` may be different.
@@ -212,15 +210,13 @@ class WorkerSync:
         )
 
     def _add_sender(self, proxy: StateReceiver, states: Mapping[int, WorkerState]) -> None:
-        """Record which of these processes a proxy process may give connections to."""
+        """Record which of these workers a proxy process may give connections to."""
         for number, state in states.items():
             if state.accepting or state.lingers:
                 self._sent[number].add_sender(proxy.number)
 
     def _open_channel(self, proxy: StateReceiver, endpoint: Endpoint) -> None:
-        """Open a socket channel between a process and a proxy process, if the process uses
-        channels.
-        """
+        """Open a socket channel between a worker and a proxy process, if the worker uses them."""
         if isinstance(endpoint, JoinedEndpoint):
             opened = partial(self._opened, proxy, endpoint.backend.number)
             endpoint.request_channel(next(self._channels), opened)
@@ -232,7 +228,7 @@ class WorkerSync:
         sock.close()
 
     def greet(self, proxy: StateReceiver) -> None:
-        """Open channels to all processes for a proxy process that already knows of them."""
+        """Open channels to all workers for a proxy process that already knows of them."""
         self._add_sender(proxy, self._sync.state.workers)
         for sent in self._sent.values():
             self._open_channel(proxy, sent.endpoint)
@@ -262,7 +258,7 @@ class WorkerSync:
     def record(
         self, proxy: int, message: m.Use | m.Drained | m.OutOfDescriptors | m.Misbehaved
     ) -> None:
-        """Process a proxy process's message about a process."""
+        """Handle a proxy process's message about a worker."""
         sent, state = self._sent.get(message.number), self._sync.state.workers.get(message.number)
         if sent is None or state is None:
             return
@@ -286,7 +282,7 @@ class WorkerSync:
 
 
 def _own_ports(endpoint: Endpoint) -> tuple[int, ...]:
-    """Return the app's own port, and the one on which the process listens."""
+    """Return the app's own port, and the one on which the worker listens."""
     ports = [] if endpoint.settings is None else [endpoint.settings.port]
     if isinstance(endpoint, PortEndpoint):
         ports.append(endpoint.port)

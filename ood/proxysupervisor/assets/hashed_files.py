@@ -38,7 +38,10 @@ _BASE = re.compile(r"(?:/[\w.~-]+)*", re.ASCII)
 
 
 class AssetTree(NamedTuple):
-    """:ivar sizes: of each file, in bytes, by its name."""
+    """The content-hashed assets found in one directory tree, with their sizes.
+
+    :ivar sizes: of each file, in bytes, by its name.
+    """
 
     files: HashedFiles
     sizes: Mapping[str, int]
@@ -54,13 +57,16 @@ class _NextSettings(msgspec.Struct):
 
 
 def find_static_assets(root: str, release: str) -> list[AssetTree]:
-    """Return the hashed files in a directory that ood serves, in the directory ``release``."""
+    """Find the content-hashed assets below a static site's ``root``.
+
+    :param release: the release's directory, which contains ``root``.
+    """
     sizes = _files(root, lambda _, name: not name.startswith(".") and name != "node_modules")
     return _hashed(root, "/", sizes, release)
 
 
 def find_program_assets(cwd: str) -> list[AssetTree]:
-    """Return the hashed files that a program may serve; only it knows whether it does."""
+    """Find the content-hashed assets in an app's build output, which it may or may not serve."""
     trees: defaultdict[tuple[str, str], dict[str, int]] = defaultdict(dict)
     sizes = _files(cwd, _is_searched)
     builds = [posixpath.dirname(path) for path in sizes if path.endswith(f"/{NEXT_SETTINGS}")]

@@ -1,4 +1,4 @@
-"""Asks a worker for each of its release's hashed files, as a stranger."""
+"""Asks a worker for each of its release's hashed files, without authentication."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ _NOT_HTTP = Response(502, b"", b"", 0)
 
 
 class AssetSurveyor:
-    """:param host: the name by which visitors reach the app."""
+    """Finds out which assets are public by requesting each from a worker, unauthenticated.
+
+    :param host: the name by which visitors reach the app.
+    """
 
     def __init__(
         self, reactor: IReactorFDSet, clock: IReactorTime, endpoint: Endpoint, host: str

@@ -38,13 +38,18 @@ NO_ASSETS = AppAssets()
 
 
 class SurveyRecord(msgspec.Struct, frozen=True):
-    """:ivar releases: by name, in the order in which they ran."""
+    """The stored record of which assets each of an app's releases serves publicly.
+
+    :ivar releases: by name, in the order in which they ran.
+    """
 
     releases: dict[str, AssetSurvey] = {}
 
 
 class _AppState:
-    """:ivar surveys: like those of ``file``, which isn't created for an app without assets.
+    """The asset tracker's state for one app.
+
+    :ivar surveys: like those of ``file``, which isn't created for an app without assets.
     :ivar rules_digest: see :attr:`AssetSurvey.guards`; those of the document's release.
     :ivar in_force: see :func:`_rules_in_force`.
     :ivar outdated: the numbers of the processes that a restart is replacing.
@@ -73,7 +78,9 @@ class _AppState:
 
 
 class AssetTracker:
-    """:param directory: has a file with the surveys of each app.
+    """Tracks each release's public hashed assets, so that they stay available after an update.
+
+    :param directory: has a file with the surveys of each app.
     :param endpoints: returns the endpoints of an app's workers.
     :param changed: called with an app whose assets have changed.
     """
@@ -255,7 +262,7 @@ class AssetTracker:
         }
 
     def _rules_digest(self, state: _AppState, release: str) -> str:
-        """Return a digest of a release's own guards, and those in force; empty without any."""
+        """Return a digest of a release's access rules and the current ones; empty without any."""
         record = None if release == OWN_DIRECTORY else self._releases.read(state.name, release)
         config = {} if record is None else record.config
         rules = config.get("rules", {}).items()

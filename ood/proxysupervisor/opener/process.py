@@ -1,4 +1,4 @@
-"""The process that opens files: it has the service's rights, and trusts the helper's requests."""
+"""The process that opens files, with the service's permissions; it trusts the helper."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from ood.proxy.static.files import DocumentRoot
 
 
 def serve(sock: socket.socket) -> None:
-    """Handle requests on ``sock`` until the other end is closed."""
+    """Open the files and sockets requested on ``sock``, and send back descriptors, until EOF."""
     drop_privileges(None)  # needs privileges to read and connect, not to write
     while data := sock.recv(REQUEST_BYTES_MAX):
         request = decode_request(data)
@@ -46,7 +46,7 @@ def _number(error: OSError) -> int:
 def _static_file(request: OpenRequestMessage) -> OpenedFile:
     """Open a world-readable file.
 
-    Links are safe, because the opened file must be in the app, and accessible to everybody.
+    Links are safe, because the opened file must be below the root, and accessible to everybody.
     """
     try:
         return _public_file(request)
@@ -54,7 +54,7 @@ def _static_file(request: OpenRequestMessage) -> OpenedFile:
         owner = _owner(request.place)
         if owner == 0:
             raise
-        with userfiles.acting_as(userfiles.identity_of(owner)):  # root has no rights on NFS
+        with userfiles.acting_as(userfiles.identity_of(owner)):  # root has no access on NFS
             return _public_file(request)
 
 
@@ -80,7 +80,7 @@ def _public_file(request: OpenRequestMessage) -> OpenedFile:
 
 
 def _unix_socket(request: OpenRequestMessage) -> OpenedFile:
-    """Connect with the rights of the user who can replace the socket, or place a link there."""
+    """Connect with the permissions of the user who could replace the socket with a link."""
     with userfiles.open_parent(request.place) as (directory, name):
         handle = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
         try:

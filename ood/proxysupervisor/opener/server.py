@@ -33,7 +33,7 @@ Each has blocked both the requesting proxy process and the helper for :data:`OPE
 
 
 class OpenerServer:
-    """Opens files and sockets for proxy processes.
+    """Opens allowlisted files and sockets on behalf of the unprivileged proxy processes.
 
     :ivar openable: files and sockets that are allowed.
     """
