@@ -24,7 +24,7 @@ EXHAUSTED = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
 
 @implementer(IReadDescriptor)
 class Acceptor:
-    """A listening socket on the reactor.
+    """Accepts connections on a listening socket, and passes each to a callback.
 
     :param sock: a listening socket; the acceptor takes ownership.
     :param accepted: called with each connection, which belongs to the callee.

@@ -28,7 +28,7 @@ class BytesOnlySocket(UntrustedSocket):
 
 
 def as_bytes_only(sock: RawSocket) -> BytesOnlySocket:
-    """Convert ``sock`` to a :class:`BytesOnlySocket`, detaching the original."""
+    """Convert a Unix socket to one that discards received descriptors; detach the original."""
     timeout = sock.gettimeout()
     converted = BytesOnlySocket(int(sock.family), int(sock.type), sock.proto, sock.detach())
     converted.settimeout(timeout)
@@ -36,7 +36,10 @@ def as_bytes_only(sock: RawSocket) -> BytesOnlySocket:
 
 
 def refuse_descriptors(sock: RawSocket) -> RawSocket:
-    """Return a stream that is safe from descriptors; call before giving away its other end."""
+    """Return ``sock``, set up to reject or discard file descriptors that its peer sends.
+
+    Call this before giving away the other end.
+    """
     try:
         sock.setsockopt(socket.SOL_SOCKET, SO_PASSRIGHTS, 0)
     except OSError:

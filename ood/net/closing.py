@@ -86,13 +86,13 @@ _closer = _Closer()
 
 
 def close_in_background(descriptors: Iterable[int]) -> None:
-    """Close descriptors in the background."""
+    """Close descriptors in a thread, because closing a lingering socket blocks."""
     if found := tuple(descriptors):
         _closer.close(found)
 
 
 class UntrustedSocket(RawSocket):
-    """A socket that an app's process also holds, or once held."""
+    """A socket that is closed in a thread, because an app that has held it can make that block."""
 
     def close(self) -> None:
         """Close the socket in the background."""
@@ -102,7 +102,7 @@ class UntrustedSocket(RawSocket):
 
 
 def as_untrusted(sock: RawSocket) -> UntrustedSocket:
-    """Convert ``sock`` to a :class:`UntrustedSocket`, detaching the original."""
+    """Convert a socket shared with an app to one that closes in a thread; detach the original."""
     if isinstance(sock, UntrustedSocket):
         return sock
     return UntrustedSocket(int(sock.family), int(sock.type), sock.proto, sock.detach())

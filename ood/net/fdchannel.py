@@ -43,7 +43,7 @@ ReceiveCallback = Callable[[bytes, list[int]], None]
 
 
 def descriptors_in(ancillary: Sequence[tuple[int, int, bytes]]) -> list[int]:
-    """Return the descriptors that came along with a read."""
+    """Return the file descriptors in the ancillary data of a ``recvmsg`` call."""
     found: list[int] = []
     for level, kind, data in ancillary:
         if (level, kind) == _SCM_RIGHTS:

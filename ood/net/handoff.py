@@ -43,7 +43,7 @@ closes it), and the number of earlier attempts.
 
 
 class HandoffTracker:
-    """The connections that were handed to a process.
+    """Tracks a worker's load, and the handed-off connections that it has yet to acknowledge.
 
     :ivar load: the process with the lowest load gets the next connection.
     :ivar pending: unacknowledged connections by number, oldest first.
@@ -93,7 +93,7 @@ def _untrusted(entry: PendingHandoff) -> PendingHandoff:
 
 
 class ChannelOwner(Protocol):
-    """Owner of a :class:`HandoffChannel`."""
+    """The callbacks through which a :class:`HandoffChannel` reports a worker's replies."""
 
     def line_received(self, line: bytes) -> None:
         """Handle a message; pass those about connections to :meth:`HandoffChannel.take`.
@@ -102,23 +102,23 @@ class ChannelOwner(Protocol):
         """
 
     def refused(self, entry: PendingHandoff, *, full: bool) -> None:
-        """The process refused a connection, of which nothing was read.
+        """Called when the process refused a connection, of which nothing was read.
 
         :param full: whether it had no free file descriptor.
         """
 
     def acknowledged(self) -> None:
-        """The process has taken connections."""
+        """Called when the process has taken connections."""
 
     def channel_lost(self) -> None:
-        """The process has exited; the channel is closed."""
+        """Called when the process has exited; the channel is closed."""
 
     def misbehaved(self, why: str) -> None:
-        """The process broke the protocol, and counts as lost."""
+        """Called when the process broke the protocol, and counts as lost."""
 
 
 class HandoffChannel(HandoffTracker):
-    """A channel to a process that runs the guard.
+    """A Unix socket on which connections are handed off to a worker's preload module.
 
     :param cost: the message cost shared by all processes of the worker.
     :ivar given: number of the last connection.

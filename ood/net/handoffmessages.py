@@ -1,6 +1,4 @@
-"""Hand-off messages: the part of the join protocol that the service and
-its proxy processes share.
-"""
+"""Hand-off messages of the join protocol, shared by the service and its proxy processes."""
 
 from __future__ import annotations
 
@@ -16,17 +14,17 @@ Count = Annotated[int, Meta(ge=0, lt=1 << 53)]
 
 
 class InvalidMessageError(ValueError):
-    """The message violates the protocol."""
+    """A worker's message violates the join protocol."""
 
 
 class Ack(msgspec.Struct, frozen=True):
-    """Connections up to ``n`` are settled."""
+    """A worker's acknowledgement of the handed-off connections up to number ``n``."""
 
     n: Count
 
 
 class Nack(msgspec.Struct, frozen=True):
-    """Connection ``n`` was refused; ``full`` if there was no free descriptor."""
+    """A worker's refusal of handed-off connection ``n``; ``full`` if it had no free descriptor."""
 
     n: Annotated[int, Meta(ge=1, lt=1 << 53)]
     full: bool = False
@@ -34,11 +32,11 @@ class Nack(msgspec.Struct, frozen=True):
 
 KINDS: Mapping[str, type[msgspec.Struct]] = {"ack": Ack, "nack": Nack}
 
-_decode_object = msgspec.json.Decoder(dict[str, Any]).decode  # noqa: TID251 - the guard's messages
+_decode_object = msgspec.json.Decoder(dict[str, Any]).decode  # noqa: TID251 - workers' messages
 
 
 def decode(line: bytes, kinds: Mapping[str, type[msgspec.Struct]] = KINDS) -> msgspec.Struct | None:
-    """Decode a message; return None for an unknown kind.
+    """Decode a worker's JSON message; return None for an unknown kind.
 
     :raises InvalidMessageError: it is invalid.
     """
@@ -51,7 +49,7 @@ def decode(line: bytes, kinds: Mapping[str, type[msgspec.Struct]] = KINDS) -> ms
 
 
 def connection_message(server: int, *, ktls: bool = False) -> bytes:
-    """Return the two bytes that announce a connection for server ``server``.
+    """Return the two bytes that hand a connection to a worker's server number ``server``.
 
     :param ktls: whether the connection uses kernel TLS.
     """
@@ -59,7 +57,7 @@ def connection_message(server: int, *, ktls: bool = False) -> bytes:
 
 
 def check_protocol(condition: bool, problem: str) -> None:
-    """Check a requirement of the protocol.
+    """Check a requirement of the join protocol on a worker's message.
 
     :raises InvalidMessageError: ``condition`` is false.
     """

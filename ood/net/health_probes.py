@@ -43,7 +43,7 @@ _STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])[ \r\n]")
 
 
 PEER = "\r\nX-Ood-Peer: 127.0.0.1 1 80"
-"""Makes the guard report a client address on a pipe: rate limiters fail without one."""
+"""Makes the preload module report a client address on a pipe: rate limiters fail without one."""
 SECURE_PEER = "\r\nX-Ood-Peer: 127.0.0.1 1 443 https"
 SECURE_PROXY = "\r\nX-Forwarded-Proto: https"
 
@@ -51,7 +51,10 @@ SECURE_PROXY = "\r\nX-Forwarded-Proto: https"
 def health_request(
     path: str, host: str, *, piped: bool = False, secure: bool = False, cookie: str = ""
 ) -> bytes:
-    """:param secure: whether the app should take it for a request over HTTPS."""
+    """Encode the HTTP GET request for a health check.
+
+    :param secure: whether the app should take it for a request over HTTPS.
+    """
     fields = f"Host: {host}\r\nUser-Agent: ood\r\nAccept: */*\r\nConnection: close"
     if cookie:
         fields += f"\r\nCookie: {cookie}"
@@ -63,7 +66,7 @@ def health_request(
 
 
 def without_query(path: str) -> str:
-    """Return a ``healthPath`` for messages, which read-only users see: its query may be a token."""
+    """Mask a path's query, which may hold a token, for messages that read-only users see."""
     shown, mark, _ = path.partition("?")
     return f"{shown}?***" if mark else shown
 
@@ -112,7 +115,7 @@ Answer = TypeVar("Answer")
 
 
 class NoAnswerError(Exception):
-    """The server did not answer.
+    """The server did not answer a health probe.
 
     :ivar reached: the connection was established, but ended too early.
     :ivar error: the error of the system or the TLS handshake.
@@ -224,7 +227,7 @@ async def ask_status(
 
 
 def describe_status(status: int | None) -> str:
-    """Describe a result of :func:`ask_status`, to follow the request."""
+    """Describe a health check's status as a phrase, such as "returned 503"."""
     if status is None:
         return "got no response"
     return f"returned {status}" if status else "got a response that is not HTTP"

@@ -54,7 +54,7 @@ class Response:
 
 
 def dns_connector(reactor: Any, policy: IPolicyForHTTPS, seconds: float) -> Connector:
-    """Return a connector that resolves host names.
+    """Return a function that gives the TCP endpoint and TLS options for a host name and port.
 
     :param policy: provides the TLS options.
     :param seconds: the connect timeout.
@@ -70,7 +70,7 @@ def dns_connector(reactor: Any, policy: IPolicyForHTTPS, seconds: float) -> Conn
 def send_request(
     agent: Any, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
 ) -> Deferred[Any]:
-    """Fire with the response once its head has arrived; redirects aren't followed."""
+    """Send an HTTP request; fire when the response's head arrives. Redirects aren't followed."""
     producer: Any = FileBodyProducer
     sent: Deferred[Any] = agent.request(
         method.encode(),
@@ -150,7 +150,7 @@ class _Endpoint:
 
 @implementer(IAgentEndpointFactory)
 class HttpsConnections:
-    """Sends requests, and keeps idle connections for some time.
+    """An HTTPS client with a pool of keep-alive connections.
 
     :param reactor: an IReactorTCP and IReactorTime.
     :param kept: maximum number of idle connections to one host.
@@ -170,7 +170,7 @@ class HttpsConnections:
     def request(
         self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
     ) -> Deferred[Any]:
-        """See :func:`send_request`."""
+        """Send a request; see :func:`send_request`."""
         return send_request(self._agent, method, url, headers, body)
 
     async def fetch(

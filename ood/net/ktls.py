@@ -37,7 +37,7 @@ def as_ktls(sock: RawSocket) -> KtlsSocket:
 
 
 def send_close_notify(sock: RawSocket) -> None:
-    """Send close_notify.
+    """Send the close_notify alert on a kernel TLS socket.
 
     :raises OSError: it can't be sent.
     """
@@ -46,7 +46,7 @@ def send_close_notify(sock: RawSocket) -> None:
 
 
 class LocalKtlsSocket:
-    """Wraps a :class:`KtlsSocket` whose connection terminates in this process.
+    """Wraps a kernel TLS socket that this process serves itself, sending close_notify on close.
 
     Anything but data (the peer's end, a warning, new keys) reads as an input/output error, after
     which nothing more can be read.

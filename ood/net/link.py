@@ -1,4 +1,4 @@
-"""Messages between the service and its proxy processes: frames on a unix stream, with descriptors."""
+"""Framed messages, with descriptors, between the service and its proxy processes."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ Received = TypeVar("Received", bound=msgspec.Struct)
 
 
 class MessageLink(Generic[Sent, Received]):
-    """One end of a link.
+    """Exchanges typed msgpack messages, and attached sockets, over a Unix stream.
 
     :param received: called with each message and the socket that came with it, if one did, which
         then belongs to the callee.

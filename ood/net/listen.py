@@ -52,6 +52,7 @@ def bind_public(
 
 
 def unbind_public(sockets: Iterable[socket.socket], systemd: SystemdNotifier | None) -> None:
+    """Undo :func:`bind_public`: close the sockets, or under systemd keep them for reuse."""
     for sock in sockets:
         if systemd is None:
             sock.close()

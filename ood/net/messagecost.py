@@ -22,7 +22,7 @@ DESCRIPTOR_SECONDS = 0.0001
 
 
 class MessageCost:
-    """Cost of one worker's messages in the current window."""
+    """Detects floods by adding up the CPU time, bytes and descriptors of a worker's messages."""
 
     def __init__(self) -> None:
         self._until = 0.0
@@ -53,7 +53,7 @@ def with_cost_limit(
     clock: IReactorTime,
     exceeded: Callable[[str], None],
 ) -> ReceiveCallback:
-    """Wrap ``received`` so that its cost is added to ``cost``.
+    """Wrap a receive callback so that its CPU time, bytes and descriptors count against a limit.
 
     :param exceeded: called with the reason when a limit is exceeded.
     """

@@ -63,7 +63,7 @@ class _Body(Protocol):
 
 
 async def receive_body(response: Any, received: ChunkCallback) -> None:
-    """Pass on the body of a response until it ends.
+    """Pass each chunk of a response's body to ``received``, until the body ends.
 
     If ``received`` raises an error, or this is cancelled, the connection is closed.
     """
@@ -73,7 +73,10 @@ async def receive_body(response: Any, received: ChunkCallback) -> None:
 
 
 async def read_whole_body(response: Any, bytes_max: int) -> bytes:
-    """:raises TooLongError: the body is longer than ``bytes_max``; the rest is not received."""
+    """Read the body of an HTTP response into memory.
+
+    :raises TooLongError: the body is longer than ``bytes_max``; the rest is not received.
+    """
     whole = bytearray()
 
     def received(piece: bytes) -> None:

@@ -93,7 +93,7 @@ def verify_returned_socket(sock: socket.socket, ports: Collection[int]) -> Retur
 
 
 class Visitor(NamedTuple):
-    """Both ends of a visitor's connection.
+    """The remote address and local port of a visitor's connection.
 
     :ivar address: the visitor's address and port.
     :ivar local_port: where the connection came in.

@@ -49,7 +49,10 @@ def listening_user(family: socket.AddressFamily, address: str, port: int) -> int
 
 
 def listening_inode(family: socket.AddressFamily, address: str, port: int) -> int | None:
-    """Like :func:`listening_user`, but return the inode of the socket."""
+    """Return the inode of the socket that listens on a port; None if there is none.
+
+    :raises OSError: the query failed.
+    """
     return _of_listener(family, address, port, INODE_AT)
 
 

@@ -48,7 +48,10 @@ SEND_BYTES_MAX = 1 << 20
 
 
 class OpenFile(Protocol):
-    """:ivar descriptor: for reading."""
+    """An open file that a :class:`Stream` can send with sendfile.
+
+    :ivar descriptor: for reading.
+    """
 
     descriptor: int
 
@@ -157,27 +160,27 @@ class Stream:
     def received(self, data: bytes) -> None: ...
 
     def ended(self) -> None:
-        """The peer will send no more; reading has stopped."""
+        """Called when the peer will send no more; reading has stopped."""
 
     def backed_up(self) -> None:
-        """A write left a backlog. Must neither write nor close."""
+        """Called when a write left a backlog. Must neither write nor close."""
 
     def drained(self) -> None:
-        """The backlog fell to the low-water mark."""
+        """Called when the backlog has fallen to the low-water mark."""
 
     def flushed(self) -> None:
-        """Some of the backlog was sent."""
+        """Called when some of the backlog was sent."""
 
     def handshaking(self) -> None:
-        """The connection is established, and the handshake begins."""
+        """Called when the connection is established, and the handshake begins."""
 
     def connected(self) -> None: ...
 
     def failed(self) -> None:
-        """The connection broke, or couldn't be established; :meth:`gone` follows."""
+        """Called when the connection broke, or couldn't be established; :meth:`gone` follows."""
 
     def gone(self) -> None:
-        """The socket is closed; the last call, exactly once."""
+        """Called when the socket is closed; the last call, exactly once."""
 
     # Called by owners.
 

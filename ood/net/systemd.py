@@ -34,7 +34,9 @@ def fdstore_name(sock: socket.socket) -> str:
 
 
 class SystemdNotifier:
-    """The service manager, if there is one.
+    """Reports the service's state to systemd, and stores listening sockets there.
+
+    Without systemd, nothing is sent.
 
     :param environ: the process's environment; variables for this process only are removed.
     :param pid: this process; variables for another one are ignored.
