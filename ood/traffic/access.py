@@ -75,7 +75,7 @@ class AccessLog:
 
 
 def as_log_line(line: bytes, instance: int = -1) -> LogLine:
-    """Convert a line of the file for the API."""
+    """Convert a line of an access log file to the API's :class:`LogLine`."""
     text = line.decode("ascii", "replace")
     return LogLine(time=records.time_of(line), instance=instance, stream=ACCESS_STREAM, text=text)
 
@@ -95,7 +95,7 @@ def _append(file: LogFile, data: bytes) -> None:
 
 @implementer(ILogs)
 class AccessLogs:
-    """The access logs below the directory of the apps' logs.
+    """Writes, tails and follows the access logs of all apps, below their log directory.
 
     All writers must have stopped before :meth:`close` is called.
 

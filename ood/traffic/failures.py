@@ -26,10 +26,12 @@ _PUNCTUATION = "!\"$%&'()*+,/:<=>@[\\]^`{|}"
 
 
 def is_scanner_path(path: str) -> bool:
+    """Whether only vulnerability scanners request a path, such as ``/.env`` or ``/wp-admin``."""
     return _SCANNED.search(path) is not None
 
 
 def is_auto_requested(path: str) -> bool:
+    """Whether browsers or crawlers request a path unprompted, such as ``/favicon.ico``."""
     return _UNASKED.match(path) is not None
 
 
@@ -41,10 +43,12 @@ def path_of(target: bytes) -> str:
 
 
 class FailingPaths:
-    """Counts of responses by path and status. A path's count is never too high.
+    """Counts failed requests by path and status, in bounded memory.
+
+    Rare paths are dropped, so a count may be too low, but never too high.
 
     :ivar counts: since the last :meth:`take`.
-    :ivar scanned: the number of all that went to scanners.
+    :ivar scanned: how many of all the counted requests came from scanners.
     """
 
     def __init__(self) -> None:

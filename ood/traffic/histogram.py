@@ -7,12 +7,13 @@ from collections.abc import Iterable, Sequence
 BOUNDS_MS: Sequence[float] = (0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000)
 """Upper bounds of the buckets in milliseconds; one more bucket counts longer durations.
 
-The guard has the same bounds (``stats.cjs``), because only counts are transferred.
+The preload module has the same bounds (``stats.cjs``), because only counts are transferred.
 """
 BUCKETS = len(BOUNDS_MS) + 1
 
 
 def merge(histograms: Iterable[Sequence[int]]) -> list[int]:
+    """Add up latency histograms, bucket by bucket."""
     total = [0] * BUCKETS
     for histogram in histograms:
         for index, count in enumerate(histogram):
@@ -21,7 +22,7 @@ def merge(histograms: Iterable[Sequence[int]]) -> list[int]:
 
 
 def quantile(counts: Sequence[int], share: float) -> float | None:
-    """Return a quantile in milliseconds, or None without requests.
+    """Return a quantile of a latency histogram in milliseconds, or None without requests.
 
     Durations are assumed to be distributed evenly within a bucket; the result for the last bucket
     is its lower bound.

@@ -59,7 +59,7 @@ class _Counted:
 
 @implementer(IStatsHistory)
 class TrafficHistory(Service):
-    """Keeps each app's history in a file.
+    """Records each app's traffic and resource use in an SQLite file, once a minute.
 
     A full disk only loses the records that would have been written.
 

@@ -83,7 +83,7 @@ MinuteRow = tuple[str, int, int, int, float | None, float | None, float, int]
 
 
 class PeriodStarts(NamedTuple):
-    """Starts of the periods that are added up, in seconds since 1970."""
+    """The start times of the periods for which requests are totalled, in seconds since 1970."""
 
     today: int
     week: int
@@ -93,17 +93,19 @@ class PeriodStarts(NamedTuple):
 def add_failing_paths(
     database: Connection, app: str, day: int, counts: Iterable[tuple[str, int, int]]
 ) -> None:
+    """Add to an app's failure counts for a day, keeping only the most frequent paths."""
     database.executemany(ADD_FAILING, ((app, day, *count) for count in counts))
     database.execute(FORGET_RARE, {"app": app, "day": day, "kept": FAILING_KEPT})
 
 
 def rename_app(database: Connection, old: str, new: str) -> None:
+    """Move an app's traffic history to its new name."""
     database.execute("UPDATE OR REPLACE past SET app = ? WHERE app = ?", (new, old))
     database.execute("UPDATE OR REPLACE failing SET app = ? WHERE app = ?", (new, old))
 
 
 def compact(database: Connection, now: int, week: int, apps: Collection[str]) -> None:
-    """Combine completed quarters of an hour; delete old rows, and those of other apps."""
+    """Roll traffic history up into quarter hours; delete old rows and those not of ``apps``."""
     database.execute(FORGET_FUTURE, (now,))  # the clock was set back
     (last,) = database.execute(LAST_QUARTER).fetchone()
     database.execute(SUM_UP, {"last": last, "end": now // QUARTER * QUARTER})
@@ -125,6 +127,7 @@ def read_points(database: Connection, app: str, begin: int, step: int) -> Sequen
 def read_totals(
     database: Connection, apps: Iterable[str], periods: PeriodStarts
 ) -> list[AppTraffic]:
+    """Return each app's request totals for today, the week and each recent hour."""
     (last,) = database.execute(LAST_QUARTER).fetchone()
     values = {**periods._asdict(), "summed": last + QUARTER, "hours": HOURS}
     found = []
@@ -141,13 +144,14 @@ def read_totals(
 
 
 def read_failing_paths(database: Connection, app: str, since: int) -> dict[FailureKey, int]:
+    """Return an app's counts of failed requests by path and status, from the day ``since`` on."""
     return {(path, code): times for path, code, times in database.execute(FAILING, (app, since))}
 
 
 def point_from_row(
     seconds: float, time: int, requests: int, errors: int, *more: Any
 ) -> HistoryPoint:
-    """Return the point for a row; ``seconds`` is the time for which the app ran."""
+    """Convert a row of traffic history to rates; ``seconds`` is the time for which the app ran."""
     p50, p95, cpu, memory = more
     return HistoryPoint(
         time=time,

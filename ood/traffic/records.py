@@ -22,7 +22,7 @@ _MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct",
 
 
 class RequestRecord(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A request whose response has ended.
+    """A finished request, as recorded in the access log.
 
     :ivar time: seconds since the epoch, at the end.
     :ivar client: the client's address.
@@ -76,6 +76,7 @@ def format_time(time: int) -> str:
 
 
 def format_common(record: RequestRecord) -> bytes:
+    """Format a request as a line in the Common Log Format."""
     return _common(record).encode("ascii") + b"\n"
 
 
@@ -91,13 +92,13 @@ def _common(record: RequestRecord) -> str:
 
 
 def format_combined(record: RequestRecord) -> bytes:
-    """Format in the combined log format, which most programs read."""
+    """Format a request in the combined log format, which most programs read."""
     referer, agent = escape(record.referer) or "-", escape(record.agent) or "-"
     return f'{_common(record)} "{referer}" "{agent}"\n'.encode("ascii")
 
 
 def format_json(record: RequestRecord) -> bytes:
-    """Format as JSON, with all data."""
+    """Format a request as a line of JSON, with all its fields."""
     second = int(record.time)
     fields = {
         "time": f"{_second(second)}.{int((record.time - second) * 1000):03d}Z",
@@ -149,7 +150,7 @@ WRITERS: dict[str, Callable[[RequestRecord], bytes]] = {
 
 
 def time_of(line: bytes) -> str:
-    """Return the time in a line of any format as RFC 3339; empty if there is none."""
+    """Return the time in an access log line of any format as RFC 3339; empty if there is none."""
     if line.startswith(b"{"):
         try:
             return str(msgspec.json.decode(line)["time"])  # noqa: TID251 - ood's own log

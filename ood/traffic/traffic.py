@@ -18,7 +18,7 @@ from ood.traffic.failures import FailingPaths
 from ood.traffic.records import OFF, RequestRecord
 
 HANDOFF = "handoff"
-"""Value of ``via`` for requests that workers answer directly; the guard counts them."""
+"""Value of ``via`` for requests that workers answer directly; the preload module counts them."""
 PIPE = "pipe"
 """Value of ``via`` for requests proxied over a pipe into a worker."""
 TCP = "tcp"
@@ -32,7 +32,7 @@ CACHE = "cache"
 CLIENT_LEFT = 499
 """Status of a request whose client left before an answer began, as in nginx."""
 SLOW_SECONDS: Final = 2.0
-"""A client that leaves after this long has given up waiting. Must match ``guard/requests.cjs``."""
+"""Time after which a client that leaves has given up. Must match ``preload/requests.cjs``."""
 WINDOW_SECONDS: Final = 10.0
 """Window of recent requests: long enough for a 99th percentile, short enough to show problems
 soon.
@@ -48,7 +48,7 @@ _REQUEST_ID = re.compile(rb"\n(?i:x-request-id):[ \t]*([^\r]*)")
 
 
 class RecentStats(msgspec.Struct, frozen=True, kw_only=True):
-    """Statistics of the last :data:`WINDOW_SECONDS`.
+    """Request rate, error rate and latency over the last :data:`WINDOW_SECONDS`.
 
     :ivar requests_per_second: responses.
     :ivar errors_per_second: responses with a status of 500 or more.
@@ -72,7 +72,7 @@ class RecentStats(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RequestCounts:
-    """Counts of requests.
+    """Counts responses by status class and duration, in total and over a sliding window.
 
     Counting takes well below a microsecond, and nothing is done without requests: the window's past
     is stored as the counts at the start of each second.
@@ -148,7 +148,7 @@ class RequestCounts:
 
 
 def recent_stats(tallies: Iterable[RequestCounts], now: float) -> RecentStats:
-    """Return the combined statistics of the last seconds."""
+    """Return the combined rates and latency of ``tallies`` over the last :data:`WINDOW_SECONDS`."""
     windows = [tally.window(now) for tally in tallies]
     counts = histogram.merge(buckets for buckets, _ in windows)
     return RecentStats(
@@ -166,7 +166,7 @@ def _quantile(counts: Sequence[int], share: float) -> float | None:
 
 
 class AccessSink(Protocol):
-    """An app's access log.
+    """The interface for writing requests to an app's access log.
 
     :ivar lost: number of lost lines.
     """
@@ -178,14 +178,14 @@ class AccessSink(Protocol):
 
 
 class AppRequestStats:
-    """Statistics of one app.
+    """One app's request statistics and access log.
 
     :ivar app: its name; empty for requests to no app.
     :ivar form: the format of its access log; ``off`` without one.
     :ivar log: its access log; None if it never had one.
     :ivar in_flight: unanswered proxied requests.
     :ivar tallies: responses by ``via``.
-    :ivar workers: proxied responses by worker, where no guard counts.
+    :ivar workers: proxied responses by worker, where no preload module counts.
     :ivar failing: paths of failed requests that haven't been stored yet.
     :ivar notable: paths of failed or slow requests that haven't been passed on or judged yet.
     """
@@ -217,7 +217,7 @@ class AppRequestStats:
             self.failing.count(target, status, times)
 
     def worker(self, instance: int) -> RequestCounts:
-        """Return the counts of a worker without a guard."""
+        """Return the counts of a worker without the preload module."""
         tally = self.workers.get(instance)
         if tally is None:
             tally = self.workers[instance] = RequestCounts()
@@ -255,7 +255,7 @@ class RequestHead(Protocol):
 
 
 class RequestTracker:
-    """A proxied request from its head to the last byte of its response.
+    """Times one proxied request, then adds it to the statistics and the access log.
 
     :param client: the client's address.
     :param logged: False if another machine logs it.
@@ -373,7 +373,7 @@ class RequestTracker:
 
 
 class Traffic:
-    """Statistics of all apps.
+    """The request statistics of all apps, by app name.
 
     :param access: returns an app's access log.
     :ivar touched: apps whose counts may have changed; the reporter removes them.
