@@ -24,7 +24,7 @@ ACL_ATTRIBUTE = "system.posix_acl_access"
 
 @dataclass(frozen=True)
 class SystemUser:
-    """A user of the system.
+    """A Unix user account, with the groups that its processes run with.
 
     :ivar groups: every group, including the primary one.
     :ivar other: whether this is a different user from the one that ood runs as.
@@ -39,7 +39,7 @@ class SystemUser:
 
     @property
     def identity(self) -> UserIdentity:
-        """Ids for accessing files with the rights of this user."""
+        """Ids for accessing files with the permissions of this user."""
         return UserIdentity(self.uid, self.gid, tuple(self.groups))
 
 
@@ -65,7 +65,7 @@ def _group(group: str) -> int:
 
 
 def find_account(user: str | None, group: str | None) -> SystemUser:
-    """Return the account for these settings.
+    """Look up the system user for an app's ``user`` and ``group``; None means ood's own.
 
     :raises WorkerError: it doesn't exist, or ood can't switch to it.
     """
@@ -88,7 +88,7 @@ def owner_of(directory: os.stat_result) -> SystemUser:
 
 
 def name_of(user: str | None, group: str | None) -> str:
-    """Return the name of the user for these settings, even if there is none."""
+    """Return the user name for an app's ``user`` and ``group``, even if they are invalid."""
     try:
         return find_account(user, group).name
     except WorkerError:
@@ -111,7 +111,10 @@ def temporary_user(*directories: str | os.PathLike[str]) -> SystemUser:
 
 
 def account_for_program(program: str) -> SystemUser:
-    """Return the user to run a program as when querying it: one who could modify it anyway."""
+    """Return the user to run ``program`` as: the user who could modify it anyway.
+
+    Querying a program, as for its version, then gives that user no new privileges.
+    """
     try:
         user = user_of(program)
     except OSError:  # running it reports the error
@@ -135,7 +138,7 @@ def _mode_allows(account: SystemUser, status: os.stat_result, bit: int) -> bool:
 
 
 def _allows(account: SystemUser, path: Path, bit: int) -> bool:
-    """Whether ``account`` has the right ``bit`` (as in os.access) on ``path`` itself.
+    """Whether ``account`` has the permission ``bit`` (as in os.access) on ``path`` itself.
 
     Access control lists aren't evaluated: if there is one, the result is True, and the real access
     may fail.
@@ -149,7 +152,8 @@ def _allows(account: SystemUser, path: Path, bit: int) -> bool:
 
 
 def blocking_path(account: SystemUser, path: Path, bit: int) -> Path | None:
-    """Return the path that denies ``account`` the right ``bit`` on ``path``: a parent or itself.
+    """Return the path that denies ``account`` the permission ``bit`` on ``path``: a parent or
+    itself.
 
     :raises OSError: the path doesn't exist.
     """
@@ -157,7 +161,10 @@ def blocking_path(account: SystemUser, path: Path, bit: int) -> Path | None:
 
 
 def retry_as(account: SystemUser, access: Callable[[], T]) -> T:
-    """Call ``access``, or do so as ``account`` if ood has no access: root has no rights on NFS."""
+    """Call ``access``, and retry it as ``account`` after a permission error.
+
+    Root has no special permissions on NFS.
+    """
     try:
         return access()
     except PermissionError:

@@ -122,7 +122,7 @@ class ResolvedCommand:
     """The command to run, with symbolic links resolved so that later changes don't affect it.
 
     :ivar program_directory: directory of the chosen Node; empty for other programs.
-    :ivar sandbox: its rights; None leaves it all of its user's.
+    :ivar sandbox: its sandbox; None leaves it all of its user's permissions.
     :ivar group: the control group that it starts in, if any.
     """
 
@@ -151,7 +151,7 @@ def depends_on(cwd: str, name: str) -> bool:
 
 
 def _reach(account: SystemUser, path: Path, bit: int, key: str, hint: str = "") -> str:
-    """Return ``path`` with links resolved, if ``account`` has the right ``bit`` on it.
+    """Return ``path`` with links resolved, if ``account`` has the permission ``bit`` on it.
 
     :param hint: advice to give instead of the default if access is denied.
     """

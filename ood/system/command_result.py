@@ -8,7 +8,7 @@ from signal import Signals
 
 @dataclass(frozen=True, kw_only=True)
 class CommandResult:
-    """How a command ended.
+    """The exit status and last output of a finished command.
 
     :ivar status: its exit status; None if it was killed or timed out.
     :ivar signal: the signal that killed it, unless it timed out.

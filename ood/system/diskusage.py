@@ -1,6 +1,6 @@
-"""A program that measures directories.
+"""A helper program that measures the disk usage of directories.
 
-Unlike du, it reaches them with the rights of whoever could put a link on their paths, and its
+Unlike du, it reaches them with the permissions of whoever could put a link on their paths, and its
 output stays small however many directories there are.
 """
 
@@ -33,7 +33,10 @@ PROGRAM = HelperProgram("the measurement", __name__, list[bytes], Sizes)
 
 
 class DiskUsageCounter:
-    """Counts each file and directory once, where it is first found, and follows no links."""
+    """Measures the disk usage of directories, without following links.
+
+    Each file and directory is counted once, where it is first found.
+    """
 
     def __init__(self) -> None:
         self._seen: set[int] = set()
@@ -96,5 +99,5 @@ def _printable(name: str) -> str:
 
 
 def main(request: list[bytes]) -> Sizes:
-    """Measure each of the requested paths."""
+    """Return the disk usage and the largest subdirectories of each requested path."""
     return [*map(DiskUsageCounter().measure, map(os.fsdecode, request))]

@@ -1,4 +1,4 @@
-"""Recognizes files that only work on one platform."""
+"""Recognizes ELF binaries, which only work on one platform."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ LIBRARIES = (".node", ".so")
 
 
 def is_program(name: str, directory: int, mode: int | None = None) -> bool:
-    """Whether a file of an open directory is a program or a library.
+    """Whether a file in an open directory is an ELF program or library.
 
     :param mode: the file's mode, if that is known already.
     """

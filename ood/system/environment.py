@@ -1,4 +1,4 @@
-"""Parts of the environment of workers, and of the commands that build releases."""
+"""Builds the environment variables of workers and build commands."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ hanging process.
 def default_variables(
     inherited: Mapping[str, str], user: str, home: str, *, instance: int, port: int
 ) -> dict[str, str]:
-    """Return the variables that an app's setting ``env`` may override.
+    """Return a worker's default environment, which the app's ``env`` may override.
 
     :param inherited: the service's own environment.
     :param port: the port to listen on; 0 means none.
@@ -55,9 +55,9 @@ def with_arguments(options: str, arguments: Iterable[str]) -> str:
 
 
 def with_preload(options: str, preload: str, *, debugged: bool) -> str:
-    """Append the options that preload the guard to the value of ``NODE_OPTIONS``.
+    """Append the options that load the preload module to the value of ``NODE_OPTIONS``.
 
-    :param preload: path of the guard's entry file.
+    :param preload: path of the preload module's entry file.
     :param debugged: whether the app's ``nodeArgs`` open the inspector.
     """
     require = f"--require {_quote(preload)}"

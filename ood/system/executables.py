@@ -19,7 +19,10 @@ _NOT_STARTED = re.compile(r"\.(?:node|so(?:\.\d+)*)$|(?:^|/)hooks/[\w-]+\.sample
 
 @dataclass(frozen=True)
 class Executable:
-    """:ivar fingerprint: stays the same when the file is moved, copied or restored."""
+    """A binary or script found among an app's files.
+
+    :ivar fingerprint: stays the same when the file is moved, copied or restored.
+    """
 
     fingerprint: str
     is_script: bool
@@ -31,7 +34,7 @@ def has_execute_bit(status: os.stat_result) -> bool:
 
 
 def identify_executable(tree: UserTree, path: str) -> Executable | None:
-    """Return the program at ``path``; None for anything else.
+    """Fingerprint the binary or script at ``path``; return None for any other file.
 
     The mode alone says little: pictures from archives and Windows disks often have it.
 

@@ -50,7 +50,7 @@ class FileCopier:
         self.spared = 0.0
 
     def copy(self, source: int, target: str) -> None:
-        """Like :meth:`fill`, for a file that doesn't exist yet."""
+        """Copy an open file to a new file at ``target``; see :meth:`fill`."""
         copy = os.open(target, NEW_FILE_FLAGS, 0o600)
         try:
             self.fill(source, copy, os.fstat(source))
@@ -83,7 +83,10 @@ class FileCopier:
         self._reached(offset)
 
     def check_space(self, copy: int | str, size: int) -> None:
-        """:raises OSError: the disk of ``copy`` has no room for ``size`` more bytes."""
+        """Check that ``size`` more bytes can be written without using up the reserve.
+
+        :raises OSError: the disk of ``copy`` has no room for ``size`` more bytes.
+        """
         self._allowance -= size
         if self._allowance < 0:
             left = unreserved_bytes(os.statvfs(copy)) - self.spared - size

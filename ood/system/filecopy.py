@@ -12,7 +12,7 @@ from pathlib import Path
 PIECE_BYTES_MAX = 16 << 20
 """Bytes to copy and flush at a time. An app's own fsync waits for what is being flushed."""
 COMPARED_BYTES = 1 << 18
-"""Size of the chunks in which files are compared: they stay in the processor's cache."""
+"""Size of the chunks in which files are compared: they stay in the CPU's cache."""
 SMALL_BYTES_MAX = 1 << 16
 """Size up to which looking for holes costs more than it saves."""
 SINGLE_SYNCS_MAX = 100
@@ -74,6 +74,7 @@ def copy_bytes(
 
 
 def have_same_content(first: int, second: int) -> bool:
+    """Whether two open files contain the same bytes."""
     offset = 0
     while (piece := os.pread(first, COMPARED_BYTES, offset)) == os.pread(
         second, COMPARED_BYTES, offset
@@ -98,7 +99,9 @@ def sync_disk(directory: int) -> None:
 
 
 class SyncBatch:
-    """The files and directories that were written below ``top``, where only ood can write.
+    """Collects the paths written below ``top``, to sync them to disk together.
+
+    Only ood can write below ``top``.
 
     A few are synced one by one, which doesn't wait for what other programs have written.
     """
@@ -112,7 +115,7 @@ class SyncBatch:
             self._paths.append(path)
 
     def sync(self) -> None:
-        """Wait until all of them are on disk."""
+        """Wait until all collected files and directories are on disk."""
         if len(self._paths) <= SINGLE_SYNCS_MAX and all(map(_is_syncable, self._paths)):
             for path in (*self._paths, self._top):
                 _sync(path, os.fsync)

@@ -43,7 +43,10 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 
 @dataclass(frozen=True)
 class InotifyEvent:
-    """An event for ``name`` in the directory of ``watch``, which is -1 if events were lost."""
+    """A change to the file ``name`` in a watched directory.
+
+    :ivar watch: the directory's watch descriptor; -1 if events were lost.
+    """
 
     watch: int
     mask: int
@@ -52,7 +55,7 @@ class InotifyEvent:
 
 @implementer(IReadDescriptor)
 class Inotify:
-    """An instance of inotify.
+    """Watches directories for changes, through one inotify descriptor.
 
     :param reactor: reads the events as they come; with None, the owner calls :meth:`read_all`.
     :param on_event: called with each event.

@@ -16,14 +16,20 @@ from ood.system.processes import Process
 
 
 class ListeningProcess(NamedTuple):
-    """:ivar directory: its working directory, in which database servers keep their data."""
+    """A local server process that listens on a TCP port.
+
+    :ivar directory: its working directory, in which database servers keep their data.
+    """
 
     process: Process
     directory: str
 
 
 def find_listener(port: int, programs: Container[str]) -> ListeningProcess | None:
-    """Return the one of ``programs`` that listens on a port of loopback, if ood may see it."""
+    """Find the process that listens on a loopback port and runs one of ``programs``.
+
+    Return None if there is none, or if ood may not inspect it.
+    """
     sockets = set()
     for family, address in ((socket.AF_INET, LOOPBACK), (socket.AF_INET6, LOOPBACK_6)):
         with suppress(OSError):

@@ -36,7 +36,10 @@ def _entered(parent: int, name: str) -> Iterator[int | None]:
 
 
 def file_version(directory: int, name: str, status: os.stat_result) -> FileVersion | None:
-    """Return the version of a file or link; None for anything else."""
+    """Return the mtime and size that identify a file's content; None unless file or link.
+
+    A link has a negative checksum of its target in place of the size.
+    """
     if stat.S_ISREG(status.st_mode):
         return status.st_mtime_ns, status.st_size
     if stat.S_ISLNK(status.st_mode):
@@ -46,7 +49,10 @@ def file_version(directory: int, name: str, status: os.stat_result) -> FileVersi
 
 
 class FileListing:
-    """See :meth:`ood.system.usertree.UserTree.files`."""
+    """A recursive listing of an open directory's files, links and empty directories.
+
+    See :meth:`ood.system.usertree.UserTree.files`.
+    """
 
     def __init__(
         self, top: int, closed: Collection[str], on_executable: Callable[[str], None]
@@ -67,7 +73,7 @@ class FileListing:
                 self._add(handle, name, f"{prefix}{name}/")
 
     def _add_files(self, handle: int, names: list[str], prefix: str) -> list[str]:
-        """Return the names of the subdirectories."""
+        """Record the files and links among ``names``; return the subdirectories' names."""
         directories = []
         for name in names:
             try:
@@ -89,7 +95,10 @@ class FileListing:
 def scan(
     parent: int, closed: Collection[str], name: str = ".", prefix: str = ""
 ) -> Iterator[tuple[str, os.DirEntry[str]]]:
-    """See :meth:`ood.system.usertree.UserTree.scan`."""
+    """Yield every entry below an open directory with its path, not entering ``closed``.
+
+    See :meth:`ood.system.usertree.UserTree.scan`.
+    """
     with _entered(parent, name) as handle:
         if handle is None:
             return
@@ -101,7 +110,7 @@ def scan(
 
 
 def first_link(directory: int, path: str) -> str | None:
-    """See :meth:`ood.system.usertree.UserTree.first_link`."""
+    """Return the shortest prefix of ``path`` that is a symbolic link, or None."""
     name, _, rest = path.partition("/")
     try:
         if stat.S_ISLNK(os.lstat(name, dir_fd=directory).st_mode):

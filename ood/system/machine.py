@@ -20,7 +20,7 @@ OWN_CGROUP = Path("/proc/self/cgroup")
 VMSTAT = Path("/proc/vmstat")
 
 STARTS_PER_CORE = 1
-"""Concurrent starts for each processor: a start keeps one busy, so more would only slow down the
+"""Concurrent starts for each CPU: a start keeps one busy, so more would only slow down the
 workers that serve.
 """
 MEMORY_SHARE = 0.5
@@ -28,20 +28,22 @@ MEMORY_SHARE = 0.5
 that needs more than the previous one.
 """
 WORKER_BYTES_MIN = 64 << 20
-"""Minimum memory of a worker: Node alone, with the guard, uses about 50 MB."""
+"""Minimum memory of a worker: Node alone, with the preload module, uses about 50 MB."""
 
 _OOM_KILLS = re.compile(r"^oom_kill (\d+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True)
 class FreeResources:
+    """The CPU cores and free memory that are available to ood's processes."""
+
     cores: int
     free_bytes: int
 
 
 @dataclass(frozen=True)
 class Headroom:
-    """Maximum numbers of workers beyond the wanted ones.
+    """Limits on the temporary extra workers that a rolling restart may run.
 
     :ivar starting: workers that don't answer yet.
     :ivar extra: all, including old ones that are being stopped.
@@ -68,12 +70,12 @@ def headroom(machine: FreeResources, worker_bytes: int) -> Headroom:
 
 
 def free_resources() -> FreeResources:
-    """Return the free resources."""
+    """Measure the CPU cores and free memory that are available to ood's processes."""
     return FreeResources(cores(), free_bytes())
 
 
 def cores() -> int:
-    """Return how many processors ood's processes can use at once."""
+    """Return how many CPUs ood's processes can use at once."""
     found = [len(os.sched_getaffinity(0))]
     for group in _groups():
         quota = cgroups.read_words(group / "cpu.max")
@@ -83,13 +85,14 @@ def cores() -> int:
 
 
 class CpuTicks(NamedTuple):
-    """The time of all processors since the boot. Time that a hypervisor withholds is busy."""
+    """The busy and total time of all CPUs since boot; steal time counts as busy."""
 
     busy: int
     total: int
 
 
 def processor_ticks() -> CpuTicks:
+    """Read the CPU time since boot from ``/proc/stat``."""
     with open("/proc/stat", "rb") as file:
         user, nice, system, idle, waiting, *others = map(int, file.readline().split()[1:9])
     busy = user + nice + system + sum(others)

@@ -20,7 +20,7 @@ def mounts_below(directory: str | Path) -> list[str]:
 
 
 def missing_mounts(directory: str) -> list[str]:
-    """Return the places in a directory, or itself, where a disk that belongs there is missing."""
+    """Return the mount points in fstab, at or below ``directory``, that aren't mounted."""
     top, expected = f"{os.path.realpath(directory)}/", set()
     with suppress(OSError):
         for line in os.fsdecode(FSTAB.read_bytes()).splitlines():

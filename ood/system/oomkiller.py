@@ -36,10 +36,10 @@ ADD_MEMORY = "add memory or swap, see: ood help memory"
 
 @dataclass(eq=False)
 class MemoryConsumer:
-    """A worker, a job's run or a command, with all its processes.
+    """A worker, job run or command whose processes ood may kill to free memory.
 
     :ivar limit_bytes: its ``memoryLimit``.
-    :ivar killed: why the guard has killed it, if it has.
+    :ivar killed: why :class:`OomKiller` has killed it, if it has.
     """
 
     app: str
@@ -57,7 +57,9 @@ class MemoryConsumer:
 
 
 class OomKiller(PeriodicCall):
-    """Keeps ``memoryReserve`` available, and makes ``memoryLimit`` include swap.
+    """Kills builds or workers when free memory falls below ``memoryReserve``.
+
+    It also enforces each ``memoryLimit`` on the sum of memory and swap.
 
     :param available: returns the available memory and swap, in bytes.
     :param total: returns the server's memory, in bytes.

@@ -42,7 +42,7 @@ NOT_STARTED = 126
 
 
 class RootProcess(ProcessProtocol):
-    """A worker's root process.
+    """The protocol that receives the output and exit status of a worker's first process.
 
     :param clock: limits how much is read of its output.
     :ivar output: called with its output.
@@ -108,7 +108,7 @@ class RootProcess(ProcessProtocol):
 
 @contextmanager
 def silent_input(account: SystemUser) -> Iterator[int]:
-    """Yield a descriptor for an input that never yields data or end of file.
+    """Yield a descriptor for a child's stdin that never delivers data or end of file.
 
     Servers with a console, and development servers, exit at the end of their input, as with
     /dev/null. The descriptor is both ends of a pipe, which therefore stays open as long as it is
@@ -129,7 +129,7 @@ def silent_input(account: SystemUser) -> Iterator[int]:
 
 
 class AdoptedProcess(Process):
-    """A process that an earlier ood has started.
+    """A process transport for a running process that a previous ood service started.
 
     After an update it is a child of this process. If the earlier ood was killed, it has another
     parent now: its exit can be detected, but not its exit status.
@@ -169,7 +169,7 @@ class AdoptedProcess(Process):
 
 
 class _RestrictedProcess(Process):
-    """A process that enters its control group and its confinement before its program starts."""
+    """A process that enters its control group and its sandbox before its program starts."""
 
     def __init__(self, reactor: Any, command: ResolvedCommand, *arguments: Any) -> None:
         self._command = command
@@ -186,7 +186,7 @@ class _RestrictedProcess(Process):
         try:
             os.chdir(path)
             if os.getuid() == 0:
-                os.setuid(0)  # it has had the user's rights on files so far
+                os.setuid(0)  # it has had the user's file permissions so far
                 os.setgid(0)
                 if command.sandbox is not None:
                     enforcement.mount(command.sandbox, command.account)
@@ -229,7 +229,7 @@ def _watch_exit(reactor: Any, pid: int, began: int, ended: Callable[[], None]) -
 
 
 def watch_child(reactor: Any, pid: int) -> RootProcess:
-    """Watch a child that exits by itself; return the object that gets its status."""
+    """Reap an existing child when it exits; return the protocol that gets its status."""
     child = RootProcess()
     AdoptedProcess(reactor, child, pid, {})
     return child

@@ -23,7 +23,7 @@ DEPTH_MAX = 64
 
 
 class Process(msgspec.Struct, frozen=True):
-    """A process, as in /proc.
+    """The state of one process, as read from ``/proc/PID/stat``.
 
     :ivar started: ticks since boot, which distinguish it from a later process with the same id.
     :ivar name: name of its program, or the one it has chosen; the kernel keeps 15 characters.
@@ -40,6 +40,7 @@ class Process(msgspec.Struct, frozen=True):
 
 
 def read(pid: int) -> Process | None:
+    """Read a process's state from /proc; return None if it doesn't exist."""
     try:
         descriptor = os.open(f"/proc/{pid}/stat", os.O_RDONLY | os.O_CLOEXEC)
         try:
@@ -128,6 +129,7 @@ def environment(pid: int) -> dict[str, str]:
 
 
 def read_table() -> dict[int, Process]:
+    """Read all of the system's processes from /proc, by process id."""
     found = (read(int(name)) for name in os.listdir("/proc") if name.isdigit())
     return {process.pid: process for process in found if process is not None}
 
@@ -174,7 +176,10 @@ class ProcessGraph:
 
 
 def family(processes: Mapping[int, Process], roots: Collection[int]) -> list[Process]:
-    """Like :meth:`Kinship.family`, for a table that is used only once."""
+    """Return ``roots``, their descendants, and all processes in their sessions.
+
+    To query one table repeatedly, use :class:`ProcessGraph`.
+    """
     return ProcessGraph(processes).family(roots)
 
 

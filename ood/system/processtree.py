@@ -30,7 +30,9 @@ LAUNCHERS = SHELLS | PACKAGE_MANAGERS
 
 
 class ProcessTree:
-    """A worker's processes: its session, those that joined, and their descendants.
+    """Tracks, signals and stops all processes of one worker.
+
+    These are its session, the processes that joined to get sockets, and their descendants.
 
     A headless browser, for example, has its own session and survives its parent. It is still in the
     worker's control group or, without one, has the worker's token in its environment.

@@ -1,4 +1,4 @@
-"""Takes a release's code out of its app's hands, and gives it back. All of this blocks.
+"""Makes a release's code read-only for its app, or writable again. All of this blocks.
 
 =========================================  ===============  ====================================
 What                                       Owner            The app can
@@ -9,9 +9,9 @@ directories of packages                    root             read them
 anything else                              the app         do what it likes
 =========================================  ===============  ====================================
 
-A file is never sealed by a change of its owner: somebody may have it open, or have another link to
-it. It is replaced by root's own copy, or by a hard link to an equal one. Nobody changes sealed
-files, so releases, builds and copies share them.
+A file is never made read-only by a change of its owner: somebody may have it open, or have another
+link to it. It is replaced by root's own copy, or by a hard link to an equal one. Nobody changes
+read-only files, so releases, builds and snapshots share them.
 """
 
 from __future__ import annotations
@@ -49,7 +49,11 @@ class HeldOpenError(Exception):
 
 
 def can_make_read_only(account: SystemUser) -> bool:
-    """Whether ood is root, and the app has a group of its own, by which it gets to write."""
+    """Whether ood can make releases read-only for the app that runs as ``account``.
+
+    ood must be root, and the app needs its own group, which lets it add files to root's
+    directories.
+    """
     if os.geteuid() != 0 or account.uid == 0 or userfiles.user_of_group(account.gid) != account.uid:
         return False
     with suppress(KeyError):
@@ -58,7 +62,7 @@ def can_make_read_only(account: SystemUser) -> bool:
 
 
 def has_read_only_files(top: os.stat_result) -> bool:
-    """Whether a release is sealed, at least in part."""
+    """Whether a release is at least partly read-only, given its top directory's status."""
     return bool(top.st_mode & stat.S_ISVTX)
 
 
@@ -70,7 +74,10 @@ def is_read_only_file(status: os.stat_result, gid: int = -1) -> bool:
 
 
 def check_free_space(directory: str | Path, size: int) -> None:
-    """:raises OSError: a file of ``size`` bytes would take space that apps need."""
+    """Check that the disk of ``directory`` has room for a file.
+
+    :raises OSError: a file of ``size`` bytes would take space that apps need.
+    """
     if size >= SPACE_CHECK_BYTES and unreserved_bytes(os.statvfs(directory)) < size:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
@@ -91,9 +98,9 @@ def copy_open_file(
 
 
 class ReadOnlyCopier:
-    """Makes copies that only ood's user can change.
+    """Makes read-only copies of files, which only ood's user can change.
 
-    :param like: trees whose sealed files are linked instead, if they are equal at the same path.
+    :param like: trees whose read-only files are linked instead, if they are equal at the same path.
     :param gid: the group that may read the files that aren't readable by everybody.
     :param keep_times: whether files are equal only if their times are, too.
     """
@@ -157,7 +164,10 @@ class _Replacements:
                 sync_disk(handle)
 
     def check_closed(self, account: SystemUser) -> None:
-        """:raises HeldOpenError: a process of ``account`` can write to a file to be replaced."""
+        """Check that the app has none of the files to be replaced open for writing.
+
+        :raises HeldOpenError: a process of ``account`` can write to a file to be replaced.
+        """
         held = files_open_for_writing(account) if self._waiting else set()
         for path, (_, status) in self._waiting.items():
             if (status.st_dev, status.st_ino) in held:
@@ -199,11 +209,13 @@ def make_read_only(
     *,
     is_new: bool,
 ) -> None:
-    """Seal a release. Its workers may be running; then a full disk changes nothing.
+    """Make a release's code read-only for its app, by giving it to root.
 
-    :param code: paths to seal, as :meth:`UserTree.files` names them.
-    :param others: paths to seal if they are programs.
-    :param like: trees with sealed files to share.
+    Its workers may be running; then a full disk changes nothing.
+
+    :param code: paths to make read-only, as :meth:`UserTree.files` names them.
+    :param others: paths to make read-only if they are programs.
+    :param like: trees with read-only files to share.
     :param is_new: whether nothing relies on its files yet: they may get the times of those that
         they are shared with, and the caller writes them to the disk.
     :raises HeldOpenError: nothing was changed.
@@ -243,7 +255,7 @@ def make_read_only(
 
 
 def record_programs(release: UserTree, executables: Collection[str] | None = None) -> None:
-    """Record the programs of a sealed release, so that starting a worker needn't look for them.
+    """Record a read-only release's programs, so that a worker's start needn't search.
 
     :param executables: its files with an execute bit, if they are known.
     """
@@ -262,7 +274,7 @@ def record_programs(release: UserTree, executables: Collection[str] | None = Non
 
 
 def recorded_programs(release: Path) -> list[str] | None:
-    """Return the paths of a release's own programs; None if it isn't sealed."""
+    """Return the paths of a release's own programs; None if it isn't read-only."""
     try:
         if not has_read_only_files(release.stat()):
             return None
@@ -289,7 +301,9 @@ def _is_program(file: int) -> bool:
 
 
 def make_writable(release: UserTree, path: str = "", *, public: bool = True) -> None:
-    """Give a release, or ``path`` in it, back to its app; a full disk changes nothing.
+    """Make a read-only release, or ``path`` in it, writable for its app again.
+
+    A full disk changes nothing.
 
     :param public: whether to include the files that everybody can read. They take long, and are
         the same for any user.
@@ -298,7 +312,7 @@ def make_writable(release: UserTree, path: str = "", *, public: bool = True) -> 
     if not has_read_only_files(top):
         return
     status = release.status(path) if path and userfiles.is_read_only_release(top) else None
-    if status is not None and status.st_uid != 0:  # any directory with sealed files is root's
+    if status is not None and status.st_uid != 0:  # any directory with read-only files is root's
         return
     with _Replacements.beside(release.path) as replacements:
         for entry in _entries(release, path):

@@ -34,7 +34,10 @@ def is_env_file(path: str) -> bool:
 
 
 def without_variables(names: Collection[str] | None, content: bytes) -> bytes:
-    """:param names: those to overwrite in an env file; None for all, and for its comments."""
+    """Return an env file's content with variables' lines overwritten by ``#``.
+
+    :param names: the variables to overwrite; None for all lines, including comments.
+    """
     blank = partial(re.compile(rb"[^\r\n]").sub, b"#")
     if names is None:
         return blank(content)
@@ -57,6 +60,7 @@ def blank_env_file(top: Path, path: Path) -> None:
 
 
 def redact_passwords(content: bytes, passwords: Collection[str]) -> bytes:
+    """Return ``content`` with each password overwritten by ``x``, keeping its length."""
     for password in (text.encode() for text in passwords if text):
         filler = b"x" * len(password)
         if len(password) >= UNIQUE_LENGTH_MIN:
@@ -68,7 +72,7 @@ def redact_passwords(content: bytes, passwords: Collection[str]) -> bytes:
 
 
 def source_paths(top: Path) -> Iterator[Path]:
-    """Yield all that is below a directory, except for installed packages and git's files."""
+    """Yield every path below a directory, except for installed packages and git's files."""
     for parent, directories, files in os.walk(top):
         directories[:] = (name for name in directories if name not in UNWATCHED)
         yield from (Path(parent, name) for name in (*directories, *files))

@@ -1,4 +1,4 @@
-"""Measures workers' use of processor and memory, including all their processes."""
+"""Measures workers' use of CPU and memory, including all their processes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SAMPLE_SECONDS = 1.0
 NEW_SAMPLE_SECONDS = 0.1
 """Maximum age of a sample while some worker has none yet."""
 FORGET_SECONDS = 60.0
-"""Older samples aren't used to calculate processor use."""
+"""Older samples aren't used to calculate CPU use."""
 VERSION_LENGTH_MAX = 64
 
 
@@ -24,7 +24,7 @@ VERSION_LENGTH_MAX = 64
 class ResourceUsage:
     """Resources that one worker uses.
 
-    :ivar cpu_percent: percentage of one processor, since the previous sample.
+    :ivar cpu_percent: percentage of one CPU, since the previous sample.
     :ivar memory_bytes: resident memory.
     """
 
@@ -39,7 +39,7 @@ class _Sample:
 
 
 class ResourceSampler:
-    """Samples all workers at once, on demand.
+    """Measures the CPU and memory use of all workers at once, on demand.
 
     :ivar roots: the workers' root processes.
     """

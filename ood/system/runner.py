@@ -41,7 +41,7 @@ LAST_WORDS_SECONDS = 2.0
 """Time for remaining output to arrive after all processes have exited."""
 
 NICENESS = 10
-"""Commands get less processor time than running apps."""
+"""Commands get less CPU time than running apps."""
 OUT_OF_MEMORY_SCORE = 500
 """If memory runs out, the kernel ends a command before it ends an app."""
 
@@ -73,7 +73,7 @@ class _LineSplitter:
 
 
 class Runner:
-    """Runs commands, each in its own session."""
+    """Runs external commands with a timeout, each in its own session."""
 
     def __init__(self, reactor: IReactorProcess, clock: IReactorTime) -> None:
         self._reactor = reactor
@@ -98,7 +98,7 @@ class Runner:
         :param stdout: descriptor for its output, which isn't passed to ``on_line`` then.
         :param on_start: called with its process id.
         :raises WorkerError: it can't be started.
-        :raises LockLostError: it was ended, because the caller has lost a right.
+        :raises LockLostError: it was ended, because the caller has lost a cluster lock.
         """
         changes, written = Condition(self.clock), _LineSplitter(on_line)
         process = RootProcess()
@@ -166,7 +166,7 @@ class Runner:
     async def run_as_service(
         self, argv: tuple[str, ...], env: Mapping[str, str], stdin: bytes, seconds: float
     ) -> CommandResult:
-        """Like :meth:`run`, as the service's user and with the system's variables."""
+        """Run a command as the service's user, with the system's environment variables."""
         account = accounts.find_account(None, None)
         own = {"HOME": account.home, "USER": account.name, "LOGNAME": account.name}
         system = {name: text for name, text in os.environ.items() if INHERITED.fullmatch(name)}

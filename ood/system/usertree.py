@@ -35,13 +35,15 @@ FILE_MODE = 0o640
 BLOCKED = frozenset({errno.EEXIST, errno.ENOTDIR, errno.ELOOP})
 """Errors that mean that a file or link is in the way."""
 MOVING = ".ood-moving"
-"""Name of the temporary links of :meth:`UserTree.take_linked`."""
+"""Name of the temporary links of :meth:`UserTree.move_and_link`."""
 
 _RENAME_EXCHANGE = 2
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Owner(NamedTuple):
+    """The user and group IDs of a file."""
+
     uid: int
     gid: int
 
@@ -89,7 +91,7 @@ def change_owner(directory: Path, uid: int, gid: int | None = None) -> int:
 
 
 class TreeEntry(NamedTuple):
-    """Anything in a :class:`UserTree`, as it was when it was found.
+    """A file, link or directory in a :class:`UserTree`, with its status when it was found.
 
     :ivar directory: the open directory in which it has its ``name``.
     """
@@ -141,7 +143,7 @@ def _regular_file(directory: int, name: str) -> Iterator[int | None]:
 
 
 class UserTree:
-    """A directory tree that is accessed through an open directory.
+    """Safe access to a directory tree that an app can change: no link is ever followed.
 
     :param top: root of the tree; only ood's user can change this path.
     :param below: the directory, relative to ``top``.
@@ -202,7 +204,7 @@ class UserTree:
     def _creating(self, handle: int, name: str) -> Iterator[None]:
         """Act as the directory's owner: a chown after creating a file could hit another file.
 
-        What is created in a sealed directory belongs to the app, too.
+        What is created in a read-only directory belongs to the app, too.
         """
         status, owner = os.fstat(handle), self.owner
         is_read_only = status.st_uid == 0 != owner.uid and status.st_gid == owner.gid
@@ -222,7 +224,7 @@ class UserTree:
     def set_top(self, owner: Owner, mode: int) -> None:
         """Change the owner and mode of the tree's own directory.
 
-        It is never root's with a mode that the app has chosen: see ``userfiles.keeper_of``.
+        It is never root's with a mode that the app has chosen: see ``userfiles.effective_owner``.
         """
         os.fchown(self._handle, owner.uid or userfiles.NOBODY, owner.gid)
         os.fchmod(self._handle, mode)
@@ -359,10 +361,11 @@ class UserTree:
             os.rename(name, new, src_dir_fd=from_, dst_dir_fd=into)
 
     def move_and_link(self, other: UserTree, path: str, to: str) -> None:
-        """Like :meth:`move_from`, and leave a link; a running app never finds ``path`` missing.
+        """Move ``path`` from the tree ``other`` to ``to``, and leave a link in its place.
 
-        Nor ``to``, if that is a link to ``path``: the link that is swapped leads to a temporary one
-        beside it, and so works in both places. After a crash, call :meth:`finish_move` for both.
+        A running app never finds ``path`` missing, nor ``to`` if that is a link to ``path``: the
+        link that is swapped leads to a temporary one beside it, and so works in both places. After
+        a crash, call :meth:`finish_move` for both.
         """
         text, back = other.relative(path, self.path / to), self.link_text(to)
         try:
@@ -482,7 +485,7 @@ def _entry(path: str, handle: int, name: str) -> TreeEntry | None:
 
 
 def exchange(first: int, first_name: str, second: int, second_name: str) -> bool:
-    """Swap two entries atomically; return False if the system can't."""
+    """Swap two directory entries atomically; return False if the system can't."""
     rename = getattr(_libc, "renameat2", None)
     names = os.fsencode(first_name), os.fsencode(second_name)
     return rename is not None and rename(first, names[0], second, names[1], _RENAME_EXCHANGE) == 0

@@ -53,7 +53,9 @@ def module_argv(module: str) -> tuple[str, ...]:
 def program_argv(
     program: HelperProgram[Any, Any], account: SystemUser, *fds: int
 ) -> tuple[str, ...]:
-    """Return a program's command line; root runs it, because ``account`` may not reach Python.
+    """Return the command line that runs a helper program as ``account``.
+
+    Root starts it, because ``account`` may have no access to Python.
 
     :param fds: the descriptors of the request and, optionally, of the reply.
     """
@@ -65,7 +67,10 @@ def program_argv(
 
 @dataclass(frozen=True)
 class ProgramCall(Generic[ResultT]):
-    """One run of a helper program: start ``argv`` with ``pass_fds``, then ask for the result."""
+    """A prepared run of a helper program: its command line and its descriptors.
+
+    Start ``argv`` with ``pass_fds``, then call :meth:`result`.
+    """
 
     program: HelperProgram[Any, ResultT]
     argv: tuple[str, ...]
@@ -96,7 +101,7 @@ class ProgramCall(Generic[ResultT]):
 def open_call(
     program: HelperProgram[RequestT, ResultT], request: RequestT | None, account: SystemUser
 ) -> Iterator[ProgramCall[ResultT]]:
-    """Provide the command line and the files for one run of a program.
+    """Prepare the command line and the request and reply files of a helper program.
 
     :param request: None makes the program wait for it on its standard input.
     """
@@ -130,7 +135,10 @@ def call_blocking(
 
 @contextmanager
 def memory_file(content: bytes = b"") -> Iterator[int]:
-    """Open an unnamed file for ``pass_fds``, whose number has no other meaning in a child."""
+    """Yield a descriptor of an in-memory file with ``content``, to pass to a child.
+
+    Its number is above those that have a fixed meaning in the child.
+    """
     with open(os.memfd_create("ood"), "wb") as file:
         file.write(content)
         file.seek(0)

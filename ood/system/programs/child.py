@@ -1,8 +1,8 @@
 """Runs work on many files in a child process, so that the service stays small and responsive.
 
-The child has the service's own rights, so the two trust each other's pickles. It kills itself and
-its programs when its standard input closes. Unlike a parent-death signal, that survives a change of
-the file-system user, and also works when the service is replaced by ``execve``.
+The child has the service's own permissions, so the two trust each other's pickles. It kills itself
+and its programs when its standard input closes. Unlike a parent-death signal, that survives a
+change of the file-system user, and also works when the service is replaced by ``execve``.
 """
 
 from __future__ import annotations
@@ -34,19 +34,20 @@ Work = Callable[[Event, ProgressMeter], T]
 
 
 def check_interrupted(interrupt: Event) -> None:
-    """:raises UnavailableError: a copy was interrupted."""
+    """Raise :class:`UnavailableError` if the event that interrupts copying is set."""
     if interrupt.is_set():
         raise interruption_error()
 
 
 def interruption_error() -> UnavailableError:
+    """Return the error for an interrupted file copy."""
     return UnavailableError("copying was interrupted", "try again")
 
 
 def run_in_child(
     work: Work[T], interrupt: Event, meter: ProgressMeter, fds: Collection[int] = ()
 ) -> T:
-    """Return the result of ``work``, or raise its error; blocks until the child has ended.
+    """Run ``work`` in a child process, wait, and return its result or raise its error.
 
     :param fds: the descriptors that ``work`` uses.
     """
@@ -75,6 +76,7 @@ def run_in_child(
 
 
 def main() -> NoReturn:
+    """Run the pickled work from stdin, and write its progress and result to stdout."""
     gc.disable()  # indexes have many objects, and no cycles
     work, meter = pickle.load(sys.stdin.buffer)  # noqa: S301
     sending = Lock()

@@ -16,7 +16,7 @@ from ood.system.programs.user import drop_root
 
 
 def main(module_name: str, function: str, user: str, request_fd: str, reply_fd: str = "") -> int:
-    """Run a program's function; return the exit status.
+    """Run a helper program's function on its request; return the exit status.
 
     :param user: ``UID:GID:GROUP,GROUP``; empty to keep the caller's.
     :param reply_fd: without it, an error's message and hint are two lines of error output.

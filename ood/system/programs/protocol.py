@@ -55,7 +55,7 @@ class HelperProgramError(Exception):
 
 
 class Reply(msgspec.Struct, frozen=True, kw_only=True):
-    """A program's encoded result, or the arguments of its :class:`HelperProgramError`."""
+    """A helper program's reply: its encoded result, or the arguments of its error."""
 
     result: msgspec.Raw = msgspec.Raw(b"null")
     error: tuple[str, str, int] | None = None

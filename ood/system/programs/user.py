@@ -15,7 +15,7 @@ PR_SET_PDEATHSIG = 1
 
 
 def drop_root(user: str) -> None:
-    """Switch for good to a user, given as ``UID:GID:GROUP,GROUP``."""
+    """Switch this process permanently to a user, given as ``UID:GID:GROUP,GROUP``."""
     uid, gid, groups = user.split(":")
     parent = os.getppid()
     with _keeping_imports():
@@ -34,7 +34,7 @@ def end_with(parent: int) -> None:
 
 @contextmanager
 def _keeping_imports() -> Iterator[None]:
-    """Import through descriptors from the directories that the block makes unreachable.
+    """Keep imports working from directories that the block makes inaccessible.
 
     Python and its libraries import on demand, and may be installed below a private directory such
     as ``/root``. A descriptor only skips the path that leads to its directory: the kernel still

@@ -1,4 +1,4 @@
-"""Confines the calling process, between its fork and the start of an app's program."""
+"""Sandboxes the calling process, between its fork and the start of an app's program."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ def mount(sandbox: Sandbox, account: SystemUser) -> None:
 
 
 def enter(sandbox: Sandbox, *, own_links: bool) -> None:
-    """Apply ``sandbox`` for good, as far as the kernel can.
+    """Restrict this process permanently to ``sandbox``, as far as the kernel supports it.
 
     :param own_links: whether to follow this user's symbolic links to the granted paths. An app
-        could otherwise replace such a path with a link, and gain its rights anywhere.
+        could otherwise replace such a path with a link, and gain its permissions anywhere.
     :raises OSError: the kernel refused something that it supports.
     """
     if sandbox.umask is not None:
@@ -59,7 +59,7 @@ def enter(sandbox: Sandbox, *, own_links: bool) -> None:
 
 
 def _grants(sandbox: Sandbox, distrusted: int) -> Iterator[tuple[str, int]]:
-    """Yield paths without symbolic links, with their rights."""
+    """Yield paths without symbolic links, with their permissions."""
 
     def real(paths: Collection[str]) -> set[str]:
         return {resolve_trusted_links(path, distrusted) for path in paths}
@@ -87,7 +87,7 @@ def _without(root: str, excepted: Collection[str]) -> Iterator[str]:
 
 
 def _allow(rules: landlock.Ruleset, path: str, permissions: int) -> None:
-    """Grant rights on ``path``, unless it is missing or leads through a symbolic link."""
+    """Grant permissions on ``path``, unless it is missing or leads through a symbolic link."""
     with open_without_links(path) as descriptor:
         try:
             if descriptor is not None:

@@ -30,23 +30,30 @@ _DESTINATIONS = {4: (socket.AF_INET, 16), 6: (socket.AF_INET6, 24)}
 
 
 def meta(key: int) -> bytes:
+    """Encode an nftables expression that loads packet metadata into the first register."""
     return _expression("meta", number(1, FIRST), number(2, key))
 
 
 def meta_is(key: int, wanted: int) -> bytes:
+    """Encode an nftables match for packets whose metadata ``key`` equals ``wanted``."""
     return meta(key) + _compare(struct.pack("=I", wanted))
 
 
 def is_local() -> bytes:
+    """Encode an nftables match for packets sent over the loopback interface."""
     return meta_is(_INTERFACE, _LOOPBACK_INDEX)
 
 
 def is_tcp() -> bytes:
+    """Encode an nftables match for TCP packets."""
     return meta(_PROTOCOL) + _compare(bytes([socket.IPPROTO_TCP]))
 
 
 def is_handshake(flags: bytes, *, inverted: bool = False) -> bytes:
-    """Match a TCP connection's ``SYN`` or ``SYN_ACK``; if ``inverted``, its other packets."""
+    """Encode an nftables match for TCP's ``SYN`` or ``SYN_ACK`` packets.
+
+    :param inverted: match all other TCP packets instead.
+    """
     in_place = (number(1, FIRST), number(2, FIRST), number(3, 1))
     mask = _expression("bitwise", *in_place, value(4, SYN_ACK), value(5, b"\0"))
     comparison = _compare(flags, _UNEQUAL if inverted else _EQUAL)
@@ -54,6 +61,7 @@ def is_handshake(flags: bytes, *, inverted: bool = False) -> bytes:
 
 
 def to_network(network: Network) -> bytes:
+    """Encode an nftables match for packets addressed to ``network``."""
     family, offset = _DESTINATIONS[network.version]
     address = _field(offset, network.max_prefixlen // 8, FIRST, _NETWORK_HEADER)
     within = _between(network.network_address.packed, network.broadcast_address.packed)
@@ -61,14 +69,17 @@ def to_network(network: Network) -> bytes:
 
 
 def to_ports(first: int, last: int) -> bytes:
+    """Encode an nftables match for destination ports from ``first`` to ``last``."""
     return port(DESTINATION) + _between(struct.pack("!H", first), struct.pack("!H", last))
 
 
 def port(offset: int, register: int = FIRST) -> bytes:
+    """Encode an nftables expression that loads the ``SOURCE`` or ``DESTINATION`` port."""
     return _field(offset, 2, register)
 
 
 def lookup(name: str, *, inverted: bool = False) -> bytes:
+    """Encode an nftables match that looks up the loaded key in the set ``name``."""
     return _expression("lookup", text(1, name), number(2, FIRST), number(5, inverted))
 
 
@@ -91,23 +102,30 @@ def _compare(data: bytes, operator: int = _EQUAL) -> bytes:
 
 
 def accept() -> bytes:
+    """Encode the nftables verdict that accepts a packet."""
     return _verdict(_ACCEPT)
 
 
 def jump(chain: str) -> bytes:
+    """Encode the nftables verdict that jumps to another chain."""
     return _verdict(_JUMP, text(2, chain))
 
 
 def reset() -> bytes:
+    """Encode an nftables statement that rejects a packet with a TCP reset."""
     return _expression("reject", number(1, 1))
 
 
 def unreachable() -> bytes:
+    """Encode an nftables statement that rejects a packet with ICMP port unreachable."""
     return _expression("reject", number(1, 2), encode_attribute(2, b"\1"))
 
 
 def change_set(operation: int, name: str) -> bytes:
-    """``UPDATE`` or ``DELETE`` the key in the registers. The rule ends here if the set is full."""
+    """Encode an nftables statement to ``UPDATE`` or ``DELETE`` the loaded key in a set.
+
+    The rule ends here if the set is full.
+    """
     return _expression("dynset", text(1, name), number(3, operation), number(4, FIRST))
 
 
@@ -123,16 +141,20 @@ def _expression(name: str, *attributes: bytes) -> bytes:
 
 
 def nested(kind: int, *attributes: bytes) -> bytes:
+    """Encode a netlink attribute that contains other attributes."""
     return encode_attribute(kind | _NESTED, b"".join(attributes))
 
 
 def value(kind: int, data: bytes) -> bytes:
+    """Encode a netlink attribute with a constant nftables data value."""
     return nested(kind, encode_attribute(1, data))
 
 
 def number(kind: int, integer: int) -> bytes:
+    """Encode a netlink attribute with a 32-bit big-endian integer."""
     return encode_attribute(kind, struct.pack("!I", integer))
 
 
 def text(kind: int, string: str) -> bytes:
+    """Encode a netlink attribute with a NUL-terminated string."""
     return encode_attribute(kind, string.encode() + b"\0")

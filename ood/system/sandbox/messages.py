@@ -48,14 +48,17 @@ _ATTEMPTS = {
 
 
 class FailedAttempt(NamedTuple):
-    """:ivar target: a path as the program has named it, or a port."""
+    """An operation that an app's output reports as failed, perhaps due to the sandbox.
+
+    :ivar target: a path as the program has named it, or a port.
+    """
 
     action: str
     target: str
 
 
 def failed_attempts(line: str) -> Iterator[FailedAttempt]:
-    """Yield what a line says has failed."""
+    """Parse a line of an app's output for failures that the sandbox may have caused."""
     line = line[:LINE_LENGTH_MAX]
     if call := _CALL.search(line):
         name, path, second = call.groups()
@@ -70,11 +73,12 @@ def failed_attempts(line: str) -> Iterator[FailedAttempt]:
 
 
 def describe_refusal(action: str, target: str) -> str:
+    """Return the sentence that tells the user what the sandbox has denied."""
     return f"the sandbox did not allow the app to {_ATTEMPTS[action].format(target)}"
 
 
 def setting_advice(app: str, key: str, values: Sequence[str], then: str = "restart") -> str:
-    """Return the command that gives a setting ``values``.
+    """Return advice with the ``ood`` command that sets a sandbox setting to ``values``.
 
     :param then: the command that makes it take effect, if any; :data:`INIT` for a new app.
     """

@@ -19,7 +19,10 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def works_in_namespace(attempt: Callable[[], object]) -> bool:
-    """Try it in a child's namespace: seccomp or AppArmor may refuse what the capability allows."""
+    """Whether ``attempt`` succeeds in a child process with its own mount namespace.
+
+    Seccomp or AppArmor may refuse what the capability allows.
+    """
     if child := os.fork():
         return os.waitpid(child, 0)[1] == 0
     try:
@@ -31,22 +34,25 @@ def works_in_namespace(attempt: Callable[[], object]) -> bool:
 
 
 def unshare() -> None:
-    """Enter a namespace that receives the host's later mounts, and passes none back."""
+    """Enter a new mount namespace that sees the host's later mounts, but passes none back."""
     check_libc_result(_libc.unshare(_CLONE_NEWNS), "unshare")
     mount("none", "/", _SLAVE | _RECURSIVE)
 
 
 def bind(source: str, target: str) -> None:
+    """Bind-mount ``source``, with all mounts below it, at ``target``."""
     mount(source, target, _BIND | _RECURSIVE)
 
 
 def bind_restricted(source: str, target: str, flags: int) -> None:
+    """Bind-mount ``source`` at ``target`` with nosuid, nodev and further ``flags``."""
     inherited = os.statvfs(source).f_flag & (READ_ONLY | NOEXEC)
     bind(source, target)
     mount("none", target, _REMOUNT | _BIND | NOSUID | NODEV | inherited | flags)
 
 
 def mount(source: str, target: str, flags: int, kind: str = "", options: str = "") -> None:
+    """Call mount(2); ``kind`` is the file system type."""
     names = map(os.fsencode, (source, target, kind))
     check_libc_result(
         _libc.mount(*names, ctypes.c_ulong(flags), options.encode() or None), f"mount {target}"
@@ -54,7 +60,10 @@ def mount(source: str, target: str, flags: int, kind: str = "", options: str = "
 
 
 def change_root(directory: str) -> None:
-    """Drop all mounts outside ``directory``. After a chroot, Chromium's sandbox wouldn't start."""
+    """Make ``directory`` the root with pivot_root, and drop all mounts outside it.
+
+    After a chroot, Chromium's sandbox wouldn't start.
+    """
     os.chdir(directory)
     check_libc_result(_libc.pivot_root(b".", b"."), "pivot_root")
     check_libc_result(_libc.umount2(b".", _DETACH), "umount")

@@ -44,7 +44,9 @@ Rules = TypeVar("Rules")
 
 
 class NftTable(ABC, Generic[Rules]):
-    """The table outlives this process, as workers do.
+    """Base class for an nftables table that ood writes and keeps up to date.
+
+    The table outlives this process, as workers do.
 
     :cvar priority: the position of :data:`OUTPUT` among the kernel's hooks.
     :cvar static_sets: the sets whose elements ood writes.
@@ -112,7 +114,10 @@ class NftTable(ABC, Generic[Rules]):
         return _message(_NEW_RULE, payload, _CREATE | _APPEND)
 
     def _set(self, name: str, key: tuple[int, int], timeout_ms: int = 0) -> bytes:
-        """:param timeout_ms: for a set that rules fill, the lifetime of its elements."""
+        """Encode the message that creates a set.
+
+        :param timeout_ms: for a set that rules fill, the lifetime of its elements.
+        """
         fields = text(2, name) + number(4, key[0]) + number(5, key[1]) + number(10, 0)
         if key == USER_KEY:
             fields += encode_attribute(13, _HOST_BYTE_ORDER)

@@ -33,13 +33,16 @@ Rules = TypeVar("Rules")
 
 
 def with_marker_group(account: SystemUser, group: int) -> SystemUser:
-    """Return ``account`` for a command with the destinations of ``group``."""
+    """Return ``account`` with a primary group for which the firewall allows more traffic.
+
+    :param group: :data:`DOWNLOADS`, :data:`BUILDS` or :data:`INSTALLS`.
+    """
     return replace(account, gid=group, groups=account.groups | {group})
 
 
 @dataclass
 class OutgoingPolicy:
-    """Where one user may connect.
+    """The network destinations to which an app's system user may connect.
 
     :ivar values: its ``allowOutgoing``; empty for anywhere.
     :ivar local: the ports of its apps and their databases.
@@ -99,7 +102,10 @@ def _ports(
 
 
 def database_servers(login: Login) -> set[PacketMatch]:
-    """Return where a database may answer. A host name can lead to any address at any time."""
+    """Return firewall matches for all addresses at which a database may be reached.
+
+    A host name can resolve to any address at any time, so only its port is matched.
+    """
     if not login.port:
         named = (server.rpartition(":")[2] for server in login.host.split(","))
         return _ports(int(port) if is_port(port) else PORTS[MONGODB] for port in named)
@@ -114,7 +120,7 @@ def database_servers(login: Login) -> set[PacketMatch]:
 
 
 class OutgoingLimits:
-    """Keeps the kernel's tables in line with what is wanted.
+    """Maintains the nftables rules that limit outgoing connections of apps and clones.
 
     :param wanted: returns the limit of each user that has one.
     :param production: returns the databases that are closed to clones.

@@ -55,7 +55,7 @@ def _check_refusal() -> None:
 
 
 def is_missing(pid: int) -> bool:
-    """Whether a running process was started without such a root."""
+    """Whether a running process lacks the overlay root that isolates clones' sockets."""
     try:
         return f"{SOURCE} / overlay ".encode() not in Path(f"/proc/{pid}/mounts").read_bytes()
     except OSError:
@@ -63,7 +63,9 @@ def is_missing(pid: int) -> bool:
 
 
 def enter(sandbox: Sandbox, account: SystemUser) -> None:
-    """Replace the root of this process's own mount namespace, and keep its working directory.
+    """Switch this process to an overlay root that blocks other programs' Unix sockets.
+
+    The process must have its own mount namespace. It keeps its working directory.
 
     :raises OSError: the kernel refused.
     """
@@ -88,7 +90,9 @@ def enter(sandbox: Sandbox, account: SystemUser) -> None:
 
 
 def _change_root(overlaid: Iterable[str], bound: Collection[str], identity: UserIdentity) -> None:
-    """:param overlaid: mount points; the others appear empty.
+    """Assemble a root directory from overlays and bind mounts, and switch to it.
+
+    :param overlaid: mount points; the others appear empty.
     :param bound: paths that stay as they are, with all mounts below them.
     """
     paths = (path for path in {"/", *overlaid, *bound} if not is_within(path, {*bound} - {path}))

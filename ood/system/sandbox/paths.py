@@ -12,8 +12,10 @@ LINKS_MAX = 40
 
 
 def resolve_trusted_links(path: str, distrusted: int) -> str:
-    """Resolve the symbolic links in a path, except for those of the user ``distrusted``, and
-    those that a user has left in somebody else's directory, such as /tmp.
+    """Resolve the symbolic links in a path, except those that an app could have planted.
+
+    These are the links of the user ``distrusted``, and those that a user has left in somebody
+    else's directory, such as /tmp.
     """
     done, names, links = "/", path.split("/")[::-1], 0
     while names:
@@ -31,7 +33,7 @@ def resolve_trusted_links(path: str, distrusted: int) -> str:
 
 @contextmanager
 def open_path(path: str) -> Iterator[int | None]:
-    """Yield a descriptor for ``path`` itself; None if it is out of reach."""
+    """Yield an ``O_PATH`` descriptor for ``path`` itself; None if it can't be opened."""
     descriptor = None
     with suppress(OSError):
         descriptor = os.open(path, os.O_PATH | os.O_CLOEXEC | os.O_NOFOLLOW)
@@ -44,7 +46,7 @@ def open_path(path: str) -> Iterator[int | None]:
 
 @contextmanager
 def open_without_links(path: str) -> Iterator[int | None]:
-    """Like :func:`open_path`, but also yield None if the path leads through a symbolic link."""
+    """Yield an ``O_PATH`` descriptor; None if ``path`` is inaccessible or behind a link."""
     with open_path(path) as descriptor:
         is_direct = descriptor is not None and os.readlink(descriptor_path(descriptor)) == path
         yield descriptor if is_direct else None

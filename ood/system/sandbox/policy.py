@@ -1,4 +1,4 @@
-"""What a sandboxed process may do. All other access to files is refused."""
+"""The permissions of a sandboxed process. All other access to files is refused."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from ood.system.environment import with_arguments
 
 @dataclass(frozen=True, kw_only=True)
 class Sandbox:
-    """The rights of a process and its descendants. A right on a directory covers its contents.
+    """The file permissions and limits of a sandboxed process and its descendants.
 
-    File modes still apply: nothing here gives a user access that it wouldn't have otherwise.
+    A permission on a directory covers its contents. File modes still apply: nothing here gives a
+    user access that it wouldn't have otherwise.
 
     :ivar system: may be read and executed, except for ``hidden`` and ``write`` below them.
     :ivar hidden: the directories of ood and of other apps.
@@ -20,7 +21,7 @@ class Sandbox:
     :ivar write: may be read and changed.
     :ivar run: may be read and executed.
     :ivar programs: files that may be executed if they are root's.
-    :ivar create: directories that are created first, because a right needs an existing path.
+    :ivar create: directories that are created first, because a permission needs an existing path.
     :ivar private: the app's own directories, by the shared ones that they replace, such as /tmp.
     :ivar sockets: the host's sockets to link into ``private``; they may appear later.
     :ivar own_sockets: if set, Unix sockets are refused outside these directories and ``write``.
@@ -78,7 +79,7 @@ def overlaps(directory: str, paths: Iterable[str]) -> bool:
 
 
 def host_path(path: str, private: Mapping[str, str]) -> str:
-    """Translate a path of a process that has ``private`` directories to the host's."""
+    """Translate a path in a sandbox's private directories, such as /tmp, to the host's."""
     for shared, own in private.items():
         if is_within(path, (shared,)):
             return own + path.removeprefix(shared)

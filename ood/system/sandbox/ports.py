@@ -29,7 +29,7 @@ _DEBUGGER_ADDRESS = re.compile(r"--inspect(?:-brk|-wait|-port)?=(?:.*:)?([0-9]{1
 
 @dataclass(frozen=True)
 class FirewallSubject:
-    """A running worker or build.
+    """A running worker or build, with the facts that its firewall rules depend on.
 
     :ivar user: its user id; None if that isn't an app's own, so that a rule would affect others.
     :ivar port: the port that ood has assigned to it, if any.
@@ -57,7 +57,10 @@ def connectable_apps(app: App) -> tuple[str, ...]:
 
 
 def debugger_port(app: App) -> int | None:
-    """Return the inspector's port if the administrator has set one; a project could name any."""
+    """Return the port of an app's Node.js inspector, if the administrator has enabled it.
+
+    A project's own options don't count, because they could name any port.
+    """
     given = {"env.NODE_OPTIONS": app.env.get("NODE_OPTIONS", "").split(), "nodeArgs": app.node_args}
     own = (words for key, words in given.items() if app.origins.get(key, BY_HAND) == BY_HAND)
     options = [word for words in own for word in words]
@@ -73,7 +76,9 @@ def debugger_port(app: App) -> int | None:
 
 
 class AppFirewall:
-    """Keeps the kernel's rules in line with the document and the running processes.
+    """Maintains the nftables rules that block sandboxed apps from other apps' ports.
+
+    The rules follow the configuration and the running processes.
 
     An app is restricted once a sandboxed process of it starts. So turning ``confine`` on leaves the
     old workers alone, and the restart shows whether the app works without its neighbours.

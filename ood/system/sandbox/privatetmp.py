@@ -36,7 +36,7 @@ _PROPAGATING_ROOT = re.compile(rb"^(?:\S+ ){4}/ \S+ (?:shared|master):", re.MULT
 
 @cache
 def unavailable_reason() -> str:
-    """Return why this service can't give apps private directories; empty if it can."""
+    """Return why this service can't give apps a private /tmp; empty if it can."""
     if os.geteuid() != 0:
         return NOT_ROOT
     if not landlock.version():  # apps can use the host's directories then, and may rely on that
@@ -50,7 +50,7 @@ def unavailable_reason() -> str:
 
 
 def mount(sandbox: Sandbox) -> None:
-    """Mount the private directories in this process's own namespace.
+    """Mount an app's private temporary directories in this process's mount namespace.
 
     :raises OSError: the kernel refused.
     """
@@ -70,7 +70,7 @@ def may_be_socket(path: str) -> bool:
 
 
 def host_sockets(sandbox: Sandbox) -> Iterator[tuple[Path, Path]]:
-    """Yield other users' sockets that :func:`mount` has covered, each with the app's path to it."""
+    """Yield other users' sockets that a private /tmp hides, each with a path for a link."""
     for (shared, own), path in product(sandbox.private.items(), sandbox.sockets):
         if is_within(path, (shared,)):
             name = os.path.relpath(path, shared)
@@ -84,7 +84,10 @@ def host_sockets(sandbox: Sandbox) -> Iterator[tuple[Path, Path]]:
 
 
 def link(socket: Path, path: Path) -> None:
-    """Link to a socket. A mount would go stale when its server restarts."""
+    """Create a symbolic link at ``path`` to one of the host's Unix sockets.
+
+    A bind mount would go stale when the socket's server restarts.
+    """
     with suppress(OSError):  # the app has a file in the way
         if not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True)

@@ -23,7 +23,9 @@ from ood.system.sandbox.policy import Sandbox, host_path, is_within
 
 @dataclass(frozen=True)
 class RefusalExaminer:
-    """Compares what has failed with a process's rights. The app has chosen all its input.
+    """Decides whether the sandbox caused an app's error, and suggests a setting to fix it.
+
+    The errors come from the app's output, so they are untrusted.
 
     :ivar app: the settings; ``cwd`` is the process's working directory.
     :ivar data: the app's data directory.
@@ -110,7 +112,7 @@ class RefusalExaminer:
         return self._of_code(path, status)
 
     def _of_code(self, path: str, status: os.stat_result | None) -> SandboxDenial | None:
-        """Explain a refusal by the owner of a release's files."""
+        """Explain a failed write to a read-only release."""
         owned = status or _status(_existing_parent(path))
         if self.app.release is None or not is_within(path, (self.code,)) or not owned:
             return None
@@ -126,7 +128,10 @@ class RefusalExaminer:
     def _with_setting(
         self, action: str, path: str, key: str, values: tuple[str, ...], place: str
     ) -> SandboxDenial:
-        """:param place: the path to add to the setting's ``values``."""
+        """Return a denial with the advice to add a path to the setting ``key``.
+
+        :param place: the path to add to the setting's ``values``.
+        """
         if is_within(place, (self.data,)):
             place = DATA + place.removeprefix(self.data)
         elif is_within(place, (self.code,)):

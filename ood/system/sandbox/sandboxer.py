@@ -75,7 +75,7 @@ _FILE_URL = re.compile(r"(?:git\+)?file://[^/]*(/.*)")
 
 @dataclass(frozen=True)
 class BuildSandboxes:
-    """The rights of a build's commands.
+    """The sandboxes for the stages of a build: fetching, installing and building.
 
     :ivar fetching: for ood's commands that copy the sources, which may be anywhere.
     :ivar installing: for package managers, and so for the install scripts of dependencies.
@@ -110,14 +110,15 @@ def build_home(cache: str) -> str:
 
 
 def task_limit(app: App) -> int:
+    """Return the maximum number of processes and threads for an app."""
     return app.process_limit or max(TASKS_MIN, TASKS_PER_WORKER * app.worker_count())
 
 
 class Sandboxer:
-    """Makes the confinement of each process of an app.
+    """Creates the sandbox for each worker, job and build of an app.
 
     :param apps: the directory with all apps' files.
-    :param home: ood's home.
+    :param home: the state directory.
     :param inherited: the service's environment. An app's variables never grant anything.
     :ivar modules: directory of the modules for Node to preload, once they are installed.
     """
@@ -135,12 +136,18 @@ class Sandboxer:
         self.ports = AppFirewall(str(self._home), self._user_of)
 
     def converge(self, document: Document) -> None:
-        """:param document: with the apps' real working directories."""
+        """Apply a new configuration, and update the firewall.
+
+        :param document: with the apps' real working directories.
+        """
         self._document = document
         self.ports.converge(document)
 
     def hide(self, document: Document) -> None:
-        """:param document: as configured, where ``cwd`` is an app's directory before releases."""
+        """Set the apps whose directories are hidden from each other.
+
+        :param document: as configured, where ``cwd`` is an app's directory before releases.
+        """
         self._configured, self._hidden = document, None
 
     def firewall_subject(self, name: str, app: App, port: int | None = None) -> FirewallSubject:
@@ -167,7 +174,7 @@ class Sandboxer:
     # -- workers and jobs
 
     def for_program(self, name: str, app: App, account: SystemUser, node: str = "") -> Sandbox:
-        """Return the confinement of an app's program, and create its temporary directories.
+        """Return the sandbox of an app's program, and create its temporary directories.
 
         :param app: with its real working directory.
         :param node: the directory of its Node, if known.
@@ -189,7 +196,7 @@ class Sandboxer:
         return directory
 
     def sandbox_of(self, name: str, app: App, account: SystemUser, node: str = "") -> Sandbox:
-        """Like :meth:`for_program`, but without changing anything."""
+        """Return the sandbox of an app's program, without creating any directories."""
         temporary = temporary_directory(self.apps, name)
         code = self.code_directory(name, app)
         programs = self.programs(name, app)
@@ -267,7 +274,7 @@ class Sandboxer:
     def for_build(
         self, name: str, app: App, account: SystemUser, *, target: str, cache: str
     ) -> BuildSandboxes:
-        """Return the confinement of a build, which runs the programs that it downloads.
+        """Return the sandbox of a build, which runs the programs that it downloads.
 
         :param target: the new release's directory.
         :param cache: the app's directory for downloads, which its workers can't change.
@@ -316,7 +323,7 @@ class Sandboxer:
     # -- both
 
     def _base(self, name: str, app: App, account: SystemUser, node: str = "") -> Sandbox:
-        """Return the rights that every process of an app has."""
+        """Return the permissions that every process of an app has."""
         inherited = self._inherited
         nodes = self._home / NODES_DIRECTORY
         directories = [*inherited.get("PATH", "").split(":"), node, str(nodes / KEPT_NODE / "bin")]
@@ -387,7 +394,7 @@ def _installations(directories: Iterable[str]) -> set[str]:
 
 
 def _outside(sandbox: Sandbox, directory: str) -> Sandbox:
-    """Return ``sandbox`` without those in ``directory``."""
+    """Return ``sandbox`` without its permissions inside ``directory``."""
 
     def kept(paths: Iterable[str]) -> tuple[str, ...]:
         return tuple(path for path in paths if not is_within(path, (directory,)))

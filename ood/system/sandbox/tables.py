@@ -28,7 +28,10 @@ _SYNS, _ANSWERS = "local_syn", "local_syn_ack"
 
 @dataclass(frozen=True)
 class PortRules:
-    """``users`` can't connect to the ports ``closed``, except for the pairs ``allowed``."""
+    """Firewall rules that block system users from local ports.
+
+    ``users`` can't connect to the ports ``closed``, except for the pairs ``allowed``.
+    """
 
     users: frozenset[int] = frozenset()
     closed: frozenset[int] = frozenset()
@@ -50,7 +53,7 @@ class PortRules:
 
 @dataclass(frozen=True)
 class PacketMatch:
-    """Selects outgoing packets; None matches any.
+    """A firewall condition on outgoing packets; a field that is None matches all.
 
     :ivar ports: the first and last of a range.
     :ivar group: the primary group of the process.
@@ -75,7 +78,7 @@ class PacketMatch:
 
 @dataclass(frozen=True)
 class CloneRules:
-    """The first field that matches decides.
+    """Firewall rules for a clone's TCP connections; the first field that matches decides.
 
     :ivar own: a range of local ports that need a listener of the same user.
     """
@@ -87,7 +90,7 @@ class CloneRules:
 
 
 class PortTable(NftTable[PortRules]):
-    """Keeps users from local ports. With nft(8), its only rule reads::
+    """The nftables table that blocks users from local ports. With nft(8), its only rule reads::
 
     oif lo tcp flags & (syn | ack) == syn meta skuid @users tcp dport @closed
         meta skuid . tcp dport != @allowed reject with tcp reset
@@ -119,7 +122,7 @@ class PortTable(NftTable[PortRules]):
 
 
 class OutgoingTable(NftTable[Mapping[int, frozenset[PacketMatch]]]):
-    """Refuses the connections and datagrams of users, except for those that match."""
+    """The nftables table that limits each listed user to its allowed destinations."""
 
     def _contents(self, rules: Mapping[int, frozenset[PacketMatch]]) -> Iterator[bytes]:
         for user, allowed in rules.items():

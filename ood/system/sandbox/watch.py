@@ -18,7 +18,7 @@ PAUSE_SECONDS = 0.05
 
 
 class RulesetWatch:
-    """Calls ``repair`` after each change, and regularly."""
+    """Calls ``repair`` whenever the nftables ruleset changes, and also at intervals."""
 
     def __init__(
         self, reactor: IReactorFDSet, clock: IReactorTime, repair: Callable[[], None]

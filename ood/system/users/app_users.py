@@ -35,6 +35,7 @@ LOCK = "/run/ood-users.lock"
 
 
 def home_of(name: str) -> str | None:
+    """Return a system user's home directory; None if there is no such user."""
     try:
         return pwd.getpwnam(name).pw_dir
     except KeyError:
@@ -42,13 +43,13 @@ def home_of(name: str) -> str | None:
 
 
 def user_with_home(home: str) -> str | None:
-    """Return the user that was created for the app with this home, under any of its names."""
+    """Return the name of the app user whose home directory is ``home``, or None."""
     users = (user.pw_name for user in pwd.getpwall() if user.pw_dir == home)
     return next((name for name in users if name.startswith(usernames.PREFIX)), None)
 
 
 class SystemUsers:
-    """Creates and removes the users of apps."""
+    """Creates and removes the system users of apps."""
 
     def __init__(self, runner: Runner, clock: IReactorTime, in_thread: InThread) -> None:
         self._runner = runner

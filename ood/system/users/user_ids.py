@@ -29,14 +29,17 @@ NARROW_IDS = range(34_000, 50_000)
 TRIES_MAX = 1000
 """Random IDs to try; all of them are taken only if the range is as good as full."""
 RECORD = Path("/var/lib/ood-user-ids")
-"""Every ID that an app ever had. It is outside the home: all homes share it, and a purge keeps it.
+"""Every ID that an app ever had. It is outside the state directory: all services share it, and a
+purge keeps it.
 """
 
 _UNIT_SUBGROUP = re.compile(rf"(/{re.escape(UNIT.name)})/.*")
 
 
 def reserve_id(ids: range, record: Path = RECORD) -> int | None:
-    """Record and return an ID that no user, group, process or former app has; None if all do.
+    """Record and return an ID that no user, group, process or former app has.
+
+    Return None if no unused ID is found.
 
     :raises OSError: the record can't be written.
     """
@@ -52,6 +55,7 @@ def reserve_id(ids: range, record: Path = RECORD) -> int | None:
 
 
 def recorded_ids(record: Path = RECORD) -> set[int]:
+    """Return every user ID that ood has ever given to an app on this machine."""
     try:
         return {int(word) for word in record.read_bytes().split() if word.isdigit()}
     except FileNotFoundError:
@@ -59,7 +63,7 @@ def recorded_ids(record: Path = RECORD) -> set[int]:
 
 
 def usable_ids(*, busybox: bool) -> range:
-    """Return the largest range that this machine's tools and user namespace allow."""
+    """Return the range for new user IDs that this machine's tools and namespace allow."""
     wide = not busybox and all(_is_mapped(WIDE_IDS, kind) for kind in ("uid", "gid"))
     return WIDE_IDS if wide else NARROW_IDS
 

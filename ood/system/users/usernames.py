@@ -65,7 +65,7 @@ def create_commands(
 
 
 def expire_command(name: str) -> tuple[str, ...]:
-    """Return the command that ends all log-ins of a user.
+    """Return the command that expires a user's account, so that nobody can log in to it.
 
     Without a shell, sshd still opens a session and tunnels for a key in the user's home.
     """
