@@ -50,7 +50,7 @@ DEPLOYMENT_SECONDS_MAX = 900
 
 
 async def create_backup(context: BackupContext, progress: StepReporter) -> None:
-    """Save all apps and the settings, and remove old backups.
+    """Back up all apps and the settings, and remove old backups.
 
     :raises OodError: the backup is incomplete.
     """
@@ -115,7 +115,9 @@ class _Backup:
         self._gaps: dict[str, tuple[DataGap, ...]] = {}
 
     async def run(self, progress: StepReporter, *, interrupted: bool) -> None:
-        """:param interrupted: whether the previous backup may have left data behind.
+        """Back up the settings and each app, then remove old backups.
+
+        :param interrupted: whether the previous backup may have left data behind.
         :raises OodError: something isn't saved; all the rest is.
         """
         context = self._context
@@ -163,7 +165,7 @@ class _Backup:
         record.change(saved=others | {app: found.time for app, found in last.items() if found})
 
     def _confirm(self, apps: Sequence[str], present: Sequence[ResticSnapshot]) -> OodError | None:
-        """Look for everything in the place, and record what the new snapshots lack.
+        """Look for everything in the repository, and record what the new snapshots lack.
 
         :return: an error if an app or the settings aren't there.
         """
@@ -185,7 +187,7 @@ class _Backup:
         return _incomplete(errors, len(listed - {"", *errors})) if errors else None
 
     async def _save_undisturbed(self, name: str, earlier: RepositoryContents) -> None:
-        """Save an app; again after any command to which that has given way."""
+        """Back up an app, and start over if a command interrupts that."""
         context = self._context
         for _ in range(ATTEMPTS_MAX):
             with suppress(BackupInterruptedError):

@@ -23,7 +23,10 @@ FILES_SHARE_MAX = 0.5
 
 
 class _UnrestorableError(BackupError):
-    """:ivar public: the message without what database servers have said."""
+    """A backup has failed its restore test.
+
+    :ivar public: the message without what database servers have said.
+    """
 
     public = ""
 
@@ -50,7 +53,10 @@ async def check_backups(context: BackupContext, progress: StepReporter) -> None:
 
 
 async def check_unattended(context: BackupContext, progress: StepReporter) -> None:
-    """Like :func:`check_backups`, with an error that is fit for the history and for notifications."""
+    """Test the newest backups, with errors that are safe for history and notifications.
+
+    Unlike those of :func:`check_backups`, they never quote data.
+    """
     try:
         await check_backups(context, progress)
     except _UnrestorableError as error:

@@ -67,11 +67,12 @@ class _Dumps(msgspec.Struct):
 
 
 def write_gaps(directory: Path, gaps: Sequence[DataGap]) -> None:
+    """Write the list of data that a backup doesn't cover into the backup's directory."""
     (directory / GAPS_FILE).write_bytes(msgspec.json.encode(gaps))
 
 
 class StepReporter:
-    """Reports progress.
+    """A callable that reports each step of a backup or restore, with the elapsed time.
 
     :ivar step: the current step.
     """
@@ -90,7 +91,9 @@ class StepReporter:
 
 @dataclass(frozen=True)
 class BackupContext:
-    """:ivar runs_here: returns whether an app runs on this machine of a cluster.
+    """The dependencies and state shared by backups, restore tests and restores.
+
+    :ivar runs_here: returns whether an app runs on this machine of a cluster.
     :ivar check_here: raises an error if an app has to be restored on another machine.
     :ivar elsewhere: returns the other machines that have an app's databases, by engine.
     :ivar files_elsewhere: returns an app's files on other machines.
@@ -144,9 +147,9 @@ class BackupContext:
         return self.store.document.settings.backup_to or str(default_backup_location(self.home))
 
     def adopt(self, repository: str) -> None:
-        """Record an initialized place as this machine's; its backups are yet to be tested."""
+        """Record an initialized repository as this machine's; its backups are yet to be tested."""
         if repository != self.record.record.place:
-            if self.record.record.good:  # that one is at the previous place
+            if self.record.record.good:  # that one is at the previous repository
                 self.record.change(good=None, since=self.wall())
             self.record.change(place=repository, checked=None, fault="", fault_hint="")
             self.record.change(saved={}, faults={}, only_read=())
@@ -156,7 +159,7 @@ class BackupContext:
         return select_snapshots(snapshots, order, self.origin, now, self.apps)
 
     async def gaps_in(self, snapshot: ResticSnapshot, directory: Path) -> tuple[DataGap, ...]:
-        """Return what a fetched snapshot lacks; if it doesn't say, what can be told now."""
+        """Return the data that a fetched snapshot lacks, as recorded or else as inferred now."""
         with suppress(FileNotFoundError):
             recorded = (directory / GAPS_FILE).read_bytes()
             return msgspec.json.decode(recorded, type=tuple[DataGap, ...])  # noqa: TID251 - ood's own record
@@ -230,7 +233,7 @@ class BackupContext:
         return existing.stat().st_dev == self.home.stat().st_dev
 
     async def with_room(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Repeat work that lacks space, for as long as old snapshots of apps can give way."""
+        """Run ``work``; while it lacks disk space, delete old snapshots of apps and retry."""
         while True:
             try:
                 return await work()

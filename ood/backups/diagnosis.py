@@ -60,7 +60,7 @@ SILENT_HINT = "check that the backup server is running and reachable"
 
 
 def diagnose_restic_failure(result: CommandResult, repository: str) -> BackupError:
-    """Return the error of a restic that has failed, from its last lines without :data:`NOISE`."""
+    """Translate a failed restic command's output, without :data:`NOISE`, to an error."""
     text = "\n".join(result.lines)
     if "wrong password or no key found" in text:
         hint = (

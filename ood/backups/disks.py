@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 
 class TimedDiskAccess:
-    """Accesses directories in a thread, because a network mount may hang for good."""
+    """Runs disk operations in a thread with a timeout, since a network mount may hang."""
 
     def __init__(self, clock: IReactorTime, in_thread: InThread) -> None:
         self._clock = clock
@@ -37,7 +37,10 @@ class TimedDiskAccess:
         self._hanging: set[Path] = set()
 
     async def access(self, directory: Path, function: Callable[[], T]) -> T:
-        """:raises RepositoryTimeoutError: the call doesn't return, or an earlier one still hasn't."""
+        """Call ``function``, which uses ``directory``, in a thread with a timeout.
+
+        :raises RepositoryTimeoutError: the call doesn't return, or an earlier one still hasn't.
+        """
 
         def call() -> T:
             try:
@@ -82,7 +85,9 @@ class DiskReserve:
         return min((await self._available()).values())
 
     async def check(self, size: int) -> None:
-        """:param size: number of bytes to write.
+        """Check that a write would leave the apps' reserve free.
+
+        :param size: number of bytes to write.
         :raises BackupSpaceError: there isn't enough space for it.
         """
         for directory, free in (await self._available()).items():

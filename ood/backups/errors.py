@@ -14,15 +14,15 @@ class BackupError(OodError):
 
 
 class IncompleteBackupError(BackupError):
-    """The place can be reached, but some apps couldn't be saved."""
+    """The backup repository can be reached, but some apps couldn't be saved."""
 
 
 class RepositoryTimeoutError(BackupError):
-    """The place has stopped responding, so there is no point in trying the next app."""
+    """The backup repository has stopped responding, so there is no point in trying the next app."""
 
 
 class NoRepositoryError(BackupError):
-    """The place contains no backups."""
+    """The backup repository contains no backups."""
 
     code = "no_backups"
     http_status = 404

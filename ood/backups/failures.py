@@ -18,7 +18,7 @@ SETTINGS = "the settings"
 
 @contextmanager
 def translate_disk_errors() -> Iterator[None]:
-    """Translate the errors of a disk, such as a stale mount."""
+    """Convert an :class:`OSError`, as from a stale mount, to a :class:`BackupError`."""
     try:
         yield
     except OSError as error:
@@ -27,7 +27,10 @@ def translate_disk_errors() -> Iterator[None]:
 
 
 class FailureCollector:
-    """:ivar errors: by the name of the app."""
+    """Collects each app's backup or restore error, so that the other apps can continue.
+
+    :ivar errors: by the name of the app.
+    """
 
     log = Logger()
 

@@ -26,7 +26,9 @@ FETCHED = ".fetched"
 
 @dataclass(frozen=True)
 class BackupFetcher:
-    """:ivar directory: empty, and private.
+    """Downloads one app's backup, or that of the settings, into a local directory.
+
+    :ivar directory: empty, and private.
     :raises BackupError: a piece is missing.
     """
 
@@ -47,7 +49,7 @@ class BackupFetcher:
         return self.context.repositories.disk_space(target=self.directory)
 
     async def fetch_all(self) -> None:
-        """Fetch all of it; old snapshots of apps give way if space is short."""
+        """Fetch the whole backup; delete old snapshots of apps if space is short."""
         if self.context.is_on_home_disk(self.directory):
             await self.context.data.make_room(max(self.snapshot.bytes, 1))
         await self.space.check(self.snapshot.bytes)

@@ -1,4 +1,4 @@
-"""Tells this machine from the others that share a place."""
+"""Tells this machine from the others that share a backup repository."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ood.backups.core.restic_snapshots import BackupOrigin
 from ood.common.recordfile import RecordFile
 
 SYSTEM_IDS = (Path("/etc/machine-id"), Path("/sys/class/dmi/id/product_uuid"))
-"""Files that differ on a machine with a copy of ood's home, or of the whole disk."""
+"""Files that differ on a machine with a copy of the state directory, or of the whole disk."""
 ID_DIGITS = 10
 """Length of the ID: 40 bits keep thousands of machines apart, and can be typed."""
 PROCESSES_KEPT = 8
@@ -23,7 +23,9 @@ PROCESSES_KEPT = 8
 
 
 class MachineRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar seed: random, and in no backup.
+    """The stored state that identifies this machine and its locks in a backup repository.
+
+    :ivar seed: random, and in no backup.
     :ivar processes: the last restic processes that may have left a lock.
     """
 
@@ -32,7 +34,10 @@ class MachineRecord(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MachineIdentity:
-    """:param path: the file with its record."""
+    """Identifies this machine and its restic processes in a shared backup repository.
+
+    :param path: the file with its record.
+    """
 
     def __init__(self, path: Path) -> None:
         self._file = RecordFile(path, MachineRecord)

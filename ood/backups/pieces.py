@@ -1,4 +1,4 @@
-"""Sends an app's bulk to the repository without a temporary copy."""
+"""Sends an app's files and dumps to the repository without a temporary copy."""
 
 from __future__ import annotations
 
@@ -33,14 +33,16 @@ _STATUS = re.compile(r'"files_done":([0-9]+).*?"bytes_done":([0-9]+)|"bytes_done
 
 
 def update_meter(meter: ProgressMeter, line: str) -> None:
-    """Update a meter from a line of restic's output."""
+    """Update a progress meter from a line of restic's output."""
     if found := _STATUS.search(line):
         meter.files, meter.bytes = int(found[1] or 0), int(found[2] or found[3])
 
 
 @implementer(IPieceUploader)
 class PieceUploader:
-    """The pieces of one backup of an app.
+    """Uploads an app's files and database dumps to restic, without a temporary copy.
+
+    Each upload becomes a separate restic snapshot, a :class:`BackupPiece`.
 
     :param earlier: what this machine has in the repository.
     :param saved: the directory in which the app is being saved.
@@ -67,7 +69,7 @@ class PieceUploader:
 
     @property
     def _used(self) -> list[BackupPiece]:
-        """All but dumps that another attempt has written to a file."""
+        """The uploaded pieces, except dumps that another attempt has written to a file."""
         return [
             piece
             for path, piece in self._pieces.items()

@@ -40,8 +40,10 @@ _SOME_UNREADABLE = 3
 
 
 class ResticRunner:
-    """:param key: the file with the recovery key of ``repository``.
-    :param cache: directory for restic's cache of remote places.
+    """Runs restic commands on one repository, with few privileges and stall detection.
+
+    :param key: the file with the recovery key of ``repository``.
+    :param cache: directory for restic's cache of remote repositories.
     """
 
     def __init__(self, runner: Runner, repository: str, key: Path, cache: Path) -> None:
@@ -61,7 +63,10 @@ class ResticRunner:
         stdout: int | None = None,
         may_skip: bool = False,
     ) -> None:
-        """:param may_skip: whether a backup succeeds even if some files can't be read."""
+        """Run restic with only the given capabilities; raise its failure as an error.
+
+        :param may_skip: whether a backup succeeds even if some files can't be read.
+        """
         restic = shutil.which("restic")
         if restic is None:
             raise BackupError("backups need restic, which is not installed", INSTALL)
@@ -100,7 +105,7 @@ class ResticRunner:
 
         def check_activity() -> None:
             now = self._clock.seconds()
-            if stdin is not None and _is_empty(stdin):  # it waits for its input, not for the place
+            if stdin is not None and _is_empty(stdin):  # it is only waiting for its input
                 running.update({pid: stall_detector.StallDetector(pid, now) for pid in running})
             if any(process.has_stalled(now) for process in running.values()):
                 minutes = stall_detector.STALLED_SECONDS / 60

@@ -1,4 +1,4 @@
-"""Looks whether restored apps answer."""
+"""Checks whether restored apps respond."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ GIVEN_UP = "errored"
 async def find_unresponsive_apps(
     clock: IReactorTime, status_of: Callable[[str], AppStatus], apps: Sequence[str]
 ) -> dict[str, str]:
-    """Wait until the apps that should run do; return the state of those that don't."""
+    """Wait for restored apps to come up; return the reason for each one that doesn't."""
     deadline = clock.seconds() + START_SECONDS
     before: dict[str, set[int | None]] = {}
     while True:

@@ -25,7 +25,10 @@ from ood.model.data.backups import is_remote_repository
 
 
 class Repositories:
-    """:param home: ood's home."""
+    """Opens and creates backup repositories, and stores their recovery keys.
+
+    :param home: the state directory.
+    """
 
     def __init__(
         self,
@@ -45,13 +48,13 @@ class Repositories:
         self.machine = MachineIdentity(self.directory / "machine.json")
 
     def key(self, repository: str) -> str:
-        """Return the known key for a place; empty if there is none."""
+        """Return the known key for a repository; empty if there is none."""
         with suppress(OSError):
             return recovery_key_path(self._home, repository).read_text(encoding="utf-8").strip()
         return ""
 
     async def open(self, repository: str, key: str = "") -> Restic:
-        """Return the repository at a place.
+        """Open a backup repository.
 
         :param key: the recovery key, which is stored if correct; empty to use the stored key.
         :raises OodError: there are no backups, or the key is missing or wrong.
@@ -81,10 +84,10 @@ class Repositories:
         return self._restic(repository, file)
 
     async def open_or_create(self, repository: str, key: str = "", *, before: str = "") -> Restic:
-        """Return the repository at a place, which is initialized if necessary.
+        """Open a backup repository, which is initialized if necessary.
 
-        :param before: the previous place, whose key is reused.
-        :raises OodError: the place can't be used, or the key is missing or wrong.
+        :param before: the previous repository, whose key is reused.
+        :raises OodError: the repository can't be used, or the key is missing or wrong.
         """
         if not is_remote_repository(repository):
             await self._mounts.access(Path(repository), partial(_make, Path(repository)))
@@ -120,7 +123,7 @@ class Repositories:
         )
 
     def disk_space(self, repository: str = "", target: Path | None = None) -> DiskReserve:
-        """Return the limits for temporary files or ``target``, and for a place on this machine."""
+        """Return the disk reserve for temporary files or ``target``, and a local repository."""
         _make(self.scratch)
         here = Path(repository) if repository and not is_remote_repository(repository) else None
         return DiskReserve(self._clock, self._mounts, target or self.scratch, here)

@@ -57,19 +57,20 @@ REFRESHED_WITHIN = timedelta(minutes=30)
 
 
 def is_installed() -> bool:
+    """Whether restic is on the search path."""
     return shutil.which("restic") is not None
 
 
 def escape_pattern(path: str) -> str:
-    """Return the pattern that matches only this path, and what is below it."""
+    """Return the restic pattern that matches only this path, and what is below it."""
     return re.sub(r"([][\\*?])", r"\\\1", path)
 
 
 class Restic:
-    """A restic repository.
+    """A client for one restic repository, with a method for each command.
 
     :param key: the file with its recovery key.
-    :param cache: directory for restic's cache of remote places.
+    :param cache: directory for restic's cache of remote repositories.
     """
 
     def __init__(
@@ -157,7 +158,7 @@ class Restic:
         parent: str,
         report: int,
     ) -> None:
-        """Save what can be read of directories that are in use. Paths start at ``directory``.
+        """Back up the readable files of directories in use, relative to ``directory``.
 
         :param parent: the snapshot whose unchanged files needn't be read; may be empty.
         :param report: a descriptor that gets a line for each file that is saved.
@@ -289,7 +290,10 @@ def _is_restic(pid: int) -> bool:
 
 
 class ResticLock(msgspec.Struct, frozen=True):
-    """:ivar time: when the lock was last refreshed."""
+    """A lock in a restic repository, as ``restic cat lock`` prints it.
+
+    :ivar time: when the lock was last refreshed.
+    """
 
     time: datetime
     hostname: str = ""
@@ -297,7 +301,7 @@ class ResticLock(msgspec.Struct, frozen=True):
 
 
 def is_stale_lock(lock: ResticLock, now: datetime, *, runs: bool | None) -> bool:
-    """Whether the process that holds the lock is gone.
+    """Whether the process that has locked a restic repository is gone.
 
     :param runs: whether a restic has the lock's process id; None if it may be another machine's.
     """

@@ -32,7 +32,7 @@ from ood.text.jsontext import parse_json
 
 
 async def plan_restore(order: RestoreOrder, context: BackupContext) -> RestorePlan:
-    """Return what :func:`restore` would do."""
+    """Return the apps and settings that a restore would replace, without restoring them."""
     with translate_disk_errors():
         return await (await _prepare(order, context)).plan()
 
@@ -78,7 +78,10 @@ async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
 
 
 class _Restore:
-    """:param earlier: what earlier attempts have restored."""
+    """One attempt to restore the selected backups.
+
+    :param earlier: what earlier attempts have restored.
+    """
 
     def __init__(
         self,
@@ -240,7 +243,7 @@ class _Restore:
         """Order the apps for the case that their directories overlap.
 
         New ones come first, from the inside, so that outer ones leave their directories alone. The
-        others follow from the outside, so that copies have the inner apps as they are now. Apps
+        others follow from the outside, so that snapshots have the inner apps as they are now. Apps
         with the same directory get its newest files.
         """
         ranks = {name: len(app.cwd) for name, app in self._context.apps.items()}
@@ -277,7 +280,9 @@ class _Restore:
             self._note_done(saved, (*await context.gaps_in(saved, directory), *missing))
 
     def _refuse_partial(self, saved: ResticSnapshot) -> None:
-        """:raises DataLossRiskError: a snapshot lacks its app's directory, which an earlier one
+        """Reject a partial backup if there is an earlier complete one.
+
+        :raises DataLossRiskError: a snapshot lacks its app's directory, which an earlier one
         has.
         """
         earlier = [found for found in self._found.machine.snapshots if found.time < saved.time]

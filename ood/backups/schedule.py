@@ -22,7 +22,9 @@ from ood.procmon.jobs.timetable import JobRecord, Timetable
 
 
 class BackupSchedule:
-    """:param path: file with the state of the schedule.
+    """Starts the nightly backup and the weekly restore test, and retries failed backups.
+
+    :param path: file with the state of the schedule.
     :param record: state of the backups.
     :param seed: determines the time of the nightly backup.
     :param possible: returns whether restic is installed.

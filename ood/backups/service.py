@@ -54,7 +54,9 @@ T = TypeVar("T")
 
 @implementer(IBackups)
 class Backups(TaskService):
-    """:param home: ood's home.
+    """The service that creates, tests, lists and restores backups.
+
+    :param home: the state directory.
     :param data: saves and loads apps.
     :param configure: changes settings.
     :param status_of: returns an app's state.

@@ -1,4 +1,4 @@
-"""The spelling of recovery keys."""
+"""Formats and parses recovery keys."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ _INVISIBLE = re.compile("[\\s\ufeff\u200b]")
 
 
 def format_recovery_key(secret: bytes) -> str:
-    """Return a key that is easy to read out and type."""
+    """Format a backup's recovery key as groups of base32, easy to read out and type."""
     return _grouped(base64.b32encode(secret).decode())
 
 
 def parse_recovery_key(text: str) -> str:
-    """Return the key in a text, as ood showed it or as somebody typed it.
+    """Extract a backup's recovery key from pasted or typed text.
 
     A password that ood hasn't generated is the first line that isn't empty.
     """

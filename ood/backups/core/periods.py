@@ -29,7 +29,7 @@ _WORDS = re.compile(r"([0-9]+)(?:st|nd|rd|th)?|([a-z]+)")
 
 @dataclass(frozen=True)
 class BackupPeriod:
-    """The backups that a user means.
+    """A time range or name prefix by which a user selects backups.
 
     :ivar prefix: the beginning of their names.
     :ivar begin: the earliest time; ``end`` is the first time that is too late.
@@ -54,7 +54,7 @@ def backup_name(time: datetime) -> str:
 
 
 def parse_period(text: str, now: datetime) -> BackupPeriod:
-    """Read a backup's name or the beginning of one, a year, a month, or a day up to a time.
+    """Parse a user's choice of backup: a name or prefix, a year, month, day, or time.
 
     :param now: in the machine's time zone, which applies to everything but names.
     :raises InvalidError: it is none of these, or is ambiguous.

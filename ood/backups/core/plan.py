@@ -48,11 +48,11 @@ class UnfinishedRestore(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """State that is kept between runs of the service.
+    """The times and results of recent backups and restore tests, stored on disk.
 
     :ivar since: when backups were enabled.
     :ivar wanted: whether a user has enabled them.
-    :ivar place: the place that was initialized for them.
+    :ivar place: the backup repository that was initialized for them.
     :ivar tried: start of the last backup; for ``good`` and ``checked`` see
         :class:`~ood.model.data.backups.BackupStatus`.
     :ivar begun: whether a backup was started and hasn't ended.
@@ -104,7 +104,10 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
 
 def backup_state(record: BackupRecord, repository: str, now: datetime, *, installed: bool) -> str:
-    """Return one of :data:`~ood.model.data.backups.BACKUP_STATES`."""
+    """Return the overall state of backups, such as good, late or failed.
+
+    See :data:`~ood.model.data.backups.BACKUP_STATES`.
+    """
     if repository == OFF:
         return OFF
     if not installed:
@@ -123,8 +126,9 @@ def needs_check(record: BackupRecord, now: datetime) -> bool:
 
 
 def nightly_cron_expression(seed: bytes) -> str:
-    """Return the cron expression for a machine's backups; the time varies to spread the load on a
-    shared place.
+    """Return the cron expression for a machine's nightly backups.
+
+    The time depends on ``seed``, to spread the load on a shared backup repository.
     """
     hour, minute = divmod(int.from_bytes(seed[:4], "big") % (HOURS * 60), 60)
     return f"{minute} {FIRST_HOUR + hour} * * *"

@@ -19,13 +19,17 @@ from ood.model.apps.former_names import Rename
 
 
 def present_name(name: str, renames: Sequence[Rename]) -> str:
+    """Return the current name of a backed-up app, after the given renames."""
     return reduce(lambda name, rename: rename.apply_to_backup(name), renames, name)
 
 
 def with_present_names(
     contents: RepositoryContents, here: BackupOrigin, own: Sequence[Rename]
 ) -> RepositoryContents:
-    """:param own: this machine's renames, which include those since its last backup."""
+    """Return a backup repository's contents with renamed apps under their current names.
+
+    :param own: this machine's renames, which include those since its last backup.
+    """
     known = [(found.origin, found.renames) for found in contents.snapshots]
     latest: Mapping[str, Sequence[Rename]] = {
         machine: renames

@@ -1,4 +1,4 @@
-"""Describes restic's snapshots, and assigns them to the machines that share a place."""
+"""Describes restic's snapshots, and assigns them to the machines that share a repository."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ DELETED_AFTER = timedelta(days=366)
 
 
 class BackupOrigin(NamedTuple):
-    """The machine that has made a snapshot.
+    """The machine that has made a backup.
 
     :ivar name: its host name, which may change, and which others may have as well.
     :ivar id: identifies it; empty in snapshots of earlier versions of ood.
@@ -48,11 +48,15 @@ class BackupOrigin(NamedTuple):
 
 
 class BackupPiece(NamedTuple):
-    """A restic snapshot with the files of an app that were read in place, or with a streamed dump.
+    """An auxiliary restic snapshot that holds an app's files or one database dump.
 
-    It only counts once a snapshot of the app refers to it, and is removed when none does any more.
+    The files were read in place, and the dump was streamed, so neither is in the app's main
+    snapshot.
 
-    :ivar name: what they refer to; unlike the ID, it survives ``restic copy``.
+    A piece only counts once a snapshot of the app refers to it, and is removed when none does any
+    more.
+
+    :ivar name: the name by which snapshots refer to it; unlike the ID, it survives ``restic copy``.
     :ivar machine: the ID of the machine that has made it.
     :ivar path: where a dump belongs in the saved app; empty for files.
     :ivar bytes: its size, if that was known beforehand.
@@ -69,7 +73,7 @@ class BackupPiece(NamedTuple):
 
 
 class ResticSnapshot(NamedTuple):
-    """A snapshot of one app, or of the settings.
+    """A restic snapshot with the backup of one app, or of ood's settings.
 
     :ivar app: name of the app; empty for the settings.
     :ivar apps: names of all apps; only with the settings.
@@ -109,12 +113,12 @@ class ResticSnapshot(NamedTuple):
 
     @property
     def copied_bytes(self) -> int:
-        """The size of everything else."""
+        """The backup's size without the files that were read in place."""
         return self.bytes - (self.files.bytes if self.files else 0)
 
 
 class RepositoryContents(NamedTuple):
-    """What ood has in a repository.
+    """All of ood's restic snapshots in a backup repository.
 
     :ivar is_complete: False if restic has skipped a snapshot, which may need any of the pieces.
     """
@@ -145,30 +149,35 @@ class RepositoryContents(NamedTuple):
 
 
 def piece_tags(piece: BackupPiece) -> tuple[str, ...]:
+    """Return the restic tags that describe an auxiliary snapshot of files or a dump."""
     path = [f"path={piece.path}"] if piece.path else []
     return PIECE_TAG, f"piece={piece.name}", f"of={piece.app}", f"bytes={piece.bytes}", *path
 
 
 def reference_tags(pieces: Sequence[BackupPiece], digest: str) -> tuple[str, ...]:
+    """Return the restic tags that link an app's snapshot to its auxiliary snapshots."""
     values = {"needs": "/".join(piece.name for piece in pieces), "digest": digest}
     return tuple(f"{key}={value}" for key, value in values.items() if value)
 
 
 def app_tags(app: str, size: int, part_of: str | None) -> tuple[str, ...]:
+    """Return the restic tags that record an app's name, size and parent app."""
     return f"site={app}", f"bytes={size}", *([f"partOf={part_of}"] if part_of else [])
 
 
 def member_tags(member: str) -> tuple[str, ...]:
+    """Return the restic tag with this machine's name in its cluster, if it has one."""
     return (f"member={member}",) if member else ()
 
 
 def rename_tags(renames: Sequence[Rename]) -> tuple[str, ...]:
+    """Return the restic tag that lists all app renames so far, if there are any."""
     text = "/".join(f"{rename.old}:{rename.new}" for rename in renames)
     return (f"renames={text}",) if text else ()
 
 
 def settings_tags(apps: Iterable[str]) -> tuple[str, ...]:
-    """Return the tags of the settings' snapshot.
+    """Return the restic tags for the backup of ood's settings, which list all apps.
 
     :param apps: all apps, in the order in which they are to be restored.
     """
@@ -235,7 +244,9 @@ def parse_restic_snapshot(plain: Mapping[str, Any]) -> ResticSnapshot | None:
 
 @dataclass(frozen=True)
 class MachineBackups:
-    """:ivar origin: with its latest host name.
+    """The restic snapshots that one machine has made in a backup repository.
+
+    :ivar origin: the machine, with its latest host name.
     :ivar label: its name for users: the host name, and the ID if it has a namesake.
     :ivar snapshots: newest first.
     """
@@ -304,7 +315,7 @@ def newest_of_deleted_apps(own: Sequence[ResticSnapshot], deleted: Container[str
 
 
 def newest_complete_backup(snapshots: Iterable[ResticSnapshot], app: str) -> ResticSnapshot | None:
-    """Return the newest snapshot of an app that has its directory."""
+    """Return an app's newest restic snapshot that isn't partial, or None."""
     whole = (found for found in snapshots if found.app == app and not found.is_partial)
     return max(whole, key=lambda found: found.time, default=None)
 
@@ -312,7 +323,7 @@ def newest_complete_backup(snapshots: Iterable[ResticSnapshot], app: str) -> Res
 def irreplaceable_backups(
     own: Sequence[ResticSnapshot], apps: Container[str]
 ) -> list[ResticSnapshot]:
-    """Return the last whole snapshot of each of the ``apps`` whose newest one is partial."""
+    """Return the last complete backup of each app whose newest backup is partial."""
     newest = {found.app: found for found in sorted(own, key=lambda found: found.time)}
     lacking = (app for app, found in newest.items() if found.is_partial and app in apps)
     return [whole for app in lacking if (whole := newest_complete_backup(own, app))]
@@ -321,7 +332,10 @@ def irreplaceable_backups(
 def expired_backups(
     own: Sequence[ResticSnapshot], apps: Container[str], now: datetime
 ) -> list[str]:
-    """Return the snapshots of apps that were deleted long ago, to which no other rule applies."""
+    """Return the IDs of year-old snapshots that restic's retention rules would keep.
+
+    These belong to deleted apps, or were tagged as an app's last and are no longer needed.
+    """
     recent = {snapshot.app for snapshot in own if now - snapshot.time < DELETED_AFTER}
     needed = irreplaceable_backups(own, apps)
     return [

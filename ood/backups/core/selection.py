@@ -22,7 +22,9 @@ LIST_HINT = "to list the backups: ood backup list"
 
 @dataclass(frozen=True)
 class RestoreSelection:
-    """:ivar apps: in the order in which they are to be restored.
+    """The restic snapshots that were chosen for a restore.
+
+    :ivar apps: in the order in which they are to be restored.
     :ivar settings: None if only apps are requested, or if there are none.
     :ivar missing: apps that existed, but have no backup.
     :ivar notes: for the user.
@@ -53,7 +55,7 @@ def select_snapshots(
 
     :param here: this machine, whose own backups are preferred.
     :param now: in this machine's time zone.
-    :param present: the apps that exist here; an app's other parts are restored with it.
+    :param present: the apps that exist here; an app's missing components are restored with it.
     :raises NotFoundError: there is no such backup.
     :raises QuestionError: it isn't clear which machine's backups are meant.
     """
@@ -100,7 +102,10 @@ def _newer(
     apps: Sequence[ResticSnapshot],
     now: datetime,
 ) -> tuple[str, ...]:
-    """Name other machines' newer backups of the apps, as of one that ran on after a trial move."""
+    """Return notes about newer backups of the apps on other machines.
+
+    An app may have kept running there after a trial move.
+    """
     times, notes = {saved.app: saved.time for saved in apps}, []
     for other in (machine for machine in machines if machine.origin.id != chosen.origin.id):
         newer = [
@@ -117,7 +122,7 @@ def _newer(
 
 
 def _belonged(machine: MachineBackups, component: ResticSnapshot, time: datetime) -> bool:
-    """Whether a part still existed at the time of its app's backup."""
+    """Whether a component still existed at the time of its app's backup."""
     return component.time >= time or any(
         snapshot.time == time and component.app in snapshot.apps for snapshot in machine.snapshots
     )

@@ -41,7 +41,7 @@ SPACE_FACTOR = 2
 
 
 class MoveDestination(MoveSide):
-    """Receives an app, and runs it."""
+    """The receiving side of an app's move between servers: loads the app and starts it."""
 
     def __init__(self, name: str, context: MoveContext, progress: StepReporter) -> None:
         super().__init__(name, context, progress)
@@ -132,9 +132,9 @@ class MoveDestination(MoveSide):
         return MoveState(notes=notes, gaps=loaded.gaps)
 
     async def _detach_from_parent(self) -> tuple[str, ...]:
-        """Detach a part from an app that stays behind, without which it would be closed.
+        """Detach a component from an app that stays behind, without which it would be closed.
 
-        Only parts of apps without guards can move.
+        Only components of apps without access rules can move.
         """
         store, name = self.context.store, self.name
         app = store.document.app(name)
@@ -176,7 +176,7 @@ def _is_forwarding_stub(present: App, record: MoveRecord) -> bool:
 
 
 async def undo_arrival(name: str, context: MoveContext, file: RecordFile[MoveRecord]) -> None:
-    """Return this machine to its state before a move that was not completed."""
+    """Roll back an unfinished move of an app to this machine."""
     await context.data.settled(name)
     if file.record.occasion:
         await context.data.unload(name, file.record.occasion)

@@ -32,7 +32,7 @@ def forwarding_settings(name: str, app: App, upstream: str) -> App:
     Address rules stay, since the new machine may take every visitor for this one.
     """
     if not app.serves_http:
-        # As a part, it would be started again with its app.
+        # As a component, it would be started again with its app.
         return msgspec.structs.replace(app, running=False, part_of=None)
     implicit = {name, f"{name}.localhost"}
     kept = {
@@ -61,7 +61,7 @@ def _ties(document: Document, moving: str) -> Iterator[str]:
 
 
 class MoveSource(MoveSide):
-    """Copies an app, and transfers it."""
+    """The sending side of an app's move between servers: takes snapshots and hands over."""
 
     _first: Snapshot | None = None
     _last: Snapshot | None = None
@@ -90,7 +90,10 @@ class MoveSource(MoveSide):
         await self._check_data_is_its_own()
 
     async def _check_data_is_its_own(self) -> None:
-        """:raises ConflictError: another app would go on writing to data that has moved."""
+        """Check that no other running app shares this app's data.
+
+        :raises ConflictError: another app would go on writing to data that has moved.
+        """
         self._shared = await self.context.data.apps_sharing_data(self.name)
         for other, what in self._shared.items():
             app = self.context.store.document.app(other)

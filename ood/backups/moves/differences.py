@@ -1,6 +1,6 @@
-"""Transfers only the differences between two copies of an app.
+"""Transfers only the differences between two snapshots of an app.
 
-On each machine, the copies share their unchanged files.
+On each machine, the snapshots share their unchanged files.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ood.model.data.moves import CHANGED, UNCHANGED
 
 
 def write_transfer_lists(first: Path, last: Path, directory: Path) -> None:
-    """List the paths of the last copy that must be sent, and the files that the first one has.
+    """Write the lists of changed and unchanged paths between two snapshots of an app.
 
     Blocks on the disk.
 
@@ -50,7 +50,10 @@ def _inode(path: bytes) -> int | None:
 
 
 def link_unchanged_files(first: Path, last: Path) -> None:
-    """Add the unchanged files of the first copy to the last one; blocks on the disk."""
+    """Complete a moved app's last snapshot with hard links to the first one's files.
+
+    Only the files listed as unchanged are linked. Blocks on the disk.
+    """
     listed = last / UNCHANGED
     paths = listed.read_bytes().split(b"\0")[:-1]
     listed.unlink()

@@ -22,7 +22,10 @@ from ood.model.deployment.release import OnStep
 
 @implementer(IMoves)
 class Moves(TaskService):
-    """:param in_cluster: whether this machine belongs to a cluster."""
+    """The service that runs this machine's side of moving apps between servers.
+
+    :param in_cluster: whether this machine belongs to a cluster.
+    """
 
     def __init__(self, context: MoveContext, in_cluster: Callable[[], bool]) -> None:
         super().__init__()

@@ -24,7 +24,7 @@ from ood.model.data.moves import ABANDON, MoveState, MoveStep
 
 
 class MoveRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """State of a move that is kept between runs of the service.
+    """The state of an app's move between servers, stored for recovery after a crash.
 
     :ivar state: the last step that matters after a crash.
     :ivar occasion: name of the occasion on which the app is loaded here.
@@ -40,8 +40,10 @@ class MoveRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 @dataclass(frozen=True)
 class MoveContext:
-    """:ivar directory: directory for records, and for data in transit.
-    :ivar snapshot_directory: directory with copies of apps on this machine.
+    """The dependencies of either side of an app's move between servers.
+
+    :ivar directory: directory for records, and for data in transit.
+    :ivar snapshot_directory: directory with snapshots of apps on this machine.
     :ivar ports: returns the ports for HTTP and HTTPS.
     :ivar start: starts an app, and waits until it is online.
     """
@@ -62,7 +64,9 @@ class MoveContext:
 
 
 class MoveSide(ABC):
-    """One side of a move, which is undone unless it is completed.
+    """Base class for the source and the destination of an app's move between servers.
+
+    The move is undone unless it is completed.
 
     :ivar directory: data in transit, removed at the end.
     """
