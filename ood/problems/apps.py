@@ -1,4 +1,4 @@
-"""The source for what apps' statuses show: crashes, dead upstreams, findings and faults."""
+"""Finds problems in apps' statuses: crashes, dead upstreams, findings and faults."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from ood.model.status import AppStatus, TaskStatus, WorkerStatus
 from ood.problems.service import ProblemService
 
 APPS_PER_LOOK = 48
-"""Statuses to read in one look, in about 5 ms. With more apps, they take turns."""
+"""Statuses to read in one poll, in about 5 ms. With more apps, they take turns."""
 RESTARTING_SECONDS = 20.0
 """A worker that died and isn't back by then needs attention."""
 DEATHS_MIN = 4
@@ -46,7 +46,9 @@ UNTIL_ANSWERED = " This lasts until it answers a request."
 
 
 class AppStatusSource:
-    """:param elsewhere: returns the texts in an app's status that other sources report.
+    """Reports the crashes, dead upstreams and security findings in apps' statuses.
+
+    :param elsewhere: returns the texts in an app's status that other sources report.
     :param mask_secrets: returns a text without an app's secrets. A cause is kept and repeated, even
         after they have been changed or the app is gone, when nobody could recognize them.
     """
@@ -153,7 +155,7 @@ def _shared_by(apps: Collection[str]) -> str:
 
 
 def _joined(troubles: Iterable[Trouble]) -> Iterable[Trouble]:
-    """Make one trouble of those that several apps share."""
+    """Merge the troubles that several apps share."""
     groups: dict[tuple[str, str], list[Trouble]] = {}
     for trouble in troubles:
         groups.setdefault((trouble.kind, trouble.subject), []).append(trouble)
@@ -169,9 +171,9 @@ def _joined(troubles: Iterable[Trouble]) -> Iterable[Trouble]:
 
 
 def _findings(status: AppStatus, *, leads: bool) -> Iterator[Trouble]:
-    """Yield a trouble for each package with holes, and one for all signs of a break-in.
+    """Yield a trouble for each vulnerable package, and one for all intrusion alerts.
 
-    :param leads: whether this machine reports the holes, which all machines know of.
+    :param leads: whether this machine reports the vulnerabilities, which all machines know of.
     """
     groups: dict[str, list[SecurityFinding]] = {}
     for finding in status.findings:
@@ -238,7 +240,7 @@ def _is_down(worker: WorkerStatus) -> bool:
 
 
 def is_crash_loop(deaths: Sequence[DeathReport], now: datetime) -> bool:
-    """Whether workers that come up well die again and again; ``deaths`` are newest first."""
+    """Whether workers keep crashing after successful starts; ``deaths`` are newest first."""
     times: list[datetime] = []
     for death in deaths:
         time = datetime.fromisoformat(death.time.replace("Z", "+00:00"))

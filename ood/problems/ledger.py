@@ -40,16 +40,14 @@ ID_DIGITS = 8
 
 @dataclass(frozen=True)
 class ClockReading:
-    """:ivar seconds: of the monotonic clock.
-    :ivar time: of the wall clock.
-    """
+    """One moment on both the monotonic clock (``seconds``) and the wall clock (``time``)."""
 
     seconds: float
     time: datetime
 
 
 class LedgerEntry(msgspec.Struct, kw_only=True):
-    """A problem that lasts, or that ended so recently that it may return.
+    """An open or recently resolved problem, with the state of its notifications.
 
     :ivar source: the name of the source that reported it last.
     :ivar told: when it was last announced.
@@ -70,10 +68,11 @@ class LedgerEntry(msgspec.Struct, kw_only=True):
 
 
 class LedgerRecord(msgspec.Struct, kw_only=True):
-    """What outlasts a restart, by the problems' ids.
+    """The stored state of monitoring: current problems, past ones, and silences.
 
     :ivar past: announced problems that are over, oldest first; ``told`` is the time of that news.
-    :ivar silences: their ends. They also apply to a problem that returns.
+    :ivar silences: the end of each silence, by problem id. They also apply to a problem that
+        returns.
     """
 
     entries: dict[str, LedgerEntry] = {}
@@ -86,7 +85,9 @@ SourceReports = Mapping[str, Sequence[Trouble] | None]
 
 
 class ProblemLedger:
-    """:param machine: makes ids differ between the machines of a cluster.
+    """Maintains the list of problems from monitoring reports, and decides when to notify.
+
+    :param machine: makes ids differ between the machines of a cluster.
     :param at_rest: whether an app is meant not to work now, so that no symptom of it begins.
     :ivar changed: set when ``record`` has changed in more than its wording.
     """
@@ -185,7 +186,10 @@ class ProblemLedger:
                     yield source, trouble
 
     def _is_ripe(self, trouble: Trouble, now: ClockReading) -> bool:
-        """Whether it has lasted. A crash whose end isn't announced yet goes on with any death."""
+        """Whether a trouble has lasted long enough to be a problem.
+
+        A crash whose end isn't announced yet continues with any further death.
+        """
         age, id_ = (
             now.seconds - self._seen[trouble.kind, trouble.subject].seconds,
             self._id(trouble),
@@ -209,7 +213,7 @@ class ProblemLedger:
             self._explained.update(dict.fromkeys(names, now.seconds + AFTERMATH_SECONDS))
 
     def _is_folded(self, trouble: Trouble, id_: str) -> bool:
-        """Return whether a cause stands for a symptom. One that was announced awaits its end."""
+        """Whether a symptom is hidden behind its known cause; never if already announced."""
         is_told = self._is_unresolved(id_) and self.record.entries[id_].told
         if is_told:
             return False

@@ -15,11 +15,13 @@ from ood.errors import UnavailableError
 from ood.model.monitoring.problems import Trouble
 
 HANG_SECONDS = 60.0
-"""A look that takes longer hangs, as on a dead network disk."""
+"""A check that takes longer hangs, as on a dead network disk."""
 
 
 class PeriodicProbe(BackgroundService):
-    """Runs a check periodically, never two at once; called as a source, it returns the last result.
+    """A monitoring check that runs periodically in the background, never twice at once.
+
+    Calling the probe returns the last result.
 
     :param clock: the real clock.
     :param seconds: the interval.
@@ -44,7 +46,10 @@ class PeriodicProbe(BackgroundService):
         self.on_stop(self._periodic.stop)
 
     def __call__(self) -> tuple[Trouble, ...] | None:
-        """:raises UnavailableError: the last look has failed, or hangs."""
+        """Return the troubles that the last check found; None before the first one.
+
+        :raises UnavailableError: the last check has failed, or hangs.
+        """
         if self._began is not None and self._clock.seconds() - self._began > HANG_SECONDS:
             raise UnavailableError("the check hangs")
         if self._error:

@@ -1,4 +1,4 @@
-"""The one list of problems.
+"""The service that keeps the list of current problems.
 
 Nothing raises or clears a problem directly. Sources are polled for what is wrong now, and the list
 is updated to match, so a problem can neither get lost nor outlive its cause.
@@ -39,7 +39,7 @@ from ood.problems.ledger import ClockReading, LedgerRecord, ProblemLedger
 from ood.problems.wording import display_name, resolution_text
 
 LOOK_SECONDS = 5.0
-"""Interval between looks at the sources: a small part of the two minutes to an announcement."""
+"""Interval between polls of the sources: a small part of the two minutes to an announcement."""
 BLIND_SECONDS = 30.0
 """A source that fails for this long is a problem itself."""
 CAUSE_LENGTH_MAX = 1000
@@ -50,7 +50,9 @@ _PREFIXES = {BEGAN: "", LASTS: "Still unresolved: "}
 
 @implementer(IProblems)
 class ProblemService(MultiService):
-    """:param path: keeps the list between runs.
+    """The monitoring service: polls all checks, lists problems, and publishes changes.
+
+    :param path: keeps the list between runs.
     :param at_rest: whether an app is meant not to work now, so that no symptom of it begins.
     :param closed: how the admin has put an app out of service, to follow its name; or empty.
     :param temporary: the clones that only their commands report on.
@@ -84,7 +86,7 @@ class ProblemService(MultiService):
         self._index()
 
     def add(self, name: str, source: ProblemSource) -> None:
-        """Add a source. One that is a service starts and stops with the list.
+        """Add a source. A source that is a service starts and stops with the list.
 
         :param name: what it watches, to follow "ood can't check". It is stored with the source's
             problems, so it must not change between versions.
@@ -117,7 +119,7 @@ class ProblemService(MultiService):
         return self._ledger.announced()
 
     def of_app(self, name: str) -> tuple[Problem, ...]:
-        """Return the problems that affected an app at the last look."""
+        """Return the problems that affected an app at the last poll."""
         return tuple(self._by_app.get(name, ()))
 
     def explains(self, name: str) -> bool:
@@ -187,7 +189,7 @@ class ProblemService(MultiService):
         return troubles
 
     def _is_expected(self, trouble: Trouble) -> bool:
-        """Whether it only says that an app doesn't work, which is temporary or out of service."""
+        """Whether a trouble is of a temporary clone, or a symptom of an app out of service."""
         if trouble.subject in self._temporary:
             return True
         return trouble.relation is TroubleRelation.SYMPTOM and bool(self._closed(trouble.subject))

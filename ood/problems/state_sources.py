@@ -61,7 +61,7 @@ def data_troubles(apps: Iterable[str], faults: Callable[[str], Sequence[str]]) -
 def time_zone_troubles(
     apps: Mapping[str, App], is_mine: Callable[[str], bool]
 ) -> Iterator[Trouble]:
-    """Report stored zones that this machine doesn't know, as after a system upgrade."""
+    """Report apps' time zones that this machine doesn't know, as after a system upgrade."""
     for name, app in apps.items():
         for key, zone in unknown_zones(app).items() if is_mine(name) else ():
             job = key.partition(".")[2]
@@ -81,7 +81,10 @@ def time_zone_troubles(
 
 
 def setting_troubles(faults: Mapping[str, str]) -> Iterator[Trouble]:
-    """:param faults: by key, why the service has started without a setting's feature, if so."""
+    """Report settings that the service couldn't apply when it started.
+
+    :param faults: by key, why the service has started without a setting's feature, if so.
+    """
     for key, fault in faults.items():
         if fault:
             cause = f"{with_full_stop(f'The setting {key} is unusable: {fault}')} Then restart ood."
@@ -89,7 +92,10 @@ def setting_troubles(faults: Mapping[str, str]) -> Iterator[Trouble]:
 
 
 def service_troubles(texts: Sequence[str]) -> Iterator[Trouble]:
-    """:param texts: what every app's status repeats, such as proxy processes that keep exiting."""
+    """Report faults of the ood service itself, which affect all apps.
+
+    :param texts: what every app's status repeats, such as proxy processes that keep exiting.
+    """
     if texts:
         cause = with_full_stop(f"All apps: {'; '.join(texts)}")
         yield Trouble(kind="service", subject="ood", cause=cause, command="ood doctor")
@@ -134,7 +140,10 @@ def _last_good(status: BackupStatus) -> str:
 
 
 def balancer_troubles(down: Iterable[tuple[str, str, str]]) -> Iterator[Trouble]:
-    """:param down: service, server and reason for each server that fails its checks."""
+    """Report the load balancer's backend servers that are down.
+
+    :param down: service, server and reason for each server that fails its checks.
+    """
     for service, server, reason in down:
         yield Trouble(
             kind="balancer",

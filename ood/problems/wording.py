@@ -22,14 +22,15 @@ _SUBJECTS = {
 
 
 def display_name(stored: str) -> str:
-    """Translate a name that is part of stored state or of the API into the manual's terms."""
+    """Replace old terms in a stored name with the manual's, such as "sites" with "apps"."""
     return re.sub(r"\w+", lambda word: _TERMS.get(word[0], word[0]), stored)
 
 
 def resolution_text(problem: Problem, caveat: str = "") -> str:
-    """Announce the end of a problem. The first sentence becomes the subject of the email.
+    """Return the notification for a resolved problem; its first sentence is the subject.
 
-    It doesn't claim that the subject works: that may have other problems, or have been removed.
+    It doesn't claim that the affected thing works: that may have other problems, or have been
+    removed.
     """
     assert problem.ended is not None
     name = display_name(problem.subject) if problem.kind in _OWN_SUBJECTS else problem.subject

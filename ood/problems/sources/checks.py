@@ -1,4 +1,4 @@
-"""What the sources share: work that may hang, and the problems of an earlier run."""
+"""Helpers for problem sources: checks that may hang, and an earlier run's problems."""
 
 from __future__ import annotations
 
@@ -20,20 +20,24 @@ ANSWER_SECONDS = 10.0
 """Time after which an app, a server or a disk counts as not answering."""
 SHARED_MACHINE = "OOD_SHARED_MACHINE"
 """Environment variable for tests, with paths as in ``PATH``. The state of their disks, and of the
-machine's memory and processors, is then not a problem: it depends on what else runs.
+machine's memory and CPUs, is then not a problem: it depends on what else runs.
 """
 
 AsyncCheck = Callable[[], Coroutine[Deferred[Any], Any, T]]
 
 
 def shared_machine_paths() -> list[str]:
+    """Return the paths whose disks tests exclude from monitoring (``OOD_SHARED_MACHINE``)."""
     return list(filter(None, os.environ.get(SHARED_MACHINE, "").split(":")))
 
 
 def previous_troubles(
     problems: Iterable[Problem], kind: str, relation: TroubleRelation
 ) -> dict[str, Trouble]:
-    """Return problems as troubles, by subject, for a source that can't judge them yet."""
+    """Convert known problems of one kind back to :class:`Trouble` reports, by subject.
+
+    A monitoring check repeats these until it has results of its own, as after a restart.
+    """
     return {
         problem.subject: Trouble(
             kind=kind,
@@ -50,7 +54,10 @@ def previous_troubles(
 
 
 class ConcurrentChecks(Generic[K, T]):
-    """Runs work side by side. Work that hangs goes on, and isn't begun a second time meanwhile."""
+    """Runs monitoring checks concurrently, and collects the results that arrive in time.
+
+    A check that hangs keeps running, and isn't started again meanwhile.
+    """
 
     def __init__(self, clock: IReactorTime, background: Background) -> None:
         self._clock = clock

@@ -1,4 +1,4 @@
-"""Has a short conversation with a database server."""
+"""Checks a database server's health with a short protocol handshake."""
 
 from __future__ import annotations
 
@@ -25,8 +25,10 @@ ANSWER_BYTES_MAX = 8192
 
 
 class _Conversation(Stream):
-    """:ivar established: fires when it is connected, or fails with OSError.
-    :ivar complaint: fires with the result of the greeting.
+    """A connection that runs one handshake with a database server.
+
+    :ivar established: fires when it is connected, or fails with OSError.
+    :ivar complaint: fires with the result of the handshake.
     """
 
     def __init__(self, reactor: IReactorFDSet, sock: socket.socket, handshake: Handshake) -> None:
@@ -81,9 +83,9 @@ async def ping_database(
     login: Login,
     greet: Callable[[Login], Handshake],
 ) -> str:
-    """Return what is wrong with a server, to follow its name; empty if it works.
+    """Check a database server; return a phrase such as "is stopped", or "" if it works.
 
-    :raises NeedsClientError: the greeting can't tell.
+    :raises NeedsClientError: the handshake can't tell.
     """
     try:
         addresses = await _addresses(in_thread, login)

@@ -59,7 +59,9 @@ _Key = tuple[str, str, int]
 
 @dataclass
 class _Server:
-    """:ivar login: of the first of its apps.
+    """A monitored database server, with the results of its last check.
+
+    :ivar login: of the first of its apps.
     :ivar own: its directory, if ood runs it.
     :ivar fault: what is wrong with it, to follow its name; None before the first look.
     :ivar refusal: the same for ``login`` alone; it stays while the server fails.
@@ -103,8 +105,10 @@ class _Server:
 
 
 class DatabaseProbe(PeriodicProbe):
-    """:param directory: where ood keeps the servers that it runs.
-    :ivar is_disk_full: whether the disk of what has this title is full.
+    """Periodically checks that the database servers of running apps respond.
+
+    :param directory: where ood keeps the servers that it runs.
+    :ivar is_disk_full: whether the disk of the database server with this name is full.
     """
 
     def __init__(

@@ -61,7 +61,9 @@ MARGIN, FREEING_MARGIN = 1.5, 2.0
 
 
 class _Resource(NamedTuple):
-    """:ivar reserve: a disk with this much left is not nearly full, however large it is.
+    """The thresholds and wording for one resource of a disk: bytes or inodes.
+
+    :ivar reserve: a disk with this much left is not nearly full, however large it is.
     :ivar failing: with less, writes fail: PostgreSQL takes 16 MB at once.
     """
 
@@ -103,7 +105,9 @@ def _levels(disk: os.statvfs_result) -> tuple[_Level, _Level]:
 
 @dataclass
 class _Disk:
-    """:ivar at: the time of ``levels``.
+    """A monitored disk, with its last measurements.
+
+    :ivar at: the time of ``levels``.
     :ivar was_calm: whether ood did no work of its own then.
     :ivar freed: what ood has removed, by time.
     """
@@ -118,7 +122,9 @@ class _Disk:
 
 
 class DiskProbe(PeriodicProbe):
-    """:param more_locations: returns the places of database servers.
+    """Reports disks that are full, filling up, read-only or hanging, and frees space.
+
+    :param more_locations: returns the data directories of database servers.
     :param working: whether ood is deploying or backing up, which fills disks for a while.
     """
 

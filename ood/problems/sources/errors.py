@@ -54,7 +54,10 @@ OF_WORKERS = (HANDOFF, PIPE, TCP)
 
 
 def count_responses(traffic: AppRequestStats, app: App) -> ResponseCounts:
-    """Return an app's responses since ood's start. Errors include ood's own pages."""
+    """Count an app's HTTP responses since ood's start, by outcome.
+
+    Errors include ood's own error pages.
+    """
     served = refused = failed = 0
     for via, tally in traffic.tallies.items():
         if via in OF_WORKERS or (app.type == STATIC and via != PAGE):
@@ -92,6 +95,8 @@ class _Suspect:
 
 
 class HttpErrorProbe(PeriodicProbe):
+    """Reports apps whose visitors keep getting server errors or no response."""
+
     def __init__(
         self,
         clock: IReactorTime,

@@ -1,4 +1,4 @@
-"""Finds apps that have a switch or a command line from their examples as a variable."""
+"""Finds apps that run with risky environment variables copied from their examples."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ class _Candidates(NamedTuple):
 
 
 class UnsafeVariableSource(BackgroundService):
-    """Caches the result for each app until its release or variables change.
+    """Reports risky environment variables that ood copied from an app's example files.
+
+    Caches the result for each app until its release or variables change.
 
     :param leads: whether this machine reports for an app.
     """

@@ -12,14 +12,19 @@ from ood.traffic.failures import is_scanner_path
 
 
 class FatalRequests(NamedTuple):
-    """:ivar cause: a sentence about the latest of these deaths."""
+    """The number of an app's workers that crashed during a request, and the latest cause.
+
+    :ivar cause: a sentence about the latest of these deaths.
+    """
 
     deaths: int = 0
     cause: str = ""
 
 
 class FatalRequestCounter:
-    """:param program: returns an app that keeps workers running; None for all others.
+    """Counts, for each app, the workers that crash while handling a request.
+
+    :param program: returns an app that keeps workers running; None for all others.
     :param mask_secrets: returns a text without an app's secrets.
     """
 

@@ -1,4 +1,7 @@
-"""Finds running apps whose ``healthPath`` fails. Proxy processes check the servers of proxy apps."""
+"""Finds running apps whose ``healthPath`` fails.
+
+Upstream servers are checked by the proxy processes instead.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +27,8 @@ LASTING_SECONDS = 45.0
 
 
 class HealthPathProbe(PeriodicProbe):
+    """Periodically requests each app's ``healthPath`` from its workers; reports failures."""
+
     def __init__(
         self, clock: IReactorTime, store: IStore, requester: AppRequester, problems: ProblemService
     ) -> None:

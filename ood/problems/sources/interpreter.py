@@ -18,6 +18,8 @@ SYSTEM_PYTHON = Path("/usr/bin/python3")
 
 
 def interpreter_probe(clock: IReactorTime) -> PeriodicProbe:
+    """Return the periodic check that ood's Python hasn't been removed or superseded."""
+
     async def look() -> list[Trouble]:
         return interpreter_troubles(Path(sys.executable), sys.version_info.minor, SYSTEM_PYTHON)
 
@@ -25,7 +27,9 @@ def interpreter_probe(clock: IReactorTime) -> PeriodicProbe:
 
 
 def interpreter_troubles(executable: Path, running: int, system: Path) -> list[Trouble]:
-    """:param executable: the path by which ood starts Python.
+    """Report a problem if the Python that ood runs on was removed or superseded.
+
+    :param executable: the path by which ood starts Python.
     :param running: the minor version of the running Python.
     :param system: the link to the system's default Python.
     """

@@ -1,4 +1,4 @@
-"""Watches the machine's memory and processors."""
+"""Watches the machine's memory and CPUs."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ MEMORY_SECONDS = 45.0
 MARGIN = 1.5
 """Memory is sufficient again with this multiple of the minimum."""
 BUSY_SHARE, STILL_BUSY_SHARE = 0.85, 0.7
-"""Shares of the processors at which requests begin to queue, and at which that is over."""
+"""Shares of the CPUs at which requests begin to queue, and at which that is over."""
 APPS_SECONDS = 60.0
-"""Time for which the apps themselves must keep the processors busy."""
+"""Time for which the apps themselves must keep the CPUs busy."""
 OTHERS_SECONDS = 900.0
 """The same for other programs: an upgrade of the system takes minutes."""
 
@@ -43,7 +43,10 @@ ListApps = Callable[[], Iterable[NodeApp]]
 
 
 class MemoryProbe(PeriodicProbe):
-    """:param working: whether ood is deploying or backing up, which takes memory for a while."""
+    """Reports a shortage of memory on the server, and workers killed for their memory use.
+
+    :param working: whether ood is deploying or backing up, which takes memory for a while.
+    """
 
     def __init__(
         self,
@@ -68,7 +71,10 @@ class MemoryProbe(PeriodicProbe):
         if spare >= least or shared_machine_paths() or (self._working() and not lasts):
             return []
         used = {name: usage.memory_bytes for name, usage in _usage(self._apps())}
-        cause = f"The server is running out of memory: {format_size(free)} of {format_size(total)} are available."
+        cause = (
+            f"The server is running out of memory: {format_size(free)} of {format_size(total)} "
+            "are available."
+        )
         command = "ps -eo rss,user,comm --sort=-rss | head"
         if sum(used.values()) > (total - free) / 2:
             largest = max(used, key=used.__getitem__)
@@ -106,8 +112,10 @@ def _killed(app: NodeApp) -> Trouble | None:
 
 
 class CpuProbe(PeriodicProbe):
-    """:param working: whether ood is deploying or backing up, which keeps processors busy.
-    :ivar percent: the use of all processors since the previous look.
+    """Reports sustained high CPU use on the server.
+
+    :param working: whether ood is deploying or backing up, which keeps CPUs busy.
+    :ivar percent: the use of all CPUs since the previous check.
     """
 
     def __init__(

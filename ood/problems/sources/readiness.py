@@ -28,9 +28,10 @@ LEAD = " is not ready: "
 
 
 class ReadinessProbe(PeriodicProbe):
-    """Reports the verdicts of commands, and renews them.
+    """Reports apps that run but can't use their database, and rechecks them periodically.
 
-    An app that was ready is only looked at after a visitor has got an error.
+    The first verdicts come from commands. An app that was ready is only rechecked after a visitor
+    has got an error.
 
     :param mask_secrets: returns a text without an app's secrets.
     """

@@ -22,7 +22,9 @@ CALM_SECONDS = 60.0
 
 @dataclass(frozen=True)
 class _Loop:
-    """:ivar proxy: the address to trust; empty if trusting it wouldn't help.
+    """The last redirect loop that was reported for an app.
+
+    :ivar proxy: the address to trust; empty if trusting it wouldn't help.
     :ivar served: the app's successful responses until then.
     :ivar earlier: how an earlier run of ood has described it.
     """
@@ -34,6 +36,8 @@ class _Loop:
 
 
 class RedirectLoopSource:
+    """Reports HTTPS redirect loops caused by a proxy or CDN in front of ood."""
+
     def __init__(self, store: IStore, traffic: Traffic, problems: ProblemService) -> None:
         self._store, self._traffic = store, traffic
         self._now = problems.clock.seconds

@@ -26,7 +26,10 @@ TIMEOUT_SECONDS = ANSWER_SECONDS - 1
 
 
 class AppRequester:
-    """:param program: returns an app that keeps workers running; None for all others."""
+    """Sends monitoring requests to apps, without waking them or keeping them awake.
+
+    :param program: returns an app that keeps workers running; None for all others.
+    """
 
     def __init__(
         self,
@@ -86,12 +89,15 @@ class AppRequester:
 
 
 def effective_status(statuses: Sequence[int | None]) -> int | None:
-    """Return the status that stands for a visit: a redirect does, unless its target fails."""
+    """Return the HTTP status that represents a chain of redirects.
+
+    That is the first one, unless the last request failed or was rate-limited.
+    """
     last = statuses[-1]
     return last if last is None or last >= 500 or last == LIMITED else statuses[0]
 
 
 def is_blocked(worker: Worker) -> bool:
-    """Whether the event loop of one of a worker's processes has stopped turning."""
+    """Whether the event loop of one of a worker's processes has stopped responding."""
     serving = (endpoint for endpoint in worker.joined() if endpoint.servers)
     return any(endpoint.silent_seconds() > SILENT_SECONDS for endpoint in serving)

@@ -24,12 +24,13 @@ BACKGROUND_SECONDS = 600.0
 LOOP_SHARE = 0.95
 """Share of the time in which an event loop that spins is busy, even on a crowded machine."""
 PROCESSOR_PERCENT = 80.0
-"""Processor use of a worker that spins, if no guard reports on its event loop."""
+"""CPU use of a worker that spins, if no preload module reports on its event loop."""
 REQUESTS_PER_SECOND = 5.0
 """With more requests than these, a busy worker is merely loaded."""
 
 
 def stuck_worker_troubles(apps: Callable[[], Iterable[NodeApp]]) -> list[Trouble]:
+    """Report apps with a worker whose event loop is blocked, or busy without requests."""
     return list(filter(None, map(_trouble, apps())))
 
 

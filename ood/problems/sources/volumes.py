@@ -20,15 +20,15 @@ from ood.system.sandbox.sandboxer import allowed_paths
 MOUNTS = Path("/proc/self/mountinfo")
 OOD, APPS, BACKUPS = "ood", "sites", "backups"
 KERNEL = ("/proc", "/sys", "/dev", "/run")
-"""Mounts below these hold nobody's data, unless a place is on one of them."""
+"""Mounts below these hold nobody's data, unless a write location is on one of them."""
 
 _ESCAPE = re.compile(r"\\([0-7]{3})")
 
 
 class WriteLocation(NamedTuple):
-    """A directory that is written to.
+    """A directory that ood, an app or a database writes to, so its disk is monitored.
 
-    :ivar user: who writes there, for people.
+    :ivar user: the writer's name in messages.
     :ivar apps: the apps that fail if that is impossible.
     :ivar whole: whether disks that are mounted below it belong to it.
     """
@@ -41,7 +41,7 @@ class WriteLocation(NamedTuple):
 
 @dataclass
 class Volume:
-    """A file system that is written to.
+    """A monitored file system, with the apps and services that write to it.
 
     :ivar path: where it is mounted.
     :ivar locations: the paths that lead to it.
@@ -56,7 +56,7 @@ class Volume:
 
 
 def write_locations(home: StateDirectory, document: Document) -> Iterator[WriteLocation]:
-    """Yield the places of ood, its backups and the apps."""
+    """Yield the directories that ood, its local backups and the apps write to."""
     for directory in (home.path, home.logs, home.apps):
         yield WriteLocation(str(directory), OOD)
     backups = document.settings.backup_to or str(default_backup_location(home.path))

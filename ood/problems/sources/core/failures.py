@@ -39,7 +39,9 @@ SERVED_DESPITE_HOME = 500
 
 
 class ResponseCounts(NamedTuple):
-    """:ivar served: with a status below 400, by the app itself.
+    """The numbers of an app's HTTP responses, by outcome.
+
+    :ivar served: with a status below 400, by the app itself.
     :ivar refused: with a status of 400 to 499, or to a scanner; these show nothing about it.
     :ivar failed: with a status of 500 or more, or without a response.
     :ivar repeated: those of ``failed`` whose page has failed before.
@@ -58,7 +60,7 @@ class ResponseCounts(NamedTuple):
 
 
 class FailureDetector:
-    """The recent errors of one app.
+    """Decides from an app's recent HTTP errors whether it is failing or has recovered.
 
     :param failing: whether an earlier run of ood has found it failing.
     :param home_fails: whether its home page failed then.
@@ -85,7 +87,7 @@ class FailureDetector:
 
     @property
     def home_works(self) -> bool:
-        """Whether it has worked for ood since the errors began, and hasn't failed since."""
+        """Whether the home page has worked since the errors began, and hasn't failed again."""
         return self._was_home_spared and not self.home_fails
 
     @property
@@ -157,7 +159,7 @@ class FailureDetector:
                 self.forget()
 
     def confirm(self) -> None:
-        """Take the errors for lasting ones, unless visitors have been served since."""
+        """Mark the app as failing now, unless visitors have been served since the errors."""
         if not self.failing and self._periods and self._served_since < SERVED_MIN:
             self.failing, self.counted = True, _total([period for _, period in self._periods])
 

@@ -25,7 +25,7 @@ _Sample = tuple[float, float]
 
 
 class GrowthForecast:
-    """The use of one resource of a disk, bytes or inodes.
+    """Predicts when a disk will run out of bytes or inodes, from steady growth in use.
 
     :param predicted: whether an earlier run of ood has predicted its end.
     """

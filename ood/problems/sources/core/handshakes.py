@@ -16,7 +16,9 @@ from ood.model.logins import Login
 
 
 class HandshakeResult(NamedTuple):
-    """:ivar complaint: why the server can't be used; empty if it can.
+    """The outcome of a health-check handshake with a database server.
+
+    :ivar complaint: why the server can't be used; empty if it can.
     :ivar farewell: to send before closing the connection.
     """
 
@@ -50,11 +52,14 @@ _MARIADB_HELLO = re.compile(rb"\n[^\0]*\0.{4}(.{8})\0.{18}(.{12})\0([^\0]*)", re
 
 
 class NeedsClientError(Exception):
-    """Only the engine's own client can talk to this server."""
+    """ood's handshake can't check a database server, so the engine's client program must."""
 
 
 def postgres_handshake(login: Login) -> Handshake:
-    """Begin a login, as pg_isready does; a server logs nothing if it ends at the password."""
+    """Check a PostgreSQL server by starting a login, as pg_isready does.
+
+    The server logs nothing if the login ends at the password.
+    """
     words = ("user", login.user, "database", login.database, "")
     body = struct.pack("!I", POSTGRES_VERSION) + "".join(f"{word}\0" for word in words).encode()
     data = yield struct.pack("!I", len(body) + 4) + body
@@ -70,7 +75,10 @@ def postgres_handshake(login: Login) -> Handshake:
 
 
 def mariadb_handshake(login: Login) -> Handshake:
-    """Log in and out: a server blocks a host after a hundred unfinished handshakes."""
+    """Check a MariaDB server by logging in and out.
+
+    The server would block a host after a hundred unfinished handshakes.
+    """
     packet = yield from _mariadb_packet(b"")
     hello = _MARIADB_HELLO.match(packet)
     if hello is not None and hello[3] == MARIADB_PLUGIN:
@@ -107,7 +115,7 @@ def _mariadb_token(password: bytes, salt: bytes) -> bytes:
 
 
 def mongodb_handshake(_login: Login) -> Handshake:
-    """Ask whether the server takes writes, which needs no login."""
+    """Check whether a MongoDB server accepts writes, which needs no login."""
     body = struct.pack("<IBI", 0, 0, len(MONGODB_HELLO) + 4) + MONGODB_HELLO
     data = yield struct.pack("<III", len(body) + 16, 1, 0) + MONGODB_MESSAGE + body
     while len(data) < 16:
@@ -120,7 +128,7 @@ def mongodb_handshake(_login: Login) -> Handshake:
 
 
 def redis_handshake(login: Login) -> Handshake:
-    """Log in and PING, which fails while the server can't save its data."""
+    """Check a Redis server with AUTH and PING; PING fails while it can't save its data."""
     credentials = [word for word in (login.user, login.password) if word]
     commands = [["AUTH", *credentials], ["PING"]] if login.password else [["PING"]]
     for command in commands:

@@ -23,7 +23,9 @@ _ID = re.compile(r"(?<=.)/[^/\d]*\d[^/]*")
 
 
 class RepeatedFailures(NamedTuple):
-    """:ivar repeated: errors of pages that have failed before.
+    """The numbers of failed requests in one period for pages that have failed before.
+
+    :ivar repeated: errors of pages that have failed before.
     :ivar hung: requests that were given up, for pages that hung before and are not just slow.
     :ivar page: one of these pages.
     """
@@ -34,6 +36,8 @@ class RepeatedFailures(NamedTuple):
 
 
 class FailingPages:
+    """Remembers an app's recently failing and slow pages, to recognize repeated failures."""
+
     def __init__(self) -> None:
         self._failed: dict[str, float] = {}  # until when each is remembered
         self._slow: dict[str, float] = {}
