@@ -42,12 +42,16 @@ T = TypeVar("T")
 
 
 class DirectoryMeta(msgspec.Struct, rename="camel"):
+    """The optional ``meta`` object of an ACME directory (RFC 8555, 7.1.1)."""
+
     terms_of_service: str | None = None
     external_account_required: bool | None = None
     profiles: dict[str, Any] | None = None
 
 
 class AcmeDirectory(msgspec.Struct, rename="camel"):
+    """The URLs of a CA's ACME endpoints (RFC 8555, 7.1.1)."""
+
     new_nonce: str
     new_account: str
     new_order: str
@@ -57,11 +61,13 @@ class AcmeDirectory(msgspec.Struct, rename="camel"):
 
 
 class AcmeAccount(msgspec.Struct):
+    """An account object as the CA returns it (RFC 8555, 7.1.2)."""
+
     contact: list[str] | None = None
 
 
 class AccountRecord(msgspec.Struct, frozen=True):
-    """The stored part of an account.
+    """The URL and contact of ood's ACME account, as stored on disk.
 
     :ivar url: its URL, which is all that requests need besides its key.
     :ivar contact: the contact that was sent to the CA.
@@ -76,7 +82,7 @@ SaveRecord = Callable[[AccountRecord | None], None]
 
 
 def decode_response(kind: type[T], body: bytes) -> T:
-    """Decode the JSON body of a response.
+    """Decode the JSON body of a CA's response.
 
     :raises AcmeError: it is invalid.
     """
@@ -87,7 +93,7 @@ def decode_response(kind: type[T], body: bytes) -> T:
 
 
 class AcmeSession:
-    """Requests to a CA on behalf of an account.
+    """Sends signed ACME requests to a CA, and registers the account on first use.
 
     :param http: sends the requests.
     :param now: returns the wall-clock time.
@@ -286,7 +292,7 @@ TERMS_SECONDS = 5.0
 
 
 async def find_terms(reactor: Any, clock: IReactorTime, settings: Settings) -> str:
-    """Return the URL of the configured CA's terms; empty if it has none."""
+    """Return the URL of the configured CA's terms of service; empty if it has none."""
     http = None
     try:
         http = CaHttpClient(
@@ -310,7 +316,9 @@ SECRET_BYTES_MAX = 4096
 
 @dataclass(frozen=True)
 class ExternalAccountBinding:
-    """:ivar key_id: the customer's id.
+    """Credentials that link an ACME account to a CA's customer (RFC 8555, 7.3.4).
+
+    :ivar key_id: the customer's id.
     :ivar mac_key: the shared secret, base64url.
     """
 
@@ -323,7 +331,7 @@ class ExternalAccountBinding:
 
 
 def account_binding(settings: Settings) -> ExternalAccountBinding | None:
-    """Return the configured binding.
+    """Read the ACME external account binding from the settings; None if there is none.
 
     :raises CertificateError: it is incomplete, or the secret is invalid.
     """

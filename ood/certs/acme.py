@@ -39,7 +39,7 @@ Resolve = Callable[[str], Deferred[list[str]]]
 
 
 def resolve_addresses(name: str) -> list[str]:
-    """Return a name's addresses. Blocks, so call it in a thread."""
+    """Resolve a host name to its IP addresses. Blocks, so call it in a thread."""
     try:
         found: Any = socket.getaddrinfo(name, 443, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
@@ -61,7 +61,7 @@ def is_own_address(address: str) -> bool:
 async def diagnose_dns(
     name: str, resolve: Resolve, ours: Callable[[str], bool] = is_own_address
 ) -> str:
-    """Return a likely reason why ``name`` failed; empty if none is found."""
+    """Return a DNS problem that may explain a domain's failed ACME validation, or ""."""
     if name.startswith("*."):
         return ""
     addresses = await resolve(name)
@@ -114,7 +114,7 @@ class AccountFiles:
 
 
 class AcmeIssuer:
-    """The configured CA, and the service that gets certificates from it.
+    """Builds and runs the ACME client and issuing service for the configured CA.
 
     :param responders: the responders that answer challenges through the proxy.
     :param ended: called after each attempt to get a certificate.

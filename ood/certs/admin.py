@@ -29,6 +29,8 @@ UPLOADED = "uploaded"
 
 
 class CertificateAdmin:
+    """Implements ``ood cert``: lists, adds, renews, revokes and removes certificates."""
+
     log = Logger()
 
     def __init__(self, manager: CertificateManager) -> None:
@@ -192,7 +194,7 @@ class CertificateAdmin:
         text = f"the certificate for {status.name} was removed"
         self._manager.report(status.name, text, "removed")
 
-    # -- certificates in copies of apps
+    # -- certificates in snapshots of apps
 
     def export(self, names: Iterable[str]) -> Mapping[str, bytes]:
         """Return key and chain of the certificates for ``names``, by the first name each serves."""

@@ -43,6 +43,8 @@ T = TypeVar("T", "AcmeOrder", "AcmeAuthorization")
 
 
 class AcmeOrder(msgspec.Struct):
+    """A request for a certificate, as the CA reports its state (RFC 8555, 7.1.3)."""
+
     status: str
     authorizations: list[str] = []
     finalize: str = ""
@@ -52,7 +54,7 @@ class AcmeOrder(msgspec.Struct):
 
 
 class OfferedChallenge(msgspec.Struct):
-    """A challenge as listed in an authorization."""
+    """An ACME challenge that the CA offers in an authorization."""
 
     type: str
     url: str = ""
@@ -62,29 +64,37 @@ class OfferedChallenge(msgspec.Struct):
 
 
 class AcmeIdentifier(msgspec.Struct):
+    """The domain name that an ACME authorization is for."""
+
     value: str
     type: str = "dns"
 
 
 class AcmeAuthorization(msgspec.Struct):
+    """The state of a CA's validation of one domain, with its challenges (RFC 8555, 7.1.4)."""
+
     status: str
     identifier: AcmeIdentifier
     challenges: list[OfferedChallenge] = []
 
 
 class SuggestedWindow(msgspec.Struct):
+    """The period in which a CA suggests renewing a certificate, as sent (RFC 9773)."""
+
     start: datetime
     end: datetime
 
 
 class RenewalInfo(msgspec.Struct, rename="camel"):
-    """When the CA suggests renewing a certificate."""
+    """A CA's response that suggests when to renew a certificate (RFC 9773)."""
 
     suggested_window: SuggestedWindow
 
 
 class Challenge:
-    """A challenge, with the attributes of acme.challenges that txacme's responders use.
+    """An ACME challenge with its computed answers.
+
+    It has the attributes of ``acme.challenges`` that txacme's responders use.
 
     :ivar typ: its type.
     :ivar token: the CA's token.
@@ -105,7 +115,7 @@ class Challenge:
 
 
 class AcmeClient:
-    """Gets certificates from the CA of a session."""
+    """Orders and revokes certificates at a CA, through an ACME session."""
 
     def __init__(self, session: AcmeSession, clock: IReactorTime) -> None:
         self.session = session

@@ -18,7 +18,9 @@ Report = Callable[[str, str, str], None]
 
 @dataclass(frozen=True)
 class CertificateContext:
-    """:ivar directory: where certificates are stored.
+    """The directory, clocks and callbacks shared by the objects that manage certificates.
+
+    :ivar directory: where certificates are stored.
     :ivar clock: for intervals and timeouts.
     :ivar now: returns the wall-clock time, for comparison with certificates.
     :ivar changed: called after the served certificates changed.

@@ -80,7 +80,7 @@ class AcmeError(OodError):
 
 
 def error_from_problem(plain: Any, status: int = 0, retry_after: float | None = None) -> AcmeError:
-    """Return the error for a problem document (RFC 7807)."""
+    """Convert a CA's problem document (RFC 7807) to an :class:`AcmeError`."""
     document = plain if isinstance(plain, dict) else {}
     kind = str(document.get("type") or "unknown").rpartition(":")[2]
     detail = str(document.get("detail") or (f"status {status}" if status else ""))

@@ -29,7 +29,7 @@ def make_private_directory(directory: Path) -> None:
 
 
 def write_private(path: Path, content: bytes) -> None:
-    """Replace ``path`` atomically, and wait until it is on disk."""
+    """Write a file atomically and durably, in a directory that only ood's user can enter."""
     make_private_directory(path.parent)
     replace_file(path, content)
 

@@ -41,7 +41,7 @@ _FORMS = "PEM, DER, PKCS#7 (.p7b) and PKCS#12 (.pfx)"
 
 
 class PasswordError(ValueError):
-    """The file needs a password, or the given password is wrong."""
+    """A key or certificate file needs a password, or the given password is wrong."""
 
 
 def read_certificates(content: bytes, password: bytes | None = None) -> list[bytes]:

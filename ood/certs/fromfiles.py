@@ -43,7 +43,9 @@ Stamp = tuple[tuple[int, int, int], ...]
 
 
 class CertificatePaths(msgspec.Struct, frozen=True, omit_defaults=True):
-    """:ivar cert: the certificate, followed by the intermediates.
+    """The paths of a user-supplied certificate's files.
+
+    :ivar cert: the certificate, followed by the intermediates.
     :ivar key: its private key.
     :ivar chain: a file with the intermediates, if they aren't in ``cert``.
     :ivar password: a file whose first line is the password for the other files, if needed.
@@ -62,7 +64,7 @@ class CertificatePaths(msgspec.Struct, frozen=True, omit_defaults=True):
 
 @dataclass
 class FileCertificate:
-    """A certificate from files.
+    """A user-supplied certificate, as last loaded from its files.
 
     :ivar problem: why the files' current content isn't used; empty if it is.
     :ivar warning: names that it may not serve, or a missing intermediate; empty if neither.
@@ -119,7 +121,7 @@ def _read_list(path: Path) -> dict[str, CertificatePaths]:
 
 
 class FileCertificates:
-    """All certificates from files.
+    """Keeps the user-supplied certificates, and reloads them when their files change.
 
     :param directory: holds the list, and a copy of each certificate's last valid content, so that
         the certificate survives a restart while its files are invalid.
@@ -288,7 +290,7 @@ def _only_root_can_write(paths: CertificatePaths) -> bool:
 
 
 def require_absolute_paths(cert: str, key: str, chain: str, password: str = "") -> CertificatePaths:
-    """Return the paths of a certificate.
+    """Check that a certificate's file paths are absolute, and bundle them.
 
     :raises ConflictError: one is relative.
     """

@@ -44,7 +44,9 @@ class CaTransport(Interface):
 
 
 class CaHttpClient:
-    """:param reactor: an IReactorTCP and IReactorTime.
+    """An HTTPS client for a CA, with limits on concurrency, time and response size.
+
+    :param reactor: an IReactorTCP and IReactorTime.
     :param clock: for timeouts.
     :param ca_file: PEM file of trusted roots; the system's if None.
     """

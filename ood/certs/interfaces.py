@@ -14,7 +14,7 @@ from zope.interface import Attribute, Interface
 
 
 class IResponder(Interface):
-    """Answers one type of challenge."""
+    """Answers one type of ACME challenge."""
 
     challenge_type: str = Attribute("The type, such as ``http-01``.")
 

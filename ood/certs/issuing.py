@@ -57,7 +57,7 @@ VALIDATION_FAILURES = frozenset({"dns", "connection", "tls", "unauthorized", "in
 
 
 class AcmeIssuingService(Service):
-    """Gets and renews the certificates of names.
+    """Obtains certificates for a set of domains by ACME, and renews them when due.
 
     :param issued: the store for issued certificates.
     :param client: sends requests to the CA.

@@ -12,7 +12,9 @@ from ood.certs.files import read_record, write_record
 
 
 class IssuanceRecord(msgspec.Struct, kw_only=True, rename="camel", omit_defaults=True):
-    """:ivar ca_profile: directory URL and profile of the certificate's order; empty if unknown.
+    """The stored retry and renewal state of one domain's certificate.
+
+    :ivar ca_profile: directory URL and profile of the certificate's order; empty if unknown.
     :ivar failures: consecutive failures since the last success.
     :ivar next_try: time before which no attempt is made.
     :ivar problem: the last failure, in words.
@@ -27,7 +29,7 @@ class IssuanceRecord(msgspec.Struct, kw_only=True, rename="camel", omit_defaults
 
 
 class PendingOrder(msgspec.Struct, kw_only=True, rename="camel"):
-    """An unfinished order.
+    """An unfinished ACME order, stored so that it can be resumed after a restart.
 
     :ivar url: the order's URL at the CA.
     :ivar key: the private key for its certificate.
@@ -39,7 +41,10 @@ class PendingOrder(msgspec.Struct, kw_only=True, rename="camel"):
 
 
 class IssuanceJournal:
-    """Stores the names' records in one file, and each unfinished order in its own."""
+    """Keeps each domain's ACME failures, renewal window and unfinished order on disk.
+
+    Stores the names' records in one file, and each unfinished order in its own.
+    """
 
     log = Logger()
 

@@ -34,7 +34,7 @@ AUTHORITY_NAME = "ood: names of this machine"
 
 
 class LocalAuthority:
-    """Creates certificates on first use, and stores them.
+    """ood's own CA for local names such as ``localhost``; issues certificates on first use.
 
     :param directory: for the CA and its certificates.
     :ivar made: the certificates created or loaded in this run.

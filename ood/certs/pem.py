@@ -34,20 +34,23 @@ _LOGGED = ExtensionOID.PRECERT_SIGNED_CERTIFICATE_TIMESTAMPS
 
 
 def split_pem(data: bytes) -> list[bytes]:
+    """Split PEM data into its blocks, each ending with a newline."""
     return [one if one.endswith(b"\n") else one + b"\n" for one in _PEM.findall(data)]
 
 
 def to_der(chain: bytes) -> bytes:
+    """Return the first certificate of a PEM chain as DER."""
     certificate = x509.load_pem_x509_certificate(chain)
     return certificate.public_bytes(serialization.Encoding.DER)
 
 
 def new_key() -> bytes:
+    """Generate a P-256 private key, as PEM."""
     return key_pem(ec.generate_private_key(ec.SECP256R1()))
 
 
 def load_signer(pem: bytes) -> ec.EllipticCurvePrivateKey:
-    """Load a key that :func:`new_key` returned.
+    """Load an elliptic-curve private key from PEM, as :func:`new_key` returns it.
 
     :raises CertificateError: it is damaged.
     """
@@ -69,7 +72,7 @@ def make_csr(names: tuple[str, ...], key: bytes) -> bytes:
 
 
 def read_leaf(certificate: x509.Certificate) -> LeafInfo:
-    """Extract the data of a certificate."""
+    """Extract the host names, validity period and issuer of a certificate."""
     names: list[str] = []
     try:
         found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
@@ -170,7 +173,7 @@ def _public_key_of_pem(pem: bytes) -> PublicKeyTypes:
 
 
 def load_pem_objects(objects: list[bytes], source: str) -> tuple[Certificate, LeafInfo]:
-    """Return the certificate that a store keeps as key, leaf and chain."""
+    """Load a certificate from a list of PEM blocks: its key, leaf and chain."""
     keys = [one for one in objects if b"PRIVATE KEY-" in one]
     if not keys:
         raise CertificateError("there is no private key in it")
@@ -178,7 +181,7 @@ def load_pem_objects(objects: list[bytes], source: str) -> tuple[Certificate, Le
 
 
 def make_challenge(name: str, now: datetime, digest: bytes = b"") -> Certificate:
-    """Return a temporary self-signed certificate for use during a validation.
+    """Return a temporary self-signed certificate for use during an ACME validation.
 
     :param digest: SHA-256 of the key authorization, if it answers a tls-alpn-01 challenge.
     """
@@ -194,7 +197,7 @@ def make_challenge(name: str, now: datetime, digest: bytes = b"") -> Certificate
 
 
 def find_weakness(chain_pem: bytes) -> str:
-    """Return why no client would accept a chain; empty if nothing is found.
+    """Describe a weak key or signature in a certificate chain; empty if there is none.
 
     A root at its end is ignored, because it isn't sent.
     """

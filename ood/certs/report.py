@@ -16,7 +16,7 @@ TERMS_NOT_ACCEPTED = "the CA's terms have not been accepted: ood config --set ac
 
 @dataclass(frozen=True)
 class DomainState:
-    """State of a public name.
+    """The certificate of a public domain, and any problem with it.
 
     :ivar certificate: the certificate being served.
     :ivar problem: why there is none, or it couldn't be renewed.
@@ -68,6 +68,7 @@ def _state(served: object, wanted: object, failed: bool, *, agreed: bool | None)
 
 
 def certificate_metrics(statuses: Iterable[CertificateStatus]) -> list[Metric]:
+    """Return metrics for each certificate's expiry time, and for whether it has a problem."""
     found = []
     for status in statuses:
         if status.source == "acme" and not status.apps:

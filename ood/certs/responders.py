@@ -26,7 +26,7 @@ from ood.interfaces import Certificate, RunCommand
 
 @implementer(IResponder)
 class HttpResponder:
-    """http-01: answers requests for a token.
+    """Holds the answers to ACME http-01 challenges, for the proxy to serve.
 
     The host doesn't matter: an app may redirect the CA to another of its names, tokens can't be
     guessed, and an answer is useless without the account's key.
@@ -56,7 +56,7 @@ class HttpResponder:
 
 @implementer(IResponder)
 class TlsResponder:
-    """tls-alpn-01: serves a special certificate for a name.
+    """Creates the temporary certificates that answer ACME tls-alpn-01 challenges.
 
     :param now: returns the wall-clock time.
     :param changed: called after a change.
@@ -97,7 +97,7 @@ AwaitReplication = Callable[[], "Deferred[None]"]
 
 @implementer(IResponder)
 class DnsHookResponder:
-    """dns-01: runs a command that sets and removes TXT records.
+    """Answers ACME dns-01 challenges with a command that sets and removes TXT records.
 
     :param command: the command with its first arguments.
     :param journal: a file with the records that are set, so that a crash leaves none behind.

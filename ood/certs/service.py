@@ -1,4 +1,4 @@
-"""The certificates as a part of the service.
+"""The certificate subsystem of the service.
 
 Many installations serve no HTTPS, so the rest of the package and its libraries are imported only
 when there is a certificate, or one is needed.
@@ -35,7 +35,7 @@ Publish = Callable[..., Any]
 
 @implementer(ICertificateAdmin, ICertificateExports)
 class CertificateService(Service):
-    """Keeps the certificates that the document needs.
+    """The service that obtains, renews and provides the TLS certificates of all apps.
 
     :param directory: where they are stored.
     :param publish: receives events.
@@ -183,7 +183,7 @@ class CertificateService(Service):
         """
         self._subscribers.append((changed, validating))
 
-    # copies of apps
+    # snapshots of apps
 
     def export(self, names: Iterable[str]) -> Mapping[str, bytes]:
         return {} if self._manager is None else self._admin().export(names)
@@ -201,7 +201,7 @@ class CertificateService(Service):
         )
 
     def has_certificate(self, name: str) -> bool:
-        """Whether a public name has one; expiry doesn't move an app back to HTTP."""
+        """Whether a public name has a certificate; expiry doesn't move an app back to HTTP."""
         return bool(self._manager and not is_local(name) and self._manager.certificate_for(name))
 
     def _state_of(self, name: str) -> DomainState:

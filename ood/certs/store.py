@@ -25,7 +25,9 @@ _NAME = re.compile(r"(\*\.)?[a-z0-9_-][a-z0-9._-]*")
 
 @implementer(ICertificateStore)
 class DirectoryStore:
-    """Files in a directory, with modes 0600 and 0700; an empty file requests a certificate.
+    """Stores certificates in a directory, as one PEM file for each host name.
+
+    The modes are 0600 and 0700. An empty file requests a certificate.
 
     A wildcard's file begins with ``_`` in place of the asterisk. Only :meth:`store` and
     :meth:`remove` change or delete files.
@@ -78,18 +80,20 @@ class DirectoryStore:
 
 
 def host_from_stem(name: str) -> str:
-    """Return the host name for a file's stem."""
+    """Return the host name for a certificate file's stem, in which ``_`` stands for ``*``."""
     return "*" + name[1:] if name.startswith("_.") else name
 
 
 @dataclass(frozen=True)
 class IssuedCertificate:
+    """A certificate obtained from a CA, with its parsed details."""
+
     certificate: Certificate
     leaf: LeafInfo
 
 
 class IssuedCertificates:
-    """The only owner of issued certificates.
+    """The certificates obtained from a CA, in memory and on disk; all changes go here.
 
     :param store: read now, and written to with each change.
     """

@@ -57,7 +57,9 @@ LOCALHOST = "localhost"
 
 @dataclass(frozen=True)
 class CertificatePlan:
-    """:ivar hosts: the host names of each app.
+    """The apps' host names, grouped by the certificate they get: public, local or none.
+
+    :ivar hosts: the host names of each app.
     :ivar public: names of running apps that need a certificate of a public CA.
     :ivar local: names that the local CA certifies.
     :ivar without: why the others have no certificate, by name.
@@ -90,7 +92,9 @@ EMPTY_PLAN = CertificatePlan({}, (), frozenset(), {})
 def plan_certificates(
     hosts: Mapping[str, tuple[str, ...]], running: Iterable[str]
 ) -> CertificatePlan:
-    """:param hosts: the host names of each app.
+    """Decide which host names get a public certificate, a local one, or none.
+
+    :param hosts: the host names of each app.
     :param running: the apps that should run.
     """
     every = dict.fromkeys(host for names in hosts.values() for host in names)

@@ -34,6 +34,8 @@ EARLY_LEAST_AGE_SECONDS = 6 * 3600
 
 
 class RenewalState(Enum):
+    """The urgency of renewing a certificate: not due, due, or overdue (``PANIC``)."""
+
     VALID = "valid"
     REISSUE = "reissue"
     PANIC = "panic"
@@ -41,6 +43,8 @@ class RenewalState(Enum):
 
 @dataclass(frozen=True)
 class Validity:
+    """A certificate's validity period, in seconds since the epoch."""
+
     start: float
     end: float
 
@@ -61,7 +65,7 @@ class RenewalWindow(msgspec.Struct, frozen=True):
 def renewal_state(
     validity: Validity | None, now: float, window: RenewalWindow | None = None
 ) -> RenewalState:
-    """Return the state of a certificate with this lifetime; None means no certificate."""
+    """Return how urgently a certificate needs renewal; ``validity`` is None without one."""
     if validity is None:
         return RenewalState.PANIC
     left, lifetime = validity.end - now, validity.end - validity.start
@@ -85,7 +89,7 @@ def renewal_time(validity: Validity, window: RenewalWindow | None = None) -> flo
 
 
 def backoff_seconds(failures: int, retry_after: float | None = None) -> float:
-    """Return the pause after a number of consecutive failures.
+    """Return the delay before the next certificate order, after consecutive failures.
 
     :param retry_after: the delay that the CA asked for.
     """
@@ -97,7 +101,7 @@ def backoff_seconds(failures: int, retry_after: float | None = None) -> float:
 
 
 class OrderRateLimit:
-    """Limits the rate of orders: the first ones start at once, then as the window allows."""
+    """Limits the rate of certificate orders with a sliding window."""
 
     def __init__(self) -> None:
         self._slots: deque[float] = deque(maxlen=ORDERS_MAX)
@@ -113,7 +117,7 @@ class OrderRateLimit:
 
 @dataclass(frozen=True)
 class LeafInfo:
-    """Data of a leaf certificate.
+    """The host names, validity period and issuer of a leaf certificate.
 
     :ivar issuer: the issuer's name.
     :ivar ari_id: its id for renewal information (RFC 9773); empty if it can have none.
@@ -136,7 +140,7 @@ def why_unfit(new: LeafInfo, wanted: Iterable[str], now: float) -> str:
 
 
 def why_worse(old: LeafInfo | None, new: LeafInfo, now: float) -> str:
-    """Return why ``new`` must not replace ``old``; empty if it may."""
+    """Return why the certificate ``new`` must not replace ``old``; empty if it may."""
     if old is None or old.validity.end <= now:
         return ""
     missing = [name for name in old.names if not covers_name(new.names, name)]

@@ -23,7 +23,7 @@ Put = Callable[[Mapping[str, "bytes | None"]], "Deferred[None]"]
 
 
 class ClusterChallenge(msgspec.Struct, frozen=True):
-    """A challenge that one machine has started.
+    """A pending ACME challenge, as sent to the other machines of the cluster.
 
     :ivar name: the name to validate.
     :ivar thumbprint: the thumbprint of the account key.
@@ -35,7 +35,7 @@ class ClusterChallenge(msgspec.Struct, frozen=True):
 
 
 class ClusterChallenges:
-    """The answers of all machines.
+    """Shares ACME challenge responses in a cluster, so that any machine can answer the CA.
 
     :param me: the name of this machine.
     :param others: returns the names of the other machines that a CA may reach.
@@ -131,7 +131,7 @@ class ClusterChallenges:
 
 @implementer(IResponder)
 class ClusterResponder:
-    """Responds to one type of challenge on all machines."""
+    """Answers one type of ACME challenge on all machines of a cluster."""
 
     def __init__(self, challenge_type: str, answers: ClusterChallenges) -> None:
         self.challenge_type = challenge_type

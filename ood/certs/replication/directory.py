@@ -57,7 +57,9 @@ def _suffixes(name: str) -> tuple[str, ...]:
 
 
 class RecordDirectory:
-    """Records of a directory.
+    """Reads and writes the certificate directory as records, the units of replication.
+
+    A record is a group of files that differ only in their suffix, such as a key and its account.
 
     Readers get all files of a record as they were written together, because neither this class nor
     any writer yields to the reactor in between.
@@ -117,7 +119,7 @@ class RecordDirectory:
 
 
 def merge_record(name: str, ours: Content, theirs: Content) -> Content:
-    """Merge the independent changes of two machines to a record."""
+    """Merge two machines' conflicting versions of a record in the certificate directory."""
     if not ours or not theirs:
         return ours or theirs
     if name.startswith(("acme/", "files/")):
@@ -149,7 +151,7 @@ def _pem_of(record: bytes) -> bytes:
 
 
 class ReplicatedDirectory:
-    """Applies other machines' changes to the directory, and publishes local ones.
+    """Keeps the certificate directory in sync with the other machines of a cluster.
 
     :param agreed: a file with the digests of the last common version, so that a removed record
         doesn't return from a machine that was away.
@@ -194,9 +196,9 @@ class ReplicatedDirectory:
         self._compare({*self._theirs, *self._agreed, *self._records.names()} if first else values)
 
     def save(self) -> Deferred[None]:
-        """Fire when a majority of the machines has the directory's current content.
+        """Fire when a quorum of the machines has the directory's current content.
 
-        Fails with :class:`~ood.errors.UnavailableError` if there is no majority.
+        Fails with :class:`~ood.errors.UnavailableError` if there is no quorum.
         """
         if self._known:
             self._compare({*self._agreed, *self._records.names()})

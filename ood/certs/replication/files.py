@@ -28,7 +28,7 @@ SUFFIX = ".json"
 
 
 class ReplicatedCertificate(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A machine's record of a certificate from files.
+    """A user-supplied certificate, as published to the other machines of a cluster.
 
     :ivar machine: the machine that has the files.
     :ivar pem: key and chain.
@@ -57,7 +57,7 @@ def import_peer_certificates(directory: Path, machine: str) -> None:
 
 
 class ReplicatedCertificates:
-    """The records of all machines.
+    """The user-supplied certificates that the machines of a cluster have published.
 
     :param directory: has one record for each certificate.
     :ivar certificates: usable certificates by name, including this machine's own.

@@ -43,10 +43,10 @@ Ask = Callable[[str, str, str], "Deferred[CertificateStatus]"]
 
 @dataclass(frozen=True)
 class ClusterDependencies:
-    """The other machines of the cluster.
+    """The cluster services that certificate replication needs.
 
     :ivar agreed: the file with the last common version.
-    :ivar has: whether an IP address belongs to one of them.
+    :ivar has: whether an IP address belongs to a member of the cluster.
     """
 
     store: IReplicatedStore
@@ -57,7 +57,7 @@ class ClusterDependencies:
 
 
 class IssuingServer(msgspec.Struct, frozen=True):
-    """The machine that orders now.
+    """The cluster member whose turn it is to order certificates from the CA.
 
     :ivar turn: unique for each turn.
     :ivar problem: why it can't order, although it is its turn.
@@ -97,9 +97,9 @@ class ClusterCertificateManager(CertificateManager):
         return {**self._replicated_files.certificates, **self.file_certificates.certificates}
 
     def replicated(self) -> Deferred[None]:
-        """Fire when stored data is replicated to a majority of the machines.
+        """Fire when stored data is replicated to a quorum of the machines.
 
-        Fails with :class:`~ood.errors.UnavailableError` if there is no majority.
+        Fails with :class:`~ood.errors.UnavailableError` if there is no quorum.
         """
         if not self._store.quorum:
             reason = "this server has no quorum"
@@ -107,7 +107,7 @@ class ClusterCertificateManager(CertificateManager):
         return self._replica.save()
 
     def order_problem(self, name: str) -> str:
-        """Also report a missing majority, from the day on which the certificate is due."""
+        """Return why no certificate can be ordered; lack of quorum counts once it is due."""
         issued = self.issued.by_name.get(name)
         validity = None if issued is None else issued.leaf.validity
         is_due = renewal_state(validity, self.now().timestamp()) is not RenewalState.VALID
