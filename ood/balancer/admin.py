@@ -20,7 +20,7 @@ SHOWN_FAILURES = 5
 
 @implementer(ILayer4Admin)
 class Layer4Admin:
-    """Stores and applies changes, or does neither.
+    """Changes the load balancer's services: stores and applies a change, or does neither.
 
     :param balancer: applies the changes.
     :param stored: returns the stored services.

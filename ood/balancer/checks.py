@@ -53,7 +53,7 @@ class _CheckedServer:
 
 
 class HealthChecker:
-    """Probes the servers of services that have a check."""
+    """Runs the periodic health checks of the load balancer's backend servers."""
 
     log = Logger()
 
@@ -149,7 +149,7 @@ async def probe_server(
     handshakes: Handshakes,
     run: RunCommand,
 ) -> str | None:
-    """Probe a server by its service's check; return why it counts as dead, or None."""
+    """Run one health check of a backend server; return why it failed, or None."""
     check = service.check
     assert check is not None
     if check.type == "script":

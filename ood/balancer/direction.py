@@ -21,12 +21,14 @@ IDLE_PIPES_MAX = 64
 
 
 class Pipe(NamedTuple):
+    """The two descriptors of a kernel pipe, for splice(2)."""
+
     read_end: int
     write_end: int
 
 
 class PipePool:
-    """Idle pipes, all of them empty."""
+    """A pool of empty kernel pipes, which the TCP relay reuses for splice(2)."""
 
     def __init__(self) -> None:
         self._idle: list[Pipe] = []
@@ -75,7 +77,10 @@ _SPLICE = os.SPLICE_F_NONBLOCK | os.SPLICE_F_MOVE
 
 
 class RelayDirection:
-    """:ivar finished: the source has ended and the sink was shut down."""
+    """Copies data from one socket to another, for one direction of a relayed connection.
+
+    :ivar finished: the source has ended and the sink was shut down.
+    """
 
     __slots__ = (
         "_full_reads",

@@ -32,7 +32,9 @@ AUTO = ("ipvs", "userspace")
 
 
 class SplitBalancer(MultiService):
-    """Distributes services to the engines that can carry them.
+    """A load balancer that runs each service in its main engine, or else in a relay.
+
+    The main engine is usually the kernel's IPVS, which lacks some features.
 
     :param relay: carries the services that ``first`` refuses; None if there is only one engine.
     :ivar serves: whether this machine serves a service; see :meth:`refilter`.
@@ -105,7 +107,7 @@ class SplitBalancer(MultiService):
 
 
 def choose_engine(setting: str, reactor: Any, clock: IReactorTime) -> tuple[IEngine, IEngineMaker]:
-    """Return the engine that the setting asks for, and its maker.
+    """Create the load balancer engine that ``balancerEngine`` names; also return its maker.
 
     ``auto`` takes the kernel's IPVS where it can be configured, and relays in this process
     otherwise.
@@ -134,7 +136,7 @@ def make_balancer(
     prober: Prober,
     on_health: OnHealth = lambda *_: None,
 ) -> SplitBalancer:
-    """Return the balancer that the setting asks for.
+    """Create the load balancer for a value of the setting ``balancerEngine``.
 
     With ``auto`` and a working IPVS, the relay runs beside the kernel engine.
 

@@ -17,12 +17,14 @@ from ood.model.services import Service
 
 
 class StepFailure(NamedTuple):
+    """A change that the load balancer's engine couldn't apply, with the reason."""
+
     step: Step
     reason: str
 
 
 class IEngine(Interface):
-    """Distributes connections: the kernel's IPVS or a relay in this process."""
+    """A load balancer implementation: the kernel's IPVS, or a relay in this process."""
 
     name: str = Attribute("the engine's name in settings and messages")
 
@@ -43,7 +45,7 @@ class IEngine(Interface):
 
 
 class IBalancer(Protocol):
-    """Keeps the engines in sync with the configured services."""
+    """A load balancer, which keeps its engines in sync with the configured services."""
 
     @property
     def failures(self) -> tuple[StepFailure, ...]:
@@ -63,7 +65,7 @@ class IBalancer(Protocol):
 
 
 class IEngineMaker(Interface):
-    """A plugin that makes an engine; see :mod:`ood.common.registry`."""
+    """A plugin that creates a load balancer engine; see :mod:`ood.common.registry`."""
 
     name: str = Attribute("the engine's name in the setting balancerEngine")
     lasting: bool = Attribute("whether its services keep working after ood exits")
@@ -76,7 +78,7 @@ class IEngineMaker(Interface):
 
 
 class ILayer4(Interface):
-    """The L4 services of this installation, for the API."""
+    """Lists and replaces the TCP and UDP load balancer's services, for the API."""
 
     def services() -> tuple[Service, ...]:
         """Return the services in order."""
@@ -92,7 +94,7 @@ class ILayer4(Interface):
 
 
 class ILayer4Admin(ILayer4):
-    """Adds methods for administrators' clients."""
+    """The load balancer's API, extended by default forwarding methods and drain status."""
 
     def with_default_forwarders(service: Service) -> Service:
         """Return ``service`` with a forwarding method for each server that has none."""

@@ -88,7 +88,7 @@ _UNSUPPORTED = {
 
 @implementer(IEngine)
 class KernelEngine:
-    """Services in the kernel's IPVS table."""
+    """The load balancer engine that configures the kernel's IPVS through netlink."""
 
     log = Logger()
     name = "ipvs"
@@ -182,7 +182,7 @@ class KernelEngine:
 
 
 def describe_errno(error: int) -> str:
-    """Translate an errno of IPVS."""
+    """Return a message that explains an errno from IPVS."""
     return _REASONS.get(error, os.strerror(error))
 
 

@@ -65,6 +65,7 @@ class NetlinkTransport(Protocol):
 
 
 def open_transport() -> NetlinkTransport:
+    """Open a generic netlink socket with a receive timeout."""
     try:
         sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_GENERIC)
     except OSError as error:
@@ -76,7 +77,7 @@ def open_transport() -> NetlinkTransport:
 
 
 class NetlinkChannel:
-    """Requests and answers of a generic netlink family.
+    """A synchronous client for one generic netlink family, such as IPVS.
 
     :ivar family: the family's number in this kernel.
     """

@@ -30,14 +30,14 @@ FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 
 
 class ListenError(OodError):
-    """The service's address can't be bound."""
+    """A load balancer service's address can't be bound."""
 
     code = "cannot_listen"
 
 
 @dataclass
 class RelayTimeouts:
-    """Idle timeouts in seconds; the kernel's defaults."""
+    """The idle and connect timeouts of relayed connections; idle defaults are IPVS's."""
 
     tcp_seconds: float = 900.0
     udp_seconds: float = 300.0
@@ -46,7 +46,7 @@ class RelayTimeouts:
 
 @dataclass
 class RelayContext:
-    """Context shared by all relays.
+    """The poller, clock and state shared by all of the load balancer's TCP and UDP relays.
 
     A client that is one of the relays' own sockets is refused: its traffic would loop until
     descriptors run out.
@@ -98,11 +98,12 @@ def _listen_error(key: VirtualKey, error: OSError) -> ListenError:
 
 
 def format_address(address: bytes) -> str:
+    """Convert a packed IPv4 or IPv6 address to text."""
     return socket.inet_ntop(socket.AF_INET if len(address) == 4 else socket.AF_INET6, address)
 
 
 class Relay:
-    """One service of the userspace engine; subclasses relay the traffic."""
+    """Base class for a load balancer service that forwards TCP or UDP in this process."""
 
     def __init__(self, key: VirtualKey, settings: VirtualSettings, context: RelayContext) -> None:
         self.key = key
@@ -173,7 +174,7 @@ Endpoint = tuple[str, int]
 
 
 def proxy_protocol_header(version: int, client: Endpoint, service: Endpoint) -> bytes:
-    """Return the header for a connection of ``client`` to ``service``.
+    """Return the PROXY protocol header for a connection of ``client`` to ``service``.
 
     :param version: 1 (text) or 2 (binary).
     """
@@ -194,7 +195,7 @@ SMOOTHING = 4
 
 @dataclass(slots=True, eq=False)
 class TrafficMeter:
-    """Totals, and rates that :meth:`sample` estimates.
+    """Counts relayed connections, packets and bytes, and estimates their rates.
 
     A relay doesn't see packets: ``packets`` counts datagrams of UDP, and reads of TCP.
     """

@@ -52,7 +52,7 @@ _EXHAUSTED = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
 
 
 class RelayedConnection:
-    """A client's connection and the one to its server."""
+    """Forwards data between a client's TCP connection and a backend server."""
 
     __slots__ = (
         "_address",
@@ -106,7 +106,7 @@ class RelayedConnection:
         if self.connected:
             self._event(events, self._upstream, self._downstream)
         else:
-            self._early_events |= events  # a proxy process is reported once
+            self._early_events |= events  # edge-triggered epoll reports it only once
 
     def _server_event(self, events: int) -> None:
         if self.connected:
@@ -217,7 +217,7 @@ class RelayedConnection:
 
 
 class TcpRelay(Relay):
-    """A TCP service."""
+    """Accepts TCP connections for a load balancer service, and relays them to its servers."""
 
     log = Logger()
 

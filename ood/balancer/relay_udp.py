@@ -37,7 +37,7 @@ FlowKey = tuple[object, ...]
 
 
 class UdpFlow:
-    """Datagrams between a client and a server."""
+    """Forwards UDP datagrams between one client and one backend server."""
 
     __slots__ = ("_relay", "client", "key", "last_active", "meter", "slot", "sock", "target")
 
@@ -109,7 +109,7 @@ class UdpFlow:
 
 
 class UdpRelay(Relay):
-    """A UDP service."""
+    """Receives UDP datagrams for a load balancer service, and relays them to its servers."""
 
     log = Logger()
 

@@ -40,6 +40,7 @@ def _host_and_port(address: bytes, port: int) -> str:
 
 
 def describe_service(key: VirtualKey) -> str:
+    """Return a load balancer service's name for messages, such as ``tcp 10.0.0.1:80``."""
     if key.mark:
         return f"firewall mark {key.mark}"
     protocol = _PROTOCOL_NAMES.get(key.protocol, str(key.protocol))
@@ -47,6 +48,7 @@ def describe_service(key: VirtualKey) -> str:
 
 
 def describe_step(step: Step) -> str:
+    """Describe a change to the load balancer, for logs and errors."""
     service = describe_service(step.service)
     match step:
         case AddService(_, settings):
@@ -70,7 +72,7 @@ def service_statistics(
     actual: Actual,
     health: Callable[[str, str], HealthState | None],
 ) -> dict[str, dict[str, object]]:
-    """Return statistics by service id; each has its ``servers`` by id."""
+    """Return load balancer statistics by service id; each has its ``servers`` by id."""
     answer: dict[str, dict[str, object]] = {}
     for service in services:
         existing = actual.get(virtual_key(service))
@@ -92,7 +94,7 @@ def service_statistics(
 
 
 class DrainingServer(NamedTuple):
-    """A server that is being drained.
+    """A removed backend server whose open connections are still allowed to finish.
 
     :ivar service: id of its service, which may have been removed, too.
     :ivar server: its id, made of its address.
@@ -109,7 +111,7 @@ class DrainingServer(NamedTuple):
 def draining_servers(
     draining: Mapping[ServerRef, float], actual: Actual, now: float
 ) -> list[DrainingServer]:
-    """Return the servers that are being drained.
+    """Return the backend servers being drained, with their remaining connections and time.
 
     :param draining: servers with the time until which they may keep their connections.
     """
@@ -143,6 +145,7 @@ _MEASURED = {
 
 
 def service_metrics(statistics: Mapping[str, Mapping[str, Any]]) -> list[Metric]:
+    """Convert the load balancer's statistics to metrics for each service and server."""
     metrics = []
     for service, of_service in statistics.items():
         rows = [("service", of_service, {"service": service})]

@@ -76,7 +76,7 @@ def read_json_body(request: Request) -> object:
 
 
 def error_text(error: OodError) -> str:
-    """Return the error text that clients of the original API match on.
+    """Return an error's text for the load balancer API, as clients of portal expect it.
 
     A single fault that they recognize is returned without its location.
     """
@@ -90,7 +90,7 @@ def error_text(error: OodError) -> str:
 def check_same_as_existing(
     existing: Service | Server, wanted: Service | Server, sent: object, instead: str
 ) -> None:
-    """Check that ``wanted`` doesn't differ from the existing entry.
+    """Check that a load balancer service or server to be added equals the existing one.
 
     Fields that the client left out don't differ, and neither does an empty list of servers: clients
     add them one by one.

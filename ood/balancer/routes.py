@@ -50,7 +50,9 @@ Handler = Callable[..., Coroutine[Deferred[Any], Any, StatusAndBody]]
 
 
 class Layer4Routes(LeafResource):
-    """:param token: the token that clients need.
+    """The HTTP resource for ``/services``: the REST API of the TCP and UDP load balancer.
+
+    :param token: the token that clients need.
     :param listeners: the addresses and ports on which ood itself listens for TCP; a service can't
         have one of them.
     :param may_see_all: returns whether a response may include health checks' payloads and script

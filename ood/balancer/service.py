@@ -44,7 +44,7 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 class OwnedServicesFile:
-    """Records which of the kernel's services are ood's, and for how long their servers may drain.
+    """A file that records which IPVS services are ood's, and their drain times.
 
     It is written before a service is created: a crash in between can leave a record without a
     service, but never a service without a record. A boot empties the kernel's table and voids the
@@ -79,7 +79,9 @@ class OwnedServicesFile:
 
 
 class BalancerService(TwistedService):
-    """:param ownership: None for an engine whose services end with the process.
+    """Keeps one load balancer engine in sync with the configuration and the health checks.
+
+    :param ownership: None for an engine whose services end with the process.
     :param port_of: returns the loopback port of an app, or None when it doesn't run; call
         :meth:`wake` when an app starts or stops.
     :ivar failures: steps that failed in the latest pass.

@@ -1,4 +1,4 @@
-"""The balancer as a part of the service.
+"""The load balancer subsystem of the service.
 
 Most installations have no L4 services, so the rest of the package is imported, and an engine
 opened, only when there is a service or a request to the L4 routes.
@@ -36,7 +36,7 @@ Listeners = Callable[[], Sequence[tuple[str, int]]]
 
 
 class LazyResource(LeafResource):
-    """A leaf that is created on the first request.
+    """A web resource that creates the real one on the first request.
 
     :param make: creates it; an exception becomes the response to this request.
     """
@@ -57,7 +57,7 @@ class LazyResource(LeafResource):
 
 
 class BalancerSubsystem(MultiService):
-    """Applies the store's services to the balancer, and changes through the API to the store.
+    """Connects the load balancer to the configuration and the API, loading it on demand.
 
     :param setting: the setting ``balancerEngine``.
     :param record: the file that records which of the kernel's services are ood's.

@@ -41,7 +41,7 @@ _RELAYS: dict[int, type[Relay]] = {PROTOCOLS["tcp"]: TcpRelay, PROTOCOLS["udp"]:
 
 @implementer(IEngine)
 class UserspaceEngine:
-    """Services as relays in this process."""
+    """The load balancer engine that relays TCP and UDP in this process, without IPVS."""
 
     name = "userspace"
 
@@ -147,7 +147,7 @@ _MARK_REASON = "only the kernel sees firewall marks"
 
 
 def unsupported_features(service: Service) -> list[Fault]:
-    """Return why a service, or a server of it, can't be relayed."""
+    """Return errors for the features of a service that the userspace load balancer lacks."""
     if service.type == "fwmark":
         return [Fault(f"{service.id}.type", _MARK_REASON, "tcp, udp, or balancerEngine ipvs")]
     forwarders = [

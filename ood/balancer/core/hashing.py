@@ -36,11 +36,15 @@ def fold_address(address: bytes) -> int:
 
 
 def bucket_of(address: bytes, port: int = 0) -> int:
+    """Hash an IP address and port to one of 256 buckets, as IPVS's sh and dh do."""
     return ((fold_address(address) + port) * GOLDEN_RATIO & _WORD) >> 24
 
 
 class HashingScheduler(Scheduler):
-    """A scheduler whose table is built on demand, not on every change."""
+    """Base class for schedulers that choose a backend server from a hash table.
+
+    The table is built on demand, not on every change.
+    """
 
     _table: list[Target] | None = None
 
@@ -58,12 +62,15 @@ class HashingScheduler(Scheduler):
 
 
 def round_robin_table(targets: list[Target]) -> list[Target]:
-    """Fill the table of sh and dh round robin."""
+    """Return a hash table for the sh and dh schedulers, filled with the servers in turn."""
     return [targets[index % len(targets)] for index in range(BUCKETS)]
 
 
 class DestinationHashing(HashingScheduler):
-    """dh: by destination address; buckets are assigned round robin."""
+    """The ``dh`` scheduler: chooses a server by a hash of the destination address.
+
+    Buckets are assigned round robin.
+    """
 
     def pick(self, flow: Flow) -> Target | None:
         target = self.table[bucket_of(flow.destination)] if self.table else None
@@ -71,7 +78,10 @@ class DestinationHashing(HashingScheduler):
 
 
 class SourceHashing(HashingScheduler):
-    """sh: by client address; a server gets as many consecutive buckets as its weight."""
+    """The ``sh`` scheduler: chooses a server by a hash of the client's address.
+
+    A server gets as many consecutive buckets as its weight.
+    """
 
     def fill(self) -> list[Target]:
         # Cap the weight: a target can't fill more than all buckets.
@@ -134,7 +144,7 @@ def half_sip_hash(value: int, key: int) -> int:
 
 
 class MaglevHashing(HashingScheduler):
-    """mh: consistent hashing of clients; few move when servers come and go."""
+    """The ``mh`` scheduler: consistent hashing, so few clients move when servers change."""
 
     def fill(self) -> list[Target]:
         """Fill the table with the servers' preferred slots in turn, by weight."""

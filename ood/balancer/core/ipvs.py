@@ -60,17 +60,22 @@ DESTINATION_ID_HEAD = _DEST_ID.size
 
 
 class ServiceRecord(NamedTuple):
+    """A virtual service as the kernel's IPVS lists it."""
+
     key: VirtualKey
     settings: VirtualSettings
     traffic: TrafficCounts
 
 
 class ServerRecord(NamedTuple):
+    """A backend server as the kernel's IPVS lists it."""
+
     key: ServerKey
     server: ActualServer
 
 
 def encode_service_id(key: VirtualKey) -> bytes:
+    """Encode the netlink attribute that identifies an IPVS service."""
     return encode_attribute(SERVICE, _service_id(key))
 
 
@@ -87,6 +92,7 @@ def _service_id(key: VirtualKey) -> bytes:
 
 
 def encode_service(key: VirtualKey, settings: VirtualSettings) -> bytes:
+    """Encode an IPVS service and its settings as a netlink attribute."""
     mask = settings.netmask
     packed_mask = mask.to_bytes(4, "big") if key.family == 4 else _U32.pack(mask)
     return encode_attribute(
@@ -100,6 +106,7 @@ def encode_service(key: VirtualKey, settings: VirtualSettings) -> bytes:
 
 
 def encode_server(key: ServerKey, settings: ServerSettings) -> bytes:
+    """Encode an IPVS backend server and its settings as a netlink attribute."""
     return _DEST.pack(
         *(DESTINATION_HEAD, DEST),
         *(20, DEST_ADDRESS, key.address),
@@ -113,6 +120,7 @@ def encode_server(key: ServerKey, settings: ServerSettings) -> bytes:
 
 
 def encode_server_id(key: ServerKey) -> bytes:
+    """Encode the netlink attribute that identifies an IPVS backend server."""
     return _DEST_ID.pack(
         *(DESTINATION_ID_HEAD, DEST),
         *(20, DEST_ADDRESS, key.address),
@@ -128,6 +136,7 @@ def _number(found: dict[int, bytes], kind: int) -> int:
 
 
 def decode_service_key(found: dict[int, bytes]) -> VirtualKey:
+    """Decode an IPVS service's address or firewall mark from its netlink attributes."""
     family = VERSIONS[_U16.unpack(found[SVC_AF])[0]]
     if SVC_MARK in found:
         return VirtualKey(family, 0, b"", 0, _U32.unpack(found[SVC_MARK])[0])
@@ -138,6 +147,7 @@ def decode_service_key(found: dict[int, bytes]) -> VirtualKey:
 
 
 def decode_service(payload: bytes) -> ServiceRecord:
+    """Decode an IPVS service, with its settings and statistics, from a netlink message."""
     found = decode_attributes(decode_attributes(payload)[SERVICE])
     key = decode_service_key(found)
     mask = found[SVC_NETMASK]
@@ -151,7 +161,10 @@ def decode_service(payload: bytes) -> ServiceRecord:
 
 
 def decode_server(payload: bytes, version: int) -> ServerRecord:
-    """Decode a server in a dump of a service of IP ``version``."""
+    """Decode an IPVS backend server from a netlink message.
+
+    :param version: the IP version of its service.
+    """
     found = decode_attributes(decode_attributes(payload)[DEST])
     if DEST_FAMILY in found:  # kernels before 3.18 have none
         version = VERSIONS[_U16.unpack(found[DEST_FAMILY])[0]]
@@ -173,7 +186,7 @@ def decode_server(payload: bytes, version: int) -> ServerRecord:
 
 
 def decode_traffic(found: dict[int, bytes], wide: int, narrow: int) -> TrafficCounts:
-    """Decode statistics, from 64-bit counters where the kernel has them."""
+    """Decode IPVS traffic statistics, from 64-bit counters where the kernel has them."""
     stats = found.get(wide, found.get(narrow))
     if stats is None:
         return TrafficCounts()

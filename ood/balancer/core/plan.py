@@ -33,34 +33,44 @@ from ood.balancer.core.state import (
 
 
 class AddService(NamedTuple):
+    """A plan step that creates a load balancer service."""
+
     service: VirtualKey
     settings: VirtualSettings
 
 
 class EditService(NamedTuple):
+    """A plan step that changes a load balancer service's settings in place."""
+
     service: VirtualKey
     settings: VirtualSettings
 
 
 class RemoveService(NamedTuple):
-    """Remove a service along with any remaining servers."""
+    """A plan step that removes a load balancer service and any remaining servers."""
 
     service: VirtualKey
 
 
 class AddServer(NamedTuple):
+    """A plan step that adds a backend server to a load balancer service."""
+
     service: VirtualKey
     server: ServerKey
     settings: ServerSettings
 
 
 class EditServer(NamedTuple):
+    """A plan step that changes a backend server's weight or other settings in place."""
+
     service: VirtualKey
     server: ServerKey
     settings: ServerSettings
 
 
 class RemoveServer(NamedTuple):
+    """A plan step that removes a backend server from a load balancer service."""
+
     service: VirtualKey
     server: ServerKey
 
@@ -73,7 +83,9 @@ ServerRef: TypeAlias = tuple[VirtualKey, ServerKey]
 
 @dataclass(frozen=True)
 class Plan:
-    """:ivar steps: the steps, in order of execution.
+    """The changes that bring the load balancer from its actual to its desired state.
+
+    :ivar steps: the steps, in order of execution.
     :ivar draining: servers to remove, with their drain deadlines.
     """
 
@@ -88,7 +100,7 @@ def make_plan(
     draining: Mapping[ServerRef, float],
     now: float,
 ) -> Plan:
-    """Return the steps that bring ``actual`` to ``desired``.
+    """Return the steps that bring the load balancer from ``actual`` to ``desired``.
 
     :param owned: the services that ood may remove, with the seconds that their servers may take
         to drain; others stay as they are.
@@ -119,6 +131,8 @@ def _same(wanted: DesiredService, existing: ActualService) -> bool:
 
 
 class Planner:
+    """Collects load balancer changes in phases, so that additions precede removals."""
+
     def __init__(self, before: Mapping[ServerRef, float], now: float) -> None:
         self.before = before
         self.now = now

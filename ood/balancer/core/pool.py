@@ -48,7 +48,7 @@ EXTENSION_SECONDS = 60.0
 
 @dataclass(slots=True, eq=False)
 class PersistenceTemplate:
-    """The server that a persistent client stays with."""
+    """A sticky session: the backend server that gets all connections of one client."""
 
     target: Target
     connections: int = 0
@@ -56,7 +56,7 @@ class PersistenceTemplate:
 
 
 class ScheduledConnection:
-    """A connection that counts towards its target's load until it is released."""
+    """A connection that counts towards its backend server's load until it is released."""
 
     __slots__ = ("_active", "_released", "_template", "target")
 
@@ -85,7 +85,10 @@ class ScheduledConnection:
 
 
 class ServerPool:
-    """:ivar targets: newest first, as in the kernel."""
+    """The backend servers of one relayed service; chooses one for each new connection.
+
+    :ivar targets: newest first, as in the kernel.
+    """
 
     def __init__(self, settings: VirtualSettings) -> None:
         self.targets: list[Target] = []

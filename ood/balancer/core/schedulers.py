@@ -34,7 +34,7 @@ class Flow(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Target:
-    """A server of a running service: its settings and present load.
+    """A backend server as the load balancer's schedulers see it: weight, limits and load.
 
     Counts and thresholds follow the kernel: a connection begins inactive and is active while a TCP
     connection is established; a UDP flow stays inactive. Thresholds count both.
@@ -107,7 +107,7 @@ class Target:
 
 
 class Scheduler:
-    """Base class; refuses every connection.
+    """Base class for the algorithms that choose a backend server for a new connection.
 
     :ivar targets: the service's targets, newest first; shared, not copied.
     :ivar flags: names of the service's flags.
@@ -132,7 +132,7 @@ class Scheduler:
 
 
 class RoundRobin(Scheduler):
-    """rr: the next usable target in the list."""
+    """The ``rr`` scheduler: chooses the next usable server in the list."""
 
     last: Target | None = None
 
@@ -151,7 +151,10 @@ class RoundRobin(Scheduler):
 
 
 class WeightedRoundRobin(Scheduler):
-    """wrr: passes over the list with a required weight that decreases by the weights' gcd."""
+    """The ``wrr`` scheduler: chooses servers in turn, in proportion to their weights.
+
+    It passes over the list with a required weight that decreases by the weights' gcd.
+    """
 
     def __init__(self, targets: list[Target]) -> None:
         self.current = 0
@@ -198,12 +201,12 @@ class WeightedRoundRobin(Scheduler):
 
 
 def overhead(target: Target) -> int:
-    """Return a target's load as lc, wlc, lblc and lblcr count it."""
+    """Return a backend server's load for the least-connection schedulers, as in IPVS."""
     return target.active * ACTIVE_COST + target.inactive
 
 
 def least_loaded(targets: Iterable[Target]) -> Target | None:
-    """Return the usable target with the lowest overhead per weight."""
+    """Return the usable backend server with the lowest connection load per weight."""
     least: Target | None = None
     load = 0
     for target in targets:
@@ -216,7 +219,7 @@ def least_loaded(targets: Iterable[Target]) -> Target | None:
 
 
 def shortest_delay_target(targets: Iterable[Target]) -> Target | None:
-    """Return the usable target with the shortest expected delay."""
+    """Return the usable backend server with the lowest ``(active + 1) / weight``."""
     least: Target | None = None
     for target in targets:
         if not target.usable:
@@ -227,7 +230,7 @@ def shortest_delay_target(targets: Iterable[Target]) -> Target | None:
 
 
 class LeastConnections(Scheduler):
-    """lc: the target with the lowest overhead, whatever its weight."""
+    """The ``lc`` scheduler: chooses the least loaded server, whatever its weight."""
 
     def pick(self, _flow: Flow) -> Target | None:
         usable = [target for target in self.targets if target.usable]
@@ -235,21 +238,21 @@ class LeastConnections(Scheduler):
 
 
 class WeightedLeastConnections(Scheduler):
-    """wlc: the target with the lowest overhead per weight."""
+    """The ``wlc`` scheduler: chooses the server with the lowest load per weight."""
 
     def pick(self, _flow: Flow) -> Target | None:
         return least_loaded(self.targets)
 
 
 class ShortestExpectedDelay(Scheduler):
-    """sed: the target that would serve another connection soonest."""
+    """The ``sed`` scheduler: chooses the server that would serve a connection soonest."""
 
     def pick(self, _flow: Flow) -> Target | None:
         return shortest_delay_target(self.targets)
 
 
 class NeverQueue(Scheduler):
-    """nq: the first idle target, falling back to sed."""
+    """The ``nq`` scheduler: chooses an idle server, or else the shortest expected delay."""
 
     def pick(self, _flow: Flow) -> Target | None:
         idle = (target for target in self.targets if target.usable and not target.active)
@@ -257,19 +260,22 @@ class NeverQueue(Scheduler):
 
 
 def highest_weight_target(targets: Iterable[Target]) -> Target | None:
-    """Return the first usable target with the highest weight."""
+    """Return the first backend server with the highest weight; None if there are none."""
     return max(targets, key=lambda target: target.weight, default=None)
 
 
 class Failover(Scheduler):
-    """fo: the usable target with the highest weight gets all connections."""
+    """The ``fo`` scheduler: always chooses the usable server with the highest weight."""
 
     def pick(self, _flow: Flow) -> Target | None:
         return highest_weight_target(target for target in self.targets if target.usable)
 
 
 class Overflow(Scheduler):
-    """ovf: the heaviest target with no more active connections than its weight."""
+    """The ``ovf`` scheduler: fills servers in order of weight, the highest first.
+
+    A server is full when it has more active connections than its weight.
+    """
 
     def pick(self, _flow: Flow) -> Target | None:
         return highest_weight_target(
@@ -278,7 +284,7 @@ class Overflow(Scheduler):
 
 
 class LocalityScheduler(Scheduler):
-    """Fills one server before the next, so that its caches are used.
+    """Base class for schedulers that fill one server before the next, to use its caches.
 
     The kernel keeps servers for each destination; a relayed service has only one address.
     """
@@ -291,7 +297,7 @@ class LocalityScheduler(Scheduler):
 
 
 class LocalityLeastConnections(LocalityScheduler):
-    """lblc: the same server until it is overloaded."""
+    """The ``lblc`` scheduler: keeps choosing the same server until it is overloaded."""
 
     last: Target | None = None
 
@@ -306,7 +312,10 @@ class LocalityLeastConnections(LocalityScheduler):
 
 
 class LocalityReplication(LocalityScheduler):
-    """lblcr: a set of servers, newest first, which grows when they are overloaded."""
+    """The ``lblcr`` scheduler: uses a subset of the servers, which grows under overload.
+
+    The subset is kept newest first.
+    """
 
     def __init__(self, targets: list[Target]) -> None:
         self._replicas: list[Target] = []

@@ -32,7 +32,7 @@ ALL_ADDRESSES = {4: 0xFFFFFFFF, 6: 128}
 
 
 class VirtualKey(NamedTuple):
-    """Identifies a service in an engine."""
+    """Identifies a load balancer service: by protocol, address and port, or firewall mark."""
 
     family: int
     protocol: int
@@ -42,7 +42,7 @@ class VirtualKey(NamedTuple):
 
 
 class VirtualSettings(NamedTuple):
-    """Settings of a service that can be edited in place."""
+    """Settings of a load balancer service that can be edited in place."""
 
     scheduler: str
     flags: int = 0
@@ -60,14 +60,14 @@ class VirtualSettings(NamedTuple):
 
 
 class ServerKey(NamedTuple):
-    """Identifies a server within its service."""
+    """Identifies a backend server within its load balancer service."""
 
     address: bytes
     port: int
 
 
 class ServerSettings(NamedTuple):
-    """Settings of a server that can be edited in place."""
+    """Settings of a backend server that can be edited in place."""
 
     forwarder: int
     weight: int
@@ -76,7 +76,7 @@ class ServerSettings(NamedTuple):
 
 
 class Counts(NamedTuple):
-    """Current connection counts of a server."""
+    """Current connection counts of a backend server."""
 
     active: int = 0
     inactive: int = 0
@@ -84,7 +84,7 @@ class Counts(NamedTuple):
 
 
 class TrafficCounts(NamedTuple):
-    """Totals since the start, and rates per second."""
+    """The traffic of a load balancer service or server: totals, and rates per second."""
 
     connections: int = 0
     packets_in: int = 0
@@ -103,19 +103,25 @@ NO_TRAFFIC = TrafficCounts()
 
 
 class ActualServer(NamedTuple):
+    """A backend server's current settings and statistics in the load balancer."""
+
     settings: ServerSettings
     counts: Counts = NO_COUNTS
     traffic: TrafficCounts = NO_TRAFFIC
 
 
 class ActualService(NamedTuple):
+    """A load balancer service's current settings, servers and traffic."""
+
     settings: VirtualSettings
     servers: dict[ServerKey, ActualServer]
     traffic: TrafficCounts = NO_TRAFFIC
 
 
 class DesiredService(NamedTuple):
-    """:ivar drain: seconds for which a removed server may keep its connections.
+    """The settings and backend servers that a load balancer service should have.
+
+    :ivar drain: seconds for which a removed server may keep its connections.
     :ivar dead: servers left out because their health checks fail.
     """
 
@@ -130,12 +136,14 @@ Desired = dict[VirtualKey, DesiredService]
 
 
 def virtual_key(service: Service) -> VirtualKey:
+    """Return the key that identifies a configured load balancer service in IPVS or a relay."""
     if service.type == "fwmark":
         return VirtualKey(service.family, 0, b"", 0, service.mark)
     return VirtualKey(service.family, PROTOCOLS[service.type], pack_ip(service.host), service.port)
 
 
 def virtual_settings(service: Service) -> VirtualSettings:
+    """Convert a configured load balancer service's settings to IPVS's representation."""
     flags = PERSISTENT if service.persistence else 0
     for flag in service.flags:
         flags |= FLAG_BITS[flag]
@@ -153,10 +161,12 @@ def _netmask(service: Service) -> int:
 
 
 def server_key(server: Server) -> ServerKey:
+    """Return the packed address and port that identify a backend server."""
     return ServerKey(pack_ip(server.host), server.port)
 
 
 def server_settings(server: Server, *, quiesced: bool = False) -> ServerSettings:
+    """Convert a backend server's settings to IPVS's form; ``quiesced`` sets weight 0."""
     return ServerSettings(
         FORWARDER_CODES[server.forwarder],
         0 if quiesced else server.weight,
@@ -168,7 +178,7 @@ def server_settings(server: Server, *, quiesced: bool = False) -> ServerSettings
 def desired_state(
     services: tuple[Service, ...], down: frozenset[tuple[str, str]] = frozenset()
 ) -> Desired:
-    """Return the desired state of an engine.
+    """Return the load balancer's desired state, given its services and failing servers.
 
     :param down: ids of services and of servers whose health checks fail.
     """
