@@ -1,4 +1,4 @@
-"""An in-memory fake of floating addresses."""
+"""An in-memory fake of floating IPs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ood.model.cluster.addresses import AddressStatus, parse_address
 
 @implementer(IFloatingAddresses)
 class MemoryAddresses:
-    """Assigns every address to one machine immediately.
+    """A fake of a cluster's floating IPs, which assigns each to one machine immediately.
 
     :ivar statuses: the reported states, by address.
     :ivar failures: errors with which the next calls of ``add_address`` fail, one per call.

@@ -18,12 +18,12 @@ OLD_USER = 1234
 
 @implementer(IAppData)
 class MemoryAppData:
-    """Records its calls.
+    """A fake manager of apps' users and persistent files, which only records its calls.
 
     :ivar users: the created users, by app.
     :ivar owners: by app, the user that owns its files.
     :ivar wrote: the files that every app is reported to have written.
-    :ivar shared: what each release finds in its directory.
+    :ivar shared: the paths of persistent files, by release.
     """
 
     def __init__(self) -> None:

@@ -16,7 +16,9 @@ RENEWED_UNTIL = "2027-04-30T00:00:00Z"
 
 @implementer(ICertificateAdmin)
 class MemoryCertificateAdmin:
-    """:ivar kept: all certificates, by name.
+    """An in-memory fake of the commands that list, add, renew and remove certificates.
+
+    :ivar kept: all certificates, by name.
     :ivar failure: if set, the next command fails with it.
     :ivar terms_url: URL of the CA's terms.
     """

@@ -65,7 +65,9 @@ def _general_name(name: str) -> x509.GeneralName:
 
 @implementer(ICertificates)
 class FakeCertificates:
-    """:ivar challenges: challenge certificates, by host.
+    """An in-memory source of TLS certificates and ACME answers, for tests of the proxy.
+
+    :ivar challenges: challenge certificates, by host.
     :ivar tokens: key authorizations, by host and token.
     """
 

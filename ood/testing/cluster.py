@@ -26,10 +26,10 @@ INVITATION = Invitation(host="10.0.0.1", token="a-token", expires=MOMENT)  # noq
 @implementer(IClusterAdmin)
 @implementer(IClusterFounder)
 class MemoryCluster:
-    """Implements both the founder's and the administrator's interface.
+    """An in-memory fake of the commands that create, join and administer a cluster.
 
     :ivar machines: the machines in the cluster.
-    :ivar majority: whether the cluster has a majority.
+    :ivar majority: whether the cluster has a quorum.
     :ivar removed: whether the others have removed this machine.
     :ivar orders: arguments of the calls.
     :ivar failures: errors with which the next calls fail, one per call.

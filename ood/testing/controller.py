@@ -49,14 +49,14 @@ FIRST_PID = 4001
 
 @implementer(IController)
 class MemoryController:
-    """Executes every command at once, on a document in memory.
+    """A fake controller that applies each command at once to an in-memory configuration.
 
     :ivar document: the current configuration.
     :ivar lines: log lines by app; tests append with :meth:`log`.
     :ivar failure: if set, the next command fails with it.
     :ivar held: if not None, commands wait here until a test fires them.
     :ivar made: releases by app, newest first.
-    :ivar kept: the data copies reported for every app.
+    :ivar kept: the snapshots reported for every app.
     :ivar trouble: the problem reported for every app.
     :ivar dead: the worker deaths reported for every app.
     :ivar calls: the executed commands, in order.
@@ -169,7 +169,7 @@ class MemoryController:
     def rollback(
         self, name: str, release: str | None, copy: str | None = None, *, overwrite: bool = False
     ) -> Deferred[AppStatus]:
-        """Run an earlier release, by default the one before the newest, or that of a copy."""
+        """Run an earlier release, by default the one before the newest, or a snapshot's."""
 
         def work() -> AppStatus:
             if copy is not None:

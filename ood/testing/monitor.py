@@ -17,7 +17,7 @@ from ood.model.status import AppStatus, WorkerStatus
 
 @implementer(IApps)
 class MemoryMonitor:
-    """Records its calls; workers start at once, or never.
+    """A fake process monitor that records its calls; workers start at once, or never.
 
     :ivar broken: names of apps whose workers can't start.
     :ivar restarted: names of restarted apps, in order.
@@ -80,7 +80,10 @@ class MemoryMonitor:
         return WorkerStatus(instance=number, pid=app.port * 10 + number, state=state)
 
     def find(self, name: str) -> MemoryApp:
-        """:raises NotFoundError: there is no such app."""
+        """Return the fake app with this name.
+
+        :raises NotFoundError: there is no such app.
+        """
         if name not in self.document.apps:
             raise NotFoundError(f"there is no app {name}")
         return MemoryApp(self, name)
@@ -88,7 +91,7 @@ class MemoryMonitor:
 
 @implementer(IApp)
 class MemoryApp:
-    """A view of one app, which delegates to its :class:`MemoryMonitor`."""
+    """A fake running app, which delegates to its :class:`MemoryMonitor`."""
 
     def __init__(self, monitor: MemoryMonitor, name: str) -> None:
         self._monitor = monitor

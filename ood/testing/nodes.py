@@ -15,7 +15,7 @@ from ood.model.values.node_versions import NodeChoice, Version
 
 @implementer(INodeVersions)
 class MemoryNodeVersions:
-    """Provides the newest version of each major at once.
+    """A fake Node.js version manager that provides any major version without a download.
 
     :ivar failure: if set, no version is available.
     :ivar newest_minor: minor version for the next app.

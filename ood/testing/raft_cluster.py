@@ -22,7 +22,7 @@ STEP_SECONDS = 0.005
 
 
 class ListMachine:
-    """Stores every command, in order."""
+    """A Raft state machine for tests, which appends every command to a list."""
 
     def __init__(self) -> None:
         self.commands: list[bytes] = []
@@ -44,7 +44,7 @@ class ListMachine:
 
 
 class MemoryCluster:
-    """Nodes connected by a :class:`~ood.raft.memory.MemoryNetwork`.
+    """A Raft cluster for tests, with an in-memory network and a simulated clock.
 
     :param settings: the settings for every node.
     """

@@ -29,10 +29,12 @@ WHO = Identity("cluster", "a", "life")
 
 
 def entries(first: int, last: int, term: int = 1) -> list[Entry]:
+    """Return sample Raft log entries with the indexes ``first`` to ``last``."""
     return [Entry(index, term, data=b"%d" % index) for index in range(first, last + 1)]
 
 
 def snapshot(index: int, term: int = 1) -> Snapshot:
+    """Return a sample Raft snapshot at a log index."""
     configuration = Configuration(voters=frozenset("ab"), incarnations={"a": "life"})
     return Snapshot(SnapshotMetadata(index, term, configuration), b"\0state\xff" * 1000)
 
@@ -42,7 +44,7 @@ def _note(_: None, fired: list[int], number: int) -> None:
 
 
 class PersistenceConformance:
-    """Mixin with the tests; a subclass must be a TestCase and define ``make``."""
+    """Conformance tests for Raft storage: mix into a TestCase, and define ``make``."""
 
     timeout = 20.0
 

@@ -25,12 +25,12 @@ TIMEOUT_SECONDS = 20.0
 
 
 def echo(type: str, arguments: bytes, reply: Reply) -> None:
-    """Answer with the arguments."""
+    """Reply to a Raft transport call with its own type and arguments."""
     reply(None, type.encode() + b":" + arguments)
 
 
 class TransportConformance:
-    """Mixin with the tests; a subclass must be a TestCase and define ``make_pair``."""
+    """Conformance tests for Raft transports: mix into a TestCase, and define ``make_pair``."""
 
     timeout = TIMEOUT_SECONDS
 

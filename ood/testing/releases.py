@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 @implementer(IReleases)
 class MemoryReleases:
-    """Creates releases at once: directories with one file.
+    """A fake release builder, whose releases are directories with one empty file.
 
     :ivar failure: if set, the next build fails with it.
     :ivar held: if not None, builds wait here until a test fires them.

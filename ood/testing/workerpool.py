@@ -19,7 +19,7 @@ Address = tuple[str, int] | str
 
 @dataclass(eq=False)
 class FakeBackend:
-    """A server that acts as a worker.
+    """The address of a test's server that stands in for an app's worker.
 
     :ivar address: a unix socket counts as a pipe into the worker.
     """
@@ -30,7 +30,9 @@ class FakeBackend:
 
 @dataclass(eq=False)
 class FakeApp:
-    """:ivar backends: its workers; a request goes to one that accepts.
+    """The workers and behavior of one app in a :class:`FakeWorkerPool`.
+
+    :ivar backends: its workers; a request goes to one that accepts.
     :ivar sockets: called with a client's socket, returns whether it was taken; None if connections
         may only be proxied.
     :ivar choose: selects the worker for a request, given those that were tried; None leaves it to
@@ -48,7 +50,7 @@ class FakeApp:
 
 @implementer(IBackendsByApp)
 class FakeWorkerPool:
-    """Returns connections to backends that a test runs.
+    """A fake worker pool for the proxy, which connects to servers that a test runs.
 
     :ivar apps: by name.
     :ivar connects: number of upstream connections opened.
@@ -135,7 +137,7 @@ class FakeWorkerPool:
 
 @implementer(IBackends)
 class FakeBackends:
-    """One app's backends, implemented by the pool."""
+    """A view of one app's workers, which delegates to a :class:`FakeWorkerPool`."""
 
     def __init__(self, pool: FakeWorkerPool, name: str) -> None:
         self.name = name
