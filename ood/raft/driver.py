@@ -69,7 +69,9 @@ class _Save:
 
 
 class Driver:
-    """:param send: sends messages to members.
+    """Does the I/O for a Raft core: saves its log, sends messages and applies entries.
+
+    :param send: sends messages to members.
     :param members_changed: called when members' links have to be updated.
     :param failed: called once when the disk or the machine failed.
     """

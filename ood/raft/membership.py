@@ -170,7 +170,10 @@ class Members:
         await self._until(gone, deadline, f"removing {member}")
 
     def _check_quorum_without(self, gone: str) -> None:
-        """:raises ChangeError: the voters that stay could no longer elect a leader."""
+        """Check that a quorum of voters is reachable without the member ``gone``.
+
+        :raises ChangeError: the voters that stay could no longer elect a leader.
+        """
         voters = self._configuration().voters
         rest = voters - {gone}
         connected = self._node.links.connected()

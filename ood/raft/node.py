@@ -128,7 +128,10 @@ class Node(Member):
             raise
 
     def _check_wanted(self) -> None:
-        """:raises StoppedError: the node was stopped while it was starting."""
+        """Abort the start if the node has been stopped meanwhile.
+
+        :raises StoppedError: the node was stopped while it was starting.
+        """
         if self._stopped:
             raise StoppedError(self._stopped)
 
@@ -341,7 +344,10 @@ class Node(Member):
 
 
 def _check_address(address: Any) -> None:
-    """:raises RaftError: the address can't be advertised to peers."""
+    """Check that a transport's listening address can be serialized.
+
+    :raises RaftError: the address can't be advertised to peers.
+    """
     try:
         encode(address)
     except TypeError:

@@ -18,7 +18,9 @@ COMMIT_DELAY_SECONDS = 0.002
 
 
 class Outbox:
-    """:param send: sends messages.
+    """Sends Raft messages, and briefly delays those that later ones may make redundant.
+
+    :param send: sends messages.
     :ivar sent: number of messages sent.
     """
 

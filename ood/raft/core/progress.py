@@ -17,7 +17,9 @@ class Flow(enum.Enum):
 
 
 class Progress:
-    """:ivar match: the last entry known to be on its disk.
+    """A Raft leader's record of how far its log is replicated to one follower.
+
+    :ivar match: the last entry known to be on its disk.
     :ivar next: the next entry to send.
     :ivar round: the last round it confirmed.
     :ivar active: heard from since the last check of the quorum.

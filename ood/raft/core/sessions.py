@@ -33,7 +33,10 @@ class Outcome(enum.Enum):
 
 
 class Session(msgspec.Struct):
-    """:ivar floor: all numbers up to this one are settled and their results forgotten."""
+    """The results of one Raft client's commands, kept so that a retry is applied only once.
+
+    :ivar floor: all numbers up to this one are settled and their results forgotten.
+    """
 
     floor: int = 0
     results: dict[int, Any] = {}

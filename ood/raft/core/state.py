@@ -53,7 +53,9 @@ class Reads:
 
 @dataclass
 class Core:
-    """:ivar now: ticks since the start.
+    """The mutable protocol state of one Raft node.
+
+    :ivar now: ticks since the start.
     :ivar quiet_until: no vote is granted before this tick, because this node may have promised a
         lease before it was restarted.
     :ivar dirty: whether something happened that may let a leader commit or send.

@@ -210,7 +210,9 @@ class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=4, gc=False)
 
 
 class Heartbeat(msgspec.Struct, frozen=True, array_like=True, tag=5, gc=False):
-    """:ivar commit: never beyond what this follower is known to have.
+    """A Raft leader's message that asserts its leadership and carries the commit index.
+
+    :ivar commit: never beyond what this follower is known to have.
     :ivar round: the leader's round number; a reply confirms its leadership in that round.
     """
 

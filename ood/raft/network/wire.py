@@ -77,7 +77,10 @@ def encode_messages(messages: Sequence[Message]) -> bytes:
 
 
 def decode_messages(body: bytes) -> list[Message]:
-    """:raises FrameError: the body is invalid."""
+    """Decode the Raft messages in a frame's body.
+
+    :raises FrameError: the body is invalid.
+    """
     return _decode(_messages, body)  # type: ignore[no-any-return]
 
 

@@ -12,7 +12,9 @@ from ood.raft.sim.monitors import Monitors
 
 
 class Cluster(ABC):
-    """:ivar name: the cluster's id in handshakes.
+    """Base class for a simulated Raft cluster; subclasses define how messages travel.
+
+    :ivar name: the cluster's id in handshakes.
     :ivar wiped: nodes that lost their disk and aren't replaced yet.
     :ivar incarnations: whether handshakes include the incarnation.
     """

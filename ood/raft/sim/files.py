@@ -76,7 +76,9 @@ class MemoryFile:
 
 @implementer(IFiles)
 class MemoryFiles:
-    """:ivar steps: names of the operations so far.
+    """An in-memory directory that simulates power cuts and I/O errors, for crash tests.
+
+    :ivar steps: names of the operations so far.
     :ivar cut_at: the step during which the power fails.
     :ivar fail_at: steps that fail, with their errors.
     """

@@ -37,7 +37,10 @@ RESTORED_MEMBERS = ("x", "y", "z")
 
 @dataclass(frozen=True)
 class Result:
-    """:ivar problem: the violated guarantee, or None."""
+    """The outcome of one simulated run of a Raft cluster.
+
+    :ivar problem: the violated guarantee, or None.
+    """
 
     seed: int
     problem: str | None
