@@ -59,7 +59,10 @@ from ood.system.redaction import (
 
 @implementer(IReleaseDraft)
 class Draft:
-    """:param situation: as far as it is known without the sources."""
+    """A release in the making, with one method for each stage of its deployment.
+
+    :param situation: the input of planning, as far as it is known before the source is fetched.
+    """
 
     def __init__(
         self,
@@ -116,7 +119,7 @@ class Draft:
         )
 
     async def _redact(self, passwords: Collection[str]) -> None:
-        """Keep the original's passwords from a clone without secrets.
+        """Remove the original app's passwords from the code of a clone that gets no secrets.
 
         It keeps only the env files that come from git or npm.
         """
@@ -306,7 +309,10 @@ def _with_variables(found: Mapping[str, Any], env: Mapping[str, str]) -> Mapping
 
 
 def _read_config(name: str, files: DiskFiles) -> ProjectConfig:
-    """Read the site's own file. It may hold guards, so an unreadable one doesn't count as none."""
+    """Read the project's own settings file.
+
+    It may hold access rules, so an unreadable file is an error rather than a missing one.
+    """
     if files.text(OWN_FILE) is None and OWN_FILE in files.names(""):
         raise ReleaseError(
             f"{OWN_FILE} is not a readable file of the project",
@@ -318,7 +324,7 @@ def _read_config(name: str, files: DiskFiles) -> ProjectConfig:
 def _with_project_config(
     app: App, order: DeployOrder, project: ProjectConfig
 ) -> tuple[App, DeployOrder]:
-    """Return app and order with the build settings of the site's own file."""
+    """Return app and order with the build settings of the project's settings file."""
     answers = {key: project.config[key] for key in ("directory", "script") if key in project.config}
     if project.config.get("type") == STATIC:
         app = structs.replace(app, type=STATIC)
@@ -326,7 +332,10 @@ def _with_project_config(
 
 
 def _in_same_package(inherited: InheritedState) -> DeployOrder:
-    """Keep a site that is made from the top of its sources from turning into a server below."""
+    """Return an order that keeps an app at the top of its source, if it runs there now.
+
+    Otherwise an update could switch to a server in a subdirectory.
+    """
     order, current = inherited.order, inherited.current
     if current is None or current.found.get("directory"):
         return order

@@ -69,7 +69,7 @@ ONCE_MORE = "the build failed with cached files: retrying without them"
 
 
 class _ReuseFailedError(Exception):
-    """A build has failed with parts of an earlier one, and can be repeated."""
+    """A build has failed with files from an earlier one, and can be repeated."""
 
 
 class PeerReleases(Protocol):
@@ -87,7 +87,7 @@ class PeerReleases(Protocol):
 
 @implementer(IReleases)
 class ReleaseStore(TaskService):
-    """Keeps every app's releases.
+    """The service that builds, lists and removes the releases of all apps.
 
     :param reactor: starts processes.
     :param apps: the directory with all apps' files.
@@ -95,7 +95,6 @@ class ReleaseStore(TaskService):
     :param runtime: finds Node.
     :param nodes: installs the Node that a release requires.
     :param inherited: the environment; commands inherit a part of it.
-    :param chance: for releases' names.
     :param in_thread: runs functions that block on the disk.
     :param run: ood's run directory, by which a later ood finds commands that still run.
     :param databases: databases of all apps; None disables them.
@@ -297,7 +296,10 @@ class ReleaseStore(TaskService):
     async def _build_context(
         self, name: str, app: App, account: SystemUser, target: Path
     ) -> BuildContext:
-        """:param target: the directory that commands run in, and may change."""
+        """Prepare the download cache, environment and sandbox for a build's commands.
+
+        :param target: the directory that commands run in, and may change.
+        """
         cache = Path(cache_directory(str(self._apps), name, account.uid))
         await self._unfinished.give_back(name, cache, account)
         try:
@@ -360,7 +362,7 @@ class ReleaseStore(TaskService):
 
 
 async def _after_failure(steps: StepRunner, error: ReleaseError) -> None:
-    """Have a build repeated if reused parts may be to blame.
+    """Have a build repeated if reused files may be to blame.
 
     :raises _ReuseFailedError: it is to be repeated. A migration never is.
     """

@@ -13,7 +13,7 @@ NO_ARCHIVE = 3
 class UnpackRequest:
     """A request to fill the directory ``root`` from an archive.
 
-    :ivar keep: see :meth:`.tree.Tree.finish`.
+    :ivar keep: see :meth:`.extractor.Extractor.finish`.
     :ivar url: where to download the archive; empty if it is the standard input.
     """
 
@@ -39,7 +39,7 @@ class NoArchiveError(ArchiveError):
 
 @dataclass(frozen=True)
 class ArchiveEntry:
-    """A file, a directory or a link.
+    """A file, directory or link in an archive.
 
     :ivar name: its path with slashes, as in the archive.
     :ivar content: content of a file; None for other entries.

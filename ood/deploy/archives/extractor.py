@@ -1,4 +1,4 @@
-"""Writes an archive's content, sandboxed to one directory.
+"""Writes an archive's content, confined to one directory.
 
 Symbolic links are made last, so that nothing is ever written through one; then each is resolved,
 and must stay inside the directory.
@@ -31,7 +31,7 @@ _ASIDE = ".ood-unpacked"
 
 
 class Extractor:
-    """A directory that is filled from an archive.
+    """Writes the entries of an archive into a directory, and never outside it.
 
     :param root: the directory, which exists and is empty.
     """

@@ -185,6 +185,7 @@ class _Output(io.RawIOBase):
 
 
 def is_tar(head: bytes) -> bool:
+    """Whether the first 512 bytes of a file are those of a tar archive."""
     if head == _TAR_END:
         return True  # an empty archive
     try:

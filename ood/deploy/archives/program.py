@@ -17,6 +17,7 @@ MEMORY_BYTES_MAX = 1 << 30
 
 
 def main(request: UnpackRequest) -> None:
+    """Unpack the requested archive, from a URL or standard input, under a memory limit."""
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
     try:
         unpack(_archive(request), request.root, request.keep)
@@ -37,7 +38,7 @@ def _archive(request: UnpackRequest) -> IO[bytes]:
 
 
 def unpack(archive: IO[bytes], root: str, keep: str) -> None:
-    """Fill the directory ``root``.
+    """Extract an archive into ``root``; if it holds only another archive, extract that too.
 
     GitHub wraps a workflow's artifacts, which are often archives themselves, in a zip file.
 

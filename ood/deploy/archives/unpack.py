@@ -44,7 +44,7 @@ class ArchiveLocation:
 
 
 def downloader_environment(env: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment of a program that downloads: ``env`` may name a proxy."""
+    """Return the system environment plus the proxy and CA variables in ``env``."""
     passed = {name: text for name, text in env.items() if _FOR_DOWNLOADS.fullmatch(name)}
     return {**SYSTEM_ENVIRONMENT, **passed}
 
@@ -58,11 +58,13 @@ async def unpack(
     *,
     keep: str = "",
 ) -> bool:
-    """Fill the empty directory ``target``; return False if it isn't an archive and need not be one.
+    """Unpack an archive into the empty directory ``target``, in a helper program.
+
+    Return False if it turns out not to be an archive, and ``archive.certain`` is false.
 
     :param account: future owner of the files.
     :param env: the app's environment, which may name a proxy.
-    :param keep: see :meth:`.tree.Tree.finish`.
+    :param keep: see :meth:`.extractor.Extractor.finish`.
     :raises ReleaseError: it is damaged, dangerous, or not an archive.
     """
     request = UnpackRequest(target, keep, archive.location if archive.remote else "")

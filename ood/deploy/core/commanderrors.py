@@ -29,7 +29,7 @@ class FailureKind(Enum):
     UNSET_VARIABLE = auto()
     NO_COMPILER = auto()
     NO_CONNECTION = auto()
-    """To a host that the output doesn't name."""
+    """A connection has failed, to a host that the output doesn't name."""
     NPM_GAVE_UP = auto()
 
 
@@ -56,6 +56,7 @@ class CommandFailedError(ReleaseError):
 
 
 def failure_kind(error: ReleaseError) -> FailureKind:
+    """Return the recognised cause of a failed command; ``OTHER`` for any other error."""
     return error.kind if isinstance(error, CommandFailedError) else FailureKind.OTHER
 
 
@@ -331,7 +332,7 @@ class CommandErrors:
 
 
 class ErrorLineFinder:
-    """Finds an error in the output of a command, which may end well nevertheless.
+    """Finds an error message in a command's output, since it may still exit with 0.
 
     :ivar text: the first line that names one, or else the first that reports a failure.
     :ivar last: the last line that isn't empty.
@@ -359,7 +360,7 @@ def names_log_file(line: str) -> bool:
 
 
 def _placeholders(output: str) -> dict[str, str]:
-    """Return what a command's output says about the keys and values in the rules' hints."""
+    """Return values for the placeholders in the rules' hints, from a command's output."""
     variable, used, required = (each.search(output) for each in (_VARIABLE, _IN_USE, _NODE))
     return {
         "env.NAME": f"env.{variable[0] if variable else 'NAME'}",

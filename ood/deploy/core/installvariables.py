@@ -1,4 +1,4 @@
-"""Selects the variables that package managers, and so the scripts of dependencies, get."""
+"""Selects the environment variables for package managers and their install scripts."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ REGISTRY_PORTS_MAX = 16
 
 
 def referenced_variables(settings: Iterable[str]) -> set[str]:
-    """Return the variables that the texts of package managers' settings use."""
+    """Return the variables referenced as ``${NAME}`` in the texts of files like .npmrc."""
     return {name for text in settings for name in _REFERENCE.findall(text)}
 
 
@@ -48,7 +48,7 @@ def registry_ports(env: Mapping[str, str], settings: Collection[str]) -> frozens
 def install_variables(
     env: Mapping[str, str], also: Collection[str], required: Collection[str]
 ) -> dict[str, str]:
-    """Return the variables of ``env`` that installing needs, and those named in ``also``.
+    """Return the variables of ``env`` that package managers need, and those named in ``also``.
 
     A database's URL is replaced by one that leads nowhere: Prisma wants one to generate its client.
 

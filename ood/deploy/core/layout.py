@@ -22,11 +22,13 @@ READ_ONLY_SUFFIXES = (
 
 _PACKAGES_CACHES = re.compile(rf"(?:^|/){PACKAGES}/\.(?:astro|cache|vite|vite-temp)/")
 _GENERATED = re.compile(r"(?:^|/)\.(?:next|nuxt|output|svelte-kit)/.*\.(?:json|css)\Z", re.DOTALL)
-"""What else frameworks' builds write, and their servers obey or send."""
+"""Other build output of frameworks, which their servers read as settings or send."""
 
 
 class ReleaseLayout(NamedTuple):
-    """:ivar code: the paths that a sandboxed app can't change.
+    """A release's files, divided into read-only code and files that the app may change.
+
+    :ivar code: the paths that a sandboxed app can't change.
     :ivar others: paths that it can change, unless they are programs.
     """
 
@@ -35,7 +37,9 @@ class ReleaseLayout(NamedTuple):
 
 
 def layout_of(shipped: Collection[str], *, static: bool) -> ReleaseLayout:
-    """Sort the files that came with a release; empty directories end with a slash.
+    """Divide a release's files into read-only code and files that the app may change.
+
+    In ``shipped``, empty directories end with a slash.
 
     :param static: whether nothing runs in the release, and so nothing writes to it.
     """
@@ -53,7 +57,7 @@ def layout_of(shipped: Collection[str], *, static: bool) -> ReleaseLayout:
 
 
 def is_package_code(path: str) -> bool:
-    """Whether a file among the packages is neither in a cache nor a database."""
+    """Whether a file in ``node_modules`` is code, as opposed to a cache or a database."""
     return not _PACKAGES_CACHES.search(path) and not path.endswith(DATABASES)
 
 
@@ -66,6 +70,6 @@ def _is_code(path: str) -> bool:
 
 
 def package_directories(paths: Collection[str]) -> set[str]:
-    """Return the outermost directories of packages."""
+    """Return the outermost ``node_modules`` directories that occur in ``paths``."""
     parts = (f"/{path}".partition(f"/{PACKAGES}/") for path in paths)
     return {f"{above}/{PACKAGES}"[1:] for above, found, _ in parts if found}

@@ -20,7 +20,9 @@ _INSTALLED = "node_modules/"
 
 @dataclass(frozen=True)
 class NodeRequirement:
-    """:ivar text: an npm version range or an nvm alias.
+    """A constraint on the Node.js version, and the file that states it.
+
+    :ivar text: an npm version range or an nvm alias.
     :ivar source: the file that contains it.
     """
 
@@ -33,7 +35,7 @@ class NodeRequirement:
 
 @dataclass(frozen=True)
 class PackageRequirements:
-    """Requirements of packages.
+    """The Node.js versions that an app's dependencies require.
 
     :ivar direct: requirements of the app's direct dependencies.
     :ivar indirect: requirements of indirect dependencies that are used at run time.
@@ -59,7 +61,9 @@ class _Lock(msgspec.Struct):
 def package_requirements(
     package: Mapping[str, Any], read: Callable[[str], bytes | None]
 ) -> PackageRequirements:
-    """:param package: the app's package.json.
+    """Read the Node.js versions that an app's dependencies require from its lock file.
+
+    :param package: the app's package.json.
     :param read: returns a lock file; None if there is none.
     """
     found = _of_lock(package, read)
@@ -67,7 +71,10 @@ def package_requirements(
 
 
 def _of_manager(package: Mapping[str, Any]) -> Iterator[NodeRequirement]:
-    """pnpm 11 requires a newer Node than the versions before and after it."""
+    """Yield the package manager's own Node.js requirement.
+
+    pnpm 11 requires a newer Node than the versions before and after it.
+    """
     if str(package.get("packageManager")).startswith("pnpm@11."):
         yield NodeRequirement(">=22.13", "pnpm 11 in package.json")
 

@@ -28,7 +28,9 @@ CLIENTS = {
 
 
 def at_each_start(command: str, migrations: Sequence[str]) -> str:
-    """Run a command in one worker at a time, because tools refuse to wait for each other.
+    """Return shell code that runs a migration command each time a worker starts.
+
+    It runs in one worker at a time, because migration tools refuse to wait for each other.
 
     It may fail once it has applied these migrations: knex and Kysely refuse a database that a
     later release has migrated, as after a rollback.
@@ -40,7 +42,10 @@ def at_each_start(command: str, migrations: Sequence[str]) -> str:
 
 
 def at_first_start(command: str) -> str:
-    """Run a command once in the life of an app's data; its failure doesn't stop the server."""
+    """Return shell code that runs a setup command only at an app's very first start.
+
+    A marker file is kept with the app's data. A failure doesn't stop the server.
+    """
     mark = f'"$HOME/{APPLIED}once"'
     script = f"test -e {mark} || {{ touch {mark} && {command}; }} || true"
     return f"flock {COMMAND_FILE} sh -c {quote(script)}"

@@ -35,7 +35,7 @@ _ARCHIVE = re.compile(r'::__archiveUrl=(http[^"&]+)(?="\r?\n(?:  .*\n)*?  checks
 
 
 def mirrors_in(file: str, text: str) -> dict[str, str]:
-    """Return the mirrors in a lock file, each with the URL of one of its packages."""
+    """Return the registry mirrors in a lock file, each with the URL of one of its packages."""
     if file in NPM:
         urls = [entry["resolved"] for entry in _npm_entries(_decoded(text))]
     elif file == PNPM:
@@ -49,6 +49,7 @@ def mirrors_in(file: str, text: str) -> dict[str, str]:
 
 
 def is_public(mirror: str) -> bool:
+    """Whether a registry URL is npm's or Yarn's public registry."""
     return mirror == YARN_REGISTRY or NPM_REGISTRY.fullmatch(mirror) is not None
 
 

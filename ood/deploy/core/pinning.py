@@ -1,4 +1,4 @@
-"""Reads the versions in lock files, and changes manifests so that fixed ones replace them."""
+"""Reads the versions in lock files, and edits manifests to pin patched versions."""
 
 from __future__ import annotations
 
@@ -44,13 +44,15 @@ LockedVersions = Mapping[str, Collection[str]]
 
 
 class Pin(NamedTuple):
+    """The replacement of a package's vulnerable version by a patched one."""
+
     package: str
     before: str
     after: str
 
 
 class ManifestChange(NamedTuple):
-    """A new value in a manifest."""
+    """A key to set in a section of package.json or pnpm-workspace.yaml."""
 
     table: tuple[str, ...]
     key: str
@@ -62,7 +64,10 @@ class ManifestChange(NamedTuple):
 
 @dataclass
 class YarnEntry:
-    """:ivar descriptors: the names and ranges that resolve to it, such as ``ms@^2.1.1``."""
+    """One resolved package version in yarn.lock.
+
+    :ivar descriptors: the names and ranges that resolve to it, such as ``ms@^2.1.1``.
+    """
 
     descriptors: Sequence[str]
     name: str
@@ -140,7 +145,7 @@ def yarn_entries(text: str) -> list[YarnEntry]:
 
 
 def pins_for(fixes: Sequence[PackageFix], locked: LockedVersions) -> list[Pin]:
-    """Return the locked versions that fixes replace."""
+    """Return the old and new version of each locked package that a security fix applies to."""
     return [
         Pin(package, version, fixed)
         for package in sorted({fix.package for fix in fixes})
@@ -168,7 +173,7 @@ def _replacement(name: str, wanted: str, pins: Sequence[Pin], locked: LockedVers
 def direct_changes(
     manifest: Mapping[str, Any], pins: Sequence[Pin], locked: LockedVersions
 ) -> Iterator[ManifestChange]:
-    """Yield the changes of the entries by which a package.json itself allows a pinned version."""
+    """Yield the edits that move a package.json's own entries to the patched versions."""
     for path in _TABLES:
         table: Any = manifest
         for key in path:
@@ -182,7 +187,7 @@ def direct_changes(
 def with_catalogs(
     text: str, pins: Sequence[Pin], locked: LockedVersions
 ) -> tuple[str, list[ManifestChange]]:
-    """Like :func:`direct_changes`, for pnpm-workspace.yaml; return its new text, too."""
+    """Pin patched versions in pnpm-workspace.yaml; return its new text and the changes."""
     changes = []
 
     def replaced(entry: re.Match[str]) -> str:
@@ -198,7 +203,9 @@ def with_catalogs(
 def override_changes(
     manager: str, major: str, pins: Sequence[Pin], locked: LockedVersions, lock: str
 ) -> Iterator[ManifestChange]:
-    """Yield the entries that replace indirect dependencies, but not their other versions.
+    """Yield the ``overrides`` or ``resolutions`` that patch indirect dependencies.
+
+    Other locked versions of the same packages are left alone.
 
     :param major: the major version of the package manager.
     :param lock: the text of the lock file.
@@ -238,6 +245,7 @@ def _yarn_selectors(
 
 
 def with_changes(manifest: Mapping[str, Any], changes: Sequence[ManifestChange]) -> dict[str, Any]:
+    """Return a copy of a parsed package.json with ``changes`` applied."""
     changed = dict(manifest)
     for change in changes:
         table = changed

@@ -20,7 +20,10 @@ _LOCATIONS = ("tarball", "registry")
 
 @dataclass
 class PnpmPackage:
-    """:ivar node: the range of Node versions that it requires."""
+    """One package version in pnpm-lock.yaml.
+
+    :ivar node: the range of Node versions that it requires.
+    """
 
     name: str
     version: str
@@ -35,11 +38,15 @@ class PnpmPackage:
 
 
 def all_packages(text: str) -> list[PnpmPackage]:
+    """Return every package in a pnpm-lock.yaml, including pnpm's own."""
     return list(_packages(islice(yaml_scalars(text), VALUES_MAX)))
 
 
 def project_packages(text: str) -> list[PnpmPackage]:
-    """Leave out pnpm's own packages, which newer versions lock in a document before the last."""
+    """Return the project's packages in a pnpm-lock.yaml, without pnpm's own.
+
+    Newer versions of pnpm lock their own packages in a YAML document before the last.
+    """
     last: list[PnpmPackage] = []
     for _, document in groupby(
         islice(yaml_scalars(text), VALUES_MAX), lambda value: value.document
@@ -61,7 +68,10 @@ def _packages(values: Iterable[YamlScalar]) -> Iterator[PnpmPackage]:
 
 
 def without_locations(text: str, packages: Iterable[PnpmPackage]) -> str:
-    """Remove the URLs of packages that have a checksum, and leave the rest of the text as it is."""
+    """Return a pnpm-lock.yaml without the tarball and registry URLs of ``packages``.
+
+    Those packages must have a checksum. The rest of the text stays as it is.
+    """
     pieces, position = [], 0
     for package in packages:
         entries = list(package.resolution.values())

@@ -84,14 +84,14 @@ def releases_to_prune(names: Collection[str], current: str | None) -> list[str]:
 
 @dataclass(frozen=True)
 class DirectorySource:
-    """Sources in a local directory."""
+    """An app's source code in a local directory."""
 
     path: str
 
 
 @dataclass(frozen=True)
 class GitSource:
-    """Sources in a git repository.
+    """An app's source code in a git repository.
 
     :ivar ref: branch, tag or commit; None is the repository's default branch.
     """
@@ -102,7 +102,7 @@ class GitSource:
 
 @dataclass(frozen=True)
 class ArchiveSource:
-    """Sources in an archive.
+    """An app's source code in an archive.
 
     :ivar path: path of a file, or an ``https://`` URL.
     :ivar certain: whether it can't be anything else: a URL may also be a git repository's.
@@ -195,13 +195,13 @@ def is_ssh(url: str) -> bool:
 
 
 def ssh_address(url: str) -> str:
-    """Return a forge's SSH address for an HTTPS one; empty for other servers."""
+    """Convert a repository's HTTPS URL to ``git@host:path.git``; empty if it doesn't fit."""
     found = _HTTPS_REPOSITORY.fullmatch(url)
     return "" if found is None else f"git@{found[1]}:{found[2]}.git"
 
 
 def git_environment(url: str) -> dict[str, str]:
-    """Return variables that pass the login in ``url`` to git.
+    """Return variables that pass the credentials in ``url`` to git.
 
     This keeps it out of the list of processes and the repository's configuration.
     """
@@ -240,11 +240,12 @@ def local_git_settings(url: str, home: str, user_home: str) -> Sequence[tuple[st
 
 
 def remote_url(url: str) -> str:
-    """Return a repository's URL without its login; see :func:`git_environment`."""
+    """Return a repository's URL without its credentials; see :func:`git_environment`."""
     return _HTTP_LOGIN.sub(r"\1\3", url, count=1)
 
 
 def may_be_short_commit(ref: str) -> bool:
+    """Whether a git ref looks like an abbreviated commit ID."""
     return _SHORT_COMMIT.fullmatch(ref) is not None
 
 

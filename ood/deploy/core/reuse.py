@@ -1,4 +1,4 @@
-"""Decides what a build may take over from an earlier one."""
+"""Decides which packages and caches a build may reuse from an earlier one."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ WEBPACK_CACHES = (
 
 
 class InstallInputs(NamedTuple):
-    """What an installation depends on.
+    """The cache key of a package installation, and the traits that limit its reuse.
 
     :ivar key: equal keys lead to equal packages.
     :ivar has_scripts: whether its package.json has install scripts, which may read anything.
@@ -76,7 +76,7 @@ def install_inputs(
     facts: Iterable[str],
     sources: str,
 ) -> InstallInputs:
-    """Describe an installation that is about to begin.
+    """Compute the cache key of a package installation from the files that affect it.
 
     :param paths: the project's files.
     :param manifest: the path of the package.json that is installed.
@@ -106,10 +106,10 @@ def install_inputs(
 
 
 def is_refused_write(line: str) -> bool:
-    """Whether a line of a build's output may say that it couldn't change a package."""
+    """Whether a line of build output reports a permission error in ``node_modules``."""
     return "node_modules" in line and _REFUSED.search(line) is not None
 
 
 def is_manager_metadata(path: str) -> bool:
-    """Whether a manager writes a file beside the packages that builds can do without."""
+    """Whether a path is a lock file or Yarn's own state, which builds don't need."""
     return path.rpartition("/")[2] in LOCK_FILES or _BOOKKEEPING.search(path) is not None

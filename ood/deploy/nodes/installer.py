@@ -1,6 +1,6 @@
 """Downloads, unpacks and removes versions of Node.js.
 
-Each version is in ``nodes/VERSION/`` under ood's home, laid out as in Node's own archives.
+Each version is in ``nodes/VERSION/`` under the state directory, laid out as in Node's own archives.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _LIBRARY = re.compile(r"loading shared libraries: (lib[\w+]+)\.so\.(\d+)")
 
 
 class UnusableNodeError(UnavailableError):
-    """A version was downloaded, but doesn't run on this machine; an older one may."""
+    """A Node.js version was downloaded, but doesn't run on this machine; an older one may."""
 
 
 class NodeInstaller:
@@ -86,7 +86,10 @@ class NodeInstaller:
         return parse_version(await self._last_line(node))
 
     async def _check(self, node: str, version: Version) -> None:
-        """:raises UnusableNodeError: the program doesn't run, or is another version."""
+        """Check that a downloaded Node.js runs and has the expected version.
+
+        :raises UnusableNodeError: the program doesn't run, or is another version.
+        """
         output = await self._last_line(node)
         if parse_version(output) == version:
             return

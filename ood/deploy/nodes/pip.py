@@ -37,7 +37,7 @@ _QUIET = ("--disable-pip-version-check", "--no-input", "--no-cache-dir", "--retr
 
 
 class PipIndex:
-    """Accesses Node.js on a package index.
+    """Lists and downloads Node.js wheels from a Python package index.
 
     :param inherited: the service's environment.
     """

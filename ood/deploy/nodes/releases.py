@@ -47,7 +47,7 @@ def npm_registry(inherited: Mapping[str, str]) -> str:
 
 
 class NodeReleases:
-    """Accesses nodejs.org, or else the npm registry.
+    """Lists and downloads Node.js versions from nodejs.org, or else the npm registry.
 
     :param inherited: the service's environment.
     :ivar mirror: URL of a mirror of nodejs.org, if one is configured.

@@ -40,7 +40,7 @@ FUTURE = date(2100, 1, 1)
 
 
 class NodeSource(Protocol):
-    """A server with versions of Node."""
+    """A server from which Node.js versions can be downloaded."""
 
     def versions(self) -> Iterator[tuple[Version, bool]]:
         """Yield the versions, and whether each fixes vulnerabilities."""
@@ -50,7 +50,7 @@ class NodeSource(Protocol):
 
 
 class DistSource:
-    """nodejs.org, or a mirror of it.
+    """Lists and downloads Node.js versions from nodejs.org or a mirror of it.
 
     :param kind: the platform, such as ``linux-x64``.
     :param scratch: a directory for downloads.
@@ -82,7 +82,10 @@ class DistSource:
 
 
 class RegistrySource:
-    """An npm registry; the parameters are those of :class:`DistSource`."""
+    """Lists and downloads Node.js versions from an npm registry.
+
+    The parameters are those of :class:`DistSource`.
+    """
 
     def __init__(self, url: str, kind: str, scratch: str) -> None:
         self._url = url.rstrip("/")
@@ -140,7 +143,10 @@ def _json(url: str, scratch: str) -> Any:
 
 
 def _check(archive: IO[bytes], algorithm: str, expected: str, name: str) -> None:
-    """:raises ArchiveError: the checksum is wrong."""
+    """Verify the checksum of a download.
+
+    :raises ArchiveError: the checksum is wrong.
+    """
     digest = hashlib.new(algorithm)
     while piece := archive.read(PIECE_BYTES):
         digest.update(piece)
@@ -150,7 +156,10 @@ def _check(archive: IO[bytes], algorithm: str, expected: str, name: str) -> None
 
 
 def main(request: NodeRequest) -> list[tuple[Version, bool]]:
-    """Download a version, or else return all, and whether each fixes vulnerabilities."""
+    """Download the requested Node.js version or, if there is none, list all versions.
+
+    Each listed version comes with a flag that says whether it fixes vulnerabilities.
+    """
     problems = []
     for kind, url in (DistSource, request.mirror), (RegistrySource, request.registry):
         source: NodeSource = kind(url, request.platform, request.scratch)

@@ -81,14 +81,14 @@ class RequiredVersion:
 
 
 def today() -> date:
-    """Return the date that determines which versions are supported."""
+    """Return today's date, which decides which Node.js versions are supported."""
     return wall_time().date()
 
 
 def required_version(
     app: App, machine: Version | None, *, installs: bool = False
 ) -> RequiredVersion | None:
-    """Return the version that ``app`` requires; None if any will do.
+    """Return the Node.js version that ``app`` requires; None if any will do.
 
     :param installs: whether packages will be installed, which may need a newer version.
     """
@@ -159,7 +159,7 @@ def _with_packages(
 
 
 def read_requirements(directory: str) -> list[NodeRequirement]:
-    """Return the requirements in the files of the app in ``directory``, or of its workspace."""
+    """Return the Node.js version constraints of the app in ``directory`` or its workspace."""
     path = Path(directory)
     for ancestor in (path, *path.parents[:WORKSPACE_DEPTH_MAX]):
         found = declared_requirements(read_manifest(str(ancestor)), partial(_read, ancestor))
@@ -191,7 +191,7 @@ def _bytes(path: Path, limit: int) -> bytes | None:
 def declared_requirements(
     package: Mapping[str, Any], read: Callable[[str], str | None]
 ) -> list[NodeRequirement]:
-    """Return all requirements in an app's files, the most exact first.
+    """Return all Node.js version constraints in an app's files, the most exact first.
 
     :param package: its package.json.
     :param read: returns the text of another file; None if it doesn't exist.

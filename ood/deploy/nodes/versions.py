@@ -103,7 +103,7 @@ def _has_choice(app: App) -> bool:
 
 @implementer(INodeVersions)
 class NodeVersions(TaskService):
-    """Chooses and keeps versions of Node.
+    """The service that chooses, installs and removes the Node.js versions of apps.
 
     :param runtime: finds installed versions, including the machine's own.
     :param restored: called with an app whose missing Node has been installed.
@@ -274,8 +274,7 @@ class NodeVersions(TaskService):
     def choose(
         self, app: App, progress: Progress = lambda _: None, *, installs: bool = False
     ) -> Deferred[NodeChoice | None]:
-        """Choose and install the Node for ``app``; fire with the choice, None for the machine's
-        own.
+        """Choose and install the Node for ``app``; fire with the choice, None for the system's.
 
         The user's setting has precedence over the app's files.
 
@@ -302,7 +301,7 @@ class NodeVersions(TaskService):
     async def _required(
         self, app: App, *, installs: bool
     ) -> tuple[RequiredVersion | None, Version | None]:
-        """Return what an app requires, and the machine's own version if the app can use it."""
+        """Return the version that an app requires, and the system's if the app can use it."""
         if app.node == SYSTEM:
             return None, None
         machine = await self._machine()

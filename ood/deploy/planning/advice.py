@@ -12,7 +12,10 @@ from ood.model.plan import PlanEntry
 
 
 def how_to_set(situation: Situation, purpose: str, key: str, value: str) -> Remedy:
-    """Return the way to change a setting after a failure, when a new app doesn't exist."""
+    """Return advice on changing a setting after a failed deployment.
+
+    A new app doesn't exist at that point, so it needs ``-s`` instead of ``ood config``.
+    """
     if situation.is_first:
         return Remedy(f"{purpose}: repeat the command with {join(('-s', key, value))}")
     return Remedy(purpose, join(("ood", "config", "-a", situation.name, "-s", key, value)))
@@ -20,7 +23,7 @@ def how_to_set(situation: Situation, purpose: str, key: str, value: str) -> Reme
 
 @contextmanager
 def explain_command_origin(situation: Situation, step: PlanEntry) -> Iterator[None]:
-    """Add a command's origin, and the way to change it, to its failure."""
+    """If the block fails, add where its command came from and how to override it."""
     try:
         yield
     except ReleaseError as error:

@@ -39,7 +39,10 @@ from ood.model.plan import (
 
 
 class BuildTask(NamedTuple):
-    """A command and its entry. If it has no arguments, a shell runs the entry's value."""
+    """An install or build command, with the plan entry that describes it.
+
+    If the command has no arguments, a shell runs the entry's value.
+    """
 
     entry: PlanEntry
     command: BuildCommand
@@ -47,7 +50,7 @@ class BuildTask(NamedTuple):
 
 @dataclass(frozen=True)
 class BuildJob:
-    """The installation and build of one package.
+    """The commands that install and build one package.
 
     :ivar install: None if it has nothing to install.
     :ivar prunes: whether its development dependencies may be removed afterwards.
@@ -70,7 +73,11 @@ class BuildJob:
 
 
 def check_buildable(situation: Situation) -> None:
-    """:raises QuestionError: only the administrator can choose the app's directory."""
+    """Check that the source analysis has found everything that the build needs.
+
+    :raises QuestionError: only the administrator can choose the app's directory.
+    :raises ReleaseError: a program or the build script is missing, or a path leaves the release.
+    """
     facts = situation.facts.build
     if facts.question is not None:
         raise question_error(facts.question)
@@ -91,20 +98,26 @@ def check_buildable(situation: Situation) -> None:
 
 
 def check_inside_release(*paths: str) -> None:
-    """Refuse paths that leave the release; facts are as untrusted as their project."""
+    """Raise :class:`ReleaseError` if a path leads outside the release.
+
+    Paths from the source analysis are as untrusted as the project itself.
+    """
     for path in paths:
         if "\0" in path or posixpath.normpath(path).partition("/")[0] in {"", ".."}:
             raise ReleaseError(f"{path!r} is outside the app's source code", "use a path inside it")
 
 
 def question_error(question: Question) -> QuestionError:
+    """Convert an open question of the source analysis to the error that asks the user."""
     return QuestionError(question.text, question.option, question.choices, question.site)
 
 
 def plan_build_job(
     situation: Situation, recipe: BuildRecipe, *, needs_tools: bool = False, name: str = ""
 ) -> BuildJob:
-    """:param needs_tools: whether the release command needs development dependencies.
+    """Choose a package's install and build commands; settings override detected ones.
+
+    :param needs_tools: whether the release command needs development dependencies.
     :param name: tells the entries of a front end from the app's own.
     """
     check_inside_release(
@@ -152,7 +165,7 @@ def _declared(situation: Situation, kind: str, key: str, directory: str) -> Buil
 def _detected(
     situation: Situation, recipe: BuildRecipe, command: BuildCommand, kind: str, name: str
 ) -> BuildTask:
-    """Describe a command as its setting would have to give it."""
+    """Return the task for a detected command, spelled as its setting would be."""
     assert recipe.manager is not None
     facts, arguments = situation.facts.build, command.arguments
     home = facts.base if kind == INSTALL and facts.command_directory else facts.command_directory
@@ -174,7 +187,7 @@ def _detected(
 
 
 def may_have_frontend(situation: Situation) -> bool:
-    """Whether the current release has one, or is too old to tell."""
+    """Whether the current release has a front end, or is too old to have recorded that."""
     if situation.current is None or situation.is_first:
         return False
     found, earlier = situation.current.found, situation.current.plan
@@ -182,13 +195,14 @@ def may_have_frontend(situation: Situation) -> bool:
 
 
 def edit_entry(name: str, value: str, evidence: str, basis: str = INFERRED) -> PlanEntry:
+    """Return the plan entry for an edit that ood makes to a release's files."""
     return PlanEntry(
         kind=EDIT, name=name, value=value, basis=basis, evidence=evidence, setting=SKIP
     )
 
 
 def sources_plan(situation: Situation) -> Plan:
-    """Return the entries for the app's directory and for the edits before the installation."""
+    """Return the plan entries for the app's directory and for edits before installation."""
     facts, own = situation.facts.build, situation.declared(DIRECTORY)
     entries = [
         edit_entry(
@@ -214,6 +228,7 @@ def sources_plan(situation: Situation) -> Plan:
 
 
 def unknown_manager_advice(situation: Situation, name: str, version: str) -> Plan:
+    """Suggest setting ``installCommand`` if a package manager is newer than ood knows."""
     major = re.match(r"[0-9]{1,9}", version)
     if (
         not major
@@ -231,4 +246,5 @@ def unknown_manager_advice(situation: Situation, name: str, version: str) -> Pla
 
 
 def config_command(situation: Situation, key: str, value: str) -> str:
+    """Return the ``ood config`` command line that changes a setting of the app."""
     return join(("ood", "config", "-a", situation.name, "-s", key, value))

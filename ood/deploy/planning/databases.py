@@ -60,11 +60,12 @@ class ProvidedDatabases:
     :ivar env: the variables for them and for its SQLite file, with placeholders.
     :ivar file: the variable by which ood chooses its SQLite file; may be empty.
     :ivar missing: the engines that it seems to need, and won't have.
-    :ivar unused: those of ``engines`` that its code or its ``.env`` seems to lead past.
-    :ivar is_bypassed: whether that is to another database, which may have data.
+    :ivar unused: those of ``engines`` that its code or its ``.env`` seems to bypass.
+    :ivar is_bypassed: whether it uses another database instead, which may have data.
     :ivar elsewhere: those of ``engines`` for which its code or variables lead to another database.
     :ivar sqlite: whether its data is in an SQLite file.
-    :ivar foreign: the same for an SQL database to which only the administrator's variables lead.
+    :ivar foreign: the name of the URL variable, by engine, of an SQL database that only the
+        administrator's variables point to.
     :ivar unreached: why it may miss a new database, and the remedy; explains a failure.
     """
 
@@ -83,7 +84,9 @@ class ProvidedDatabases:
 
 @dataclass(frozen=True, kw_only=True)
 class ObservedDatabases:
-    """:ivar dead: the engines for which the sources have a login on localhost that doesn't work.
+    """The state of an app's databases on this server, as input for planning.
+
+    :ivar dead: the engines for which the sources have a login on localhost that doesn't work.
     :ivar ports: those of the databases that exist, by engine.
     """
 
@@ -93,7 +96,7 @@ class ObservedDatabases:
 
 
 def is_skipped(skipped: Collection[str], engine: str, variable: str) -> bool:
-    """Whether one of the ``skipped`` keys turns a database's variable off."""
+    """Whether the ``skipped`` plan keys forbid setting a database's environment variable."""
     entries = (engine, OF_DRIVERS) if variable in LIBPQ else (engine,)
     keys = (f"{VARIABLE}:{variable}", *(f"{DATABASE}:{name}" for name in entries))
     return any(key in skipped for key in keys)
@@ -104,7 +107,10 @@ def _leading_to(engine: str, env: Mapping[str, str]) -> dict[str, str]:
 
 
 class DatabaseDecision:
-    """Only the administrator has a database created; the facts say how the app reaches it."""
+    """Decides which databases a release gets, and which variables point to them.
+
+    A database is only created at the administrator's request. The facts say how the app reaches it.
+    """
 
     def __init__(self, situation: Situation, observed: ObservedDatabases) -> None:
         self._situation, self._observed = situation, observed
@@ -208,7 +214,7 @@ class DatabaseDecision:
         return kept | {variable.name: variable.value for variable in wanted}
 
     def _adds(self, engine: str, variable: LoginVariable, served: set[str]) -> bool:
-        """Whether an update gets a variable: it must be new, and the app's only way to a part.
+        """Whether an update adds a variable: it must be new, and supply a missing credential.
 
         :param served: the parts of the login that the new code reads from variables that it has.
         """
@@ -237,7 +243,7 @@ class DatabaseDecision:
 
     @cached_property
     def _unmet(self) -> list[DatabaseNeed]:
-        """The needs to report; one that the administrator has declined is no news."""
+        """The missing databases to report, except those that the administrator has declined."""
         situation, observed = self._situation, self._observed
         if self._answer not in {"", logins.ASK} or (
             situation.current and not situation.current_facts

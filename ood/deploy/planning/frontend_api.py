@@ -29,7 +29,9 @@ LOCALHOST = f"{EDIT}:localhost"
 
 @dataclass(frozen=True)
 class ApiAddress:
-    """:ivar developers: the API's port on its developer's machine; 0: unknown.
+    """The address of a front end's API, in development and on this server.
+
+    :ivar developers: the API's port on its developer's machine; 0: unknown.
     :ivar port: its port on this machine.
     :ivar path: suffix that turns the app's address into the API's.
     """
@@ -62,7 +64,9 @@ class ApiAddress:
 
 @dataclass(frozen=True, kw_only=True)
 class ApiConnection:
-    """:ivar build_env: variables for the front end's build.
+    """The variables and edits that connect a front end to its API.
+
+    :ivar build_env: variables for the front end's build.
     :ivar env: those for its server, which passes some to browsers.
     :ivar files: to add to the sources.
     :ivar address: to write into a server's build.
@@ -76,6 +80,7 @@ class ApiConnection:
 
 
 def plan_api_connection(situation: Situation) -> ApiConnection:
+    """Decide which variables and edits point a front end at its deployed API."""
     facts = situation.facts.build
     if facts.api is not None and API in situation.order.answers:
         return _of_server(situation, facts.api, ApiAddress.read(situation.order.answers[API]))
@@ -148,6 +153,7 @@ def _supplied(
 
 
 def route_advice(situation: Situation, use: ApiUse) -> Iterator[Suggestion]:
+    """Yield suggestions for API paths that have no route or collide with a page."""
     routes = situation.app.routes
     for path in use.paths if API_PREFIX in routes else ():
         if path in use.pages:
@@ -161,9 +167,10 @@ def route_advice(situation: Situation, use: ApiUse) -> Iterator[Suggestion]:
 
 
 def local_ports(situation: Situation) -> tuple[tuple[int, ...], Plan]:
-    """Return the ports on localhost that stand for the app itself in its built pages.
+    """Return the localhost ports to strip from URLs in built pages, and the plan for that.
 
-    An app keeps those that it has had; versions without plans replaced every port.
+    These ports stand for the app itself. An app keeps those that it has had; versions without plans
+    replaced every port.
     """
     if LOCALHOST in situation.skipped:
         return (), Plan()

@@ -1,7 +1,8 @@
 """Decides which commands prepare an app's data for a release.
 
-A declared step runs at every deployment. An inferred one only sets up an empty database, unless
-it was seen to keep a journal. If such a one-time script changes, the administrator has to decide.
+A declared step runs at every deployment. An inferred one only sets up an empty database, unless it
+was seen to keep a migrations table. If such a one-time script changes, the administrator has to
+decide.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ class MainDatabase:
 
     :ivar engine: empty if ood can't tell which one that is.
     :ivar is_bypassed: whether the app's variables or code lead to another one.
-    :ivar rows: their numbers by table; None if they can't be counted.
+    :ivar rows: the row count of each table; None if they can't be counted.
     """
 
     engine: str = ""
@@ -43,10 +44,13 @@ class MainDatabase:
 
 @dataclass(frozen=True, kw_only=True)
 class MigrationDecision:
-    """:ivar steps: run in this order before the release goes live.
+    """The commands that prepare a release's database, and when each of them runs.
+
+    :ivar steps: run in this order before the release goes live.
     :ivar is_trial: whether they are a guess, so that their failure is only reported.
-    :ivar namespaces: precedes them.
-    :ivar sessions: follows them, if the database is new or they have dropped that table.
+    :ivar namespaces: creates PostgreSQL schemas before them.
+    :ivar sessions: creates the session table after them, if the database is new or they have
+        dropped that table.
     :ivar at_start: runs before the server, which alone knows where its SQLite file is.
     :ivar skipped: a step that isn't run, for ``reason``.
     :ivar changes: its inputs that have changed, or else new migrations that nothing applies.
@@ -69,7 +73,10 @@ class MigrationDecision:
 
 
 def main_database(provided: ProvidedDatabases) -> MainDatabase:
-    """Choose among an app's databases; only one that is yet to be created has its ``rows``."""
+    """Return the database that an app's migrations apply to.
+
+    Its ``rows`` are only filled in (as empty) if it is yet to be created.
+    """
     servers = [engine for engine in provided.engines if engine in SQL]
     servers = servers or [engine for engine in provided.engines if engine == MONGODB]
     if not servers and (provided.file or provided.sqlite):
@@ -85,6 +92,7 @@ def main_database(provided: ProvidedDatabases) -> MainDatabase:
 def decide_migration(
     situation: Situation, provided: ProvidedDatabases, database: MainDatabase
 ) -> MigrationDecision:
+    """Decide which migration or setup commands a deployment runs, and which it skips."""
     return _Policy(situation, provided, database).decide()
 
 
@@ -215,7 +223,10 @@ class _Policy:
         return LEFT_TO_SERVER if is_trusted and not (step.script and step.kind == MIGRATES) else ""
 
     def _objection_to_declared(self, step: SchemaStep) -> str:
-        """An app that has done without a step doesn't begin to use it on foreign tables."""
+        """Return the reason not to run a declared step; empty if there is none.
+
+        An app that has done without the step doesn't begin to use it on tables made in another way.
+        """
         if self._situation.current is None:
             return ""
         if self._database.is_bypassed:

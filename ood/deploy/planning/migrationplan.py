@@ -22,10 +22,14 @@ _AUTH_MIGRATE = "npx --yes --package auth -c 'node $(command -v auth) migrate --
 
 
 class UndecidedMigrationError(ReleaseError):
-    """An update has to wait for a setting; building it again wouldn't help."""
+    """A database setup script has changed, so the update needs ``releaseCommand`` set.
+
+    Building again wouldn't help.
+    """
 
 
 def plan_of(situation: Situation, provided: ProvidedDatabases, decision: MigrationDecision) -> Plan:
+    """Return the plan entries and suggestions that describe a migration decision."""
     suggestions = (
         *_about_erasing(situation),
         *_about_skipped(situation, decision),
@@ -36,6 +40,7 @@ def plan_of(situation: Situation, provided: ProvidedDatabases, decision: Migrati
 
 
 def entry_of(situation: Situation, *steps: SchemaStep, name: str = "") -> PlanEntry:
+    """Return the plan entry that shows migration steps as one release command."""
     setting = situation.declared(RELEASE_COMMAND)
     return PlanEntry(
         kind=RELEASE,
@@ -49,9 +54,9 @@ def entry_of(situation: Situation, *steps: SchemaStep, name: str = "") -> PlanEn
 
 
 def push_prompt_edits(situation: Situation) -> Iterator[tuple[PlanEntry, str, str]]:
-    """Yield entry, path and new text of the files that make a push ask for confirmation.
+    """Yield the edits that keep ``drizzle-kit push`` from asking for confirmation.
 
-    Without an answer, it still refuses to drop data.
+    Each is a plan entry, a path and the file's new text. The push still refuses to drop data.
     """
     schema = situation.facts.schema
     if situation.commands.get(RELEASE_COMMAND) == NONE:
@@ -85,18 +90,19 @@ def _entries(situation: Situation, decision: MigrationDecision) -> Iterator[Plan
 
 
 def offered_steps(situation: Situation, decision: MigrationDecision) -> list[SchemaStep]:
-    """Return the steps that the administrator is invited to run in this release."""
+    """Return the setup and seed steps that ood suggests running by hand."""
     setup = decision.skipped if decision.reason == MAY_REPLACE else None
     return [step for step in (setup, _seed(situation, decision)) if step]
 
 
 def undecided_error(situation: Situation, decision: MigrationDecision) -> UndecidedMigrationError:
+    """Return the error that holds an update back because its setup script has changed."""
     step = decision.skipped
     assert step is not None, "only that holds an update"
     caution = "; it seems to drop or empty tables" if step.erases else ""
     return UndecidedMigrationError(
-        f'"{step.name}" has changed ({abbreviate_names(decision.changes)}), and ood can\'t tell whether '
-        f"it is safe to run on the app's data{caution}",
+        f'"{step.name}" has changed ({abbreviate_names(decision.changes)}), and ood can\'t tell '
+        f"whether it is safe to run on the app's data{caution}",
         (
             Remedy("to run it at every deployment, after a snapshot", _adopting(situation, step)),
             Remedy("to change the tables yourself", _setting(situation, NONE)),
@@ -105,6 +111,7 @@ def undecided_error(situation: Situation, decision: MigrationDecision) -> Undeci
 
 
 def inferred_step_note(situation: Situation, step: SchemaStep) -> str:
+    """Return a note on where an inferred migration step came from, and how to change it."""
     return (
         f"ood inferred that step from {step.evidence}; to change it ({NONE} skips it): "
         f"{_setting(situation, 'COMMAND')}"
@@ -112,6 +119,7 @@ def inferred_step_note(situation: Situation, step: SchemaStep) -> str:
 
 
 def not_repeated_note(situation: Situation, step: SchemaStep) -> str:
+    """Return a note that updates won't repeat a database setup step."""
     return (
         f'updates won\'t run "{step.name}" again, because {NOT_EMPTY}. To run it at every '
         f"deployment: {_adopting(situation, step)}"
@@ -119,6 +127,7 @@ def not_repeated_note(situation: Situation, step: SchemaStep) -> str:
 
 
 def unapplied_warning(situation: Situation, decision: MigrationDecision) -> str:
+    """Return the warning that a release has schema changes which nothing has applied."""
     return (
         "warning: ood has not applied these changes to the database, so the app may fail: "
         f"{abbreviate_names(decision.changes)}. Apply them yourself, or set {RELEASE_COMMAND}. "
@@ -220,7 +229,7 @@ def _about_foreign(situation: Situation, provided: ProvidedDatabases) -> Iterato
 
 
 def command_in(directory: str, step: SchemaStep) -> str:
-    """Return a step's command for a shell in another directory of the sources."""
+    """Return a shell command that runs a migration step when started in ``directory``."""
     if step.directory == directory:
         return step.command
     place = posixpath.relpath(f"/{step.directory}", f"/{directory}")

@@ -17,6 +17,7 @@ _FAILED_MIGRATION = re.compile(r"The `([^`\n]+)` migration started at|Migration 
 
 
 def unknown_orm_advice(app: str, version: str) -> Suggestion:
+    """Suggest setting ``releaseCommand`` for an ORM version that ood doesn't know."""
     return Suggestion(
         text=f"ood doesn't know the commands of {version}. Set the migration command yourself.",
         command=join(("ood", "config", "-a", app, "-s", "releaseCommand", "COMMAND")),
@@ -27,7 +28,7 @@ def unknown_orm_advice(app: str, version: str) -> Suggestion:
 
 @contextmanager
 def explain_failed_migration(situation: Situation) -> Iterator[None]:
-    """Add the command that unblocks a journal in which a migration is marked as failed."""
+    """If a Prisma migration fails in the block, raise an error that says how to resolve it."""
     try:
         yield
     except ReleaseError as error:

@@ -1,7 +1,8 @@
 """Tells whether the commands of an update have a migration to apply.
 
 They have none if they and their migrations are the same as in the current release, and the
-database's journal records exactly those. Any other command may change data whenever it runs.
+database's migrations table records exactly those. Any other command may change data whenever it
+runs.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ MONGODB_JOURNAL = "changelog"
 def steps_will_migrate(
     situation: Situation, database: MainDatabase, steps: Sequence[SchemaStep]
 ) -> bool:
+    """Whether running ``steps`` may change the database, rather than find nothing to do."""
     if (before := _applied(situation, database)) is None:
         return bool(steps)
     known = [(step.expanded, step.inputs) for step in (*before.release, *before.steps)]
@@ -31,6 +33,7 @@ def steps_will_migrate(
 
 
 def build_will_migrate(situation: Situation, database: MainDatabase) -> bool:
+    """Whether the build command runs migrations and may have a new one to apply."""
     schema, before = situation.facts.schema, _applied(situation, database)
     is_same = before is not None and before.build_migrator == schema.build_migrator != ""
     return schema.build_migrates and not is_same
@@ -43,7 +46,7 @@ def _applied(situation: Situation, database: MainDatabase) -> SchemaFacts | None
         return None
     if facts.schema.migrations != schema.migrations:
         return None
-    if database.engine == SQLITE:  # its journal isn't read
+    if database.engine == SQLITE:  # its migrations table isn't read
         return facts.schema if current.tables and current.tables.step == MIGRATES else None
     recorded, files = count_applied(database.rows) or 0, len(schema.migrations)
     if database.engine == MONGODB:
@@ -53,7 +56,10 @@ def _applied(situation: Situation, database: MainDatabase) -> SchemaFacts | None
 
 
 def count_applied(rows: Mapping[str, int] | None) -> int | None:
-    """Return the number of migrations that are recorded as applied; None without a journal."""
+    """Return the number of applied migrations; None if there is no migrations table.
+
+    :param rows: the row count of each table.
+    """
     found = [
         n for table, n in (rows or {}).items() if is_migrations_table(table) and "lock" not in table
     ]

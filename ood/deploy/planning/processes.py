@@ -26,6 +26,7 @@ from ood.model.plan import (
 
 
 def suggest_unused_commands(situation: Situation) -> Iterator[Suggestion]:
+    """Yield suggestions for commands that the project declares but ood doesn't run."""
     facts, own = situation.facts.build, situation.app.script or situation.order.answers.get(SCRIPT)
     if all(process.script != own for process in facts.processes):
         yield from _tasks(situation)
@@ -65,7 +66,7 @@ def _tasks(situation: Situation) -> Iterator[Suggestion]:
 
 
 def component_data_warning(situation: Situation) -> Suggestion | None:
-    """Warn a job or worker that is a part of an app that it won't get that app's data."""
+    """Warn that a job or worker deployed as a component lacks its main app's data."""
     settings = {"script": situation.order.answers.get(SCRIPT), **to_plain(situation.app)}
     command = component_to_task_command(situation.name, settings)
     text = f"As a separate app, it lacks the database and files of {situation.app.part_of}."

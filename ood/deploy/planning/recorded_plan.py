@@ -1,4 +1,4 @@
-"""The plan of a release, also of one from before plans were stored."""
+"""Reads a release's stored plan, or reconstructs it for a release that predates plans."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ EARLIER = "set up by an earlier version of ood"
 
 
 def node_entry(choice: NodeChoice | None) -> PlanEntry:
+    """Return the plan entry for the chosen Node.js version; None means the system's."""
     choice = choice or NodeChoice(version=SYSTEM, because="installed on the system")
     evidence = choice.lacking or choice.because
     return PlanEntry(
@@ -34,6 +35,7 @@ def node_entry(choice: NodeChoice | None) -> PlanEntry:
 
 
 def recorded_plan(release: Release) -> Plan:
+    """Return a release's stored plan, or reconstruct it if the release predates plans."""
     if release.plan.entries:
         return release.plan
     entries = (
@@ -46,7 +48,10 @@ def recorded_plan(release: Release) -> Plan:
 
 
 def _decisions(release: Release) -> Iterator[tuple[str, str, str, str]]:
-    """Yield kind, name, value and setting. Such a record doesn't say which values are secret."""
+    """Yield the kind, name, value and setting of each plan entry of an old release.
+
+    Its record doesn't say which values are secret.
+    """
     found = release.found
     if found.get("type") == STATIC:
         yield START, "", Site(found.get("root", "")).command(), "startCommand"

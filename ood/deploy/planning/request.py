@@ -22,7 +22,10 @@ from ood.model.plan import (
 
 
 def analysis_request(situation: Situation, root: str, programs: Collection[str]) -> AnalysisRequest:
-    """:param programs: the installed package managers."""
+    """Return the request to analyse the source code in ``root``, given the app's settings.
+
+    :param programs: the installed package managers.
+    """
     app, current, commands = situation.app, situation.current, declared_commands(situation)
     return AnalysisRequest(
         stage=SOURCES,
@@ -41,7 +44,10 @@ def analysis_request(situation: Situation, root: str, programs: Collection[str])
 
 
 def declared_commands(situation: Situation) -> dict[str, str]:
-    """Return the declared commands; the administrator's script beats the project's start."""
+    """Return the install, build, release and start commands that the settings give.
+
+    The administrator's ``script`` overrides the project's start command.
+    """
     app, commands = situation.app, situation.commands
     is_answered = situation.order.answers.get(SCRIPT) != situation.project.config.get(SCRIPT)
     if app.source is not None and app.start_command is None and (app.script or is_answered):
@@ -50,11 +56,15 @@ def declared_commands(situation: Situation) -> dict[str, str]:
 
 
 def serves_files(situation: Situation) -> bool:
+    """Whether the settings make the app a static site, with no server to start."""
     return situation.app.type == STATIC or declared_commands(situation).get(START_COMMAND) == NONE
 
 
 def configured_start(situation: Situation) -> StartScript | None:
-    """Return the start that ``script`` and ``interpreter`` settle, which runs as it is."""
+    """Return the start script given by the settings ``script`` and ``interpreter``, if any.
+
+    It is run as it is.
+    """
     if START_COMMAND in declared_commands(situation) or serves_files(situation):
         return None
     order, own, program = (
@@ -72,13 +82,16 @@ def configured_start(situation: Situation) -> StartScript | None:
 
 
 def is_set_up_in_place(situation: Situation) -> bool:
-    """Whether the app was set up in its own directory, so that it has all its settings."""
+    """Whether the app was set up in an existing directory instead of from a source.
+
+    Such an app already has all its settings.
+    """
     app = situation.app
     return app.source is None and app.type != STATIC and bool(situation.order.script or app.script)
 
 
 def keeps_conventions(situation: Situation) -> bool:
-    """Whether the app keeps the build and start that a version without plans has chosen."""
+    """Whether the app keeps the build and start commands chosen before ood had plans."""
     current = situation.current
     start = current.plan.entry(START) if current else None
     return bool(current and situation.app.release and (not start or EARLIER in start.evidence))

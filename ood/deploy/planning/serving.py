@@ -63,7 +63,7 @@ _AFTER_BUILD = (SETTING, f"{EDIT}:pages", f"{EDIT}:example-settings", LOCALHOST)
 
 
 def require_servable(situation: Situation, facts: ServingFacts) -> ServingFacts:
-    """Return the facts of a build that can be served.
+    """Check that a build has a server to start or a directory to serve; return its facts.
 
     :raises QuestionError: only the administrator can choose its start.
     """
@@ -86,7 +86,9 @@ def require_servable(situation: Situation, facts: ServingFacts) -> ServingFacts:
 
 
 class ServingDecision:
-    """The decision. Paths are relative to the release.
+    """Decides how a release is started or served, and which settings it gets.
+
+    Paths are relative to the release.
 
     :param runtime: None before the build.
     :param before_start: shell code that has to succeed before the server starts.
@@ -329,7 +331,7 @@ class ServingDecision:
             self._entries.append(edit_entry("example-settings", text, copied[0].source))
 
     def _evidence(self, found: str, *, had: bool) -> str:
-        """An app keeps an inferred setting while its code isn't read."""
+        """Return the evidence for an inferred setting, which is kept while analysis is off."""
         return found or ("the previous release" if had and not self._situation.infers else "")
 
     def _add_worker(self, runtime: RuntimeFacts) -> bool:

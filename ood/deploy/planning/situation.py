@@ -16,13 +16,15 @@ from ood.model.project_config import ProjectConfig
 
 
 class DeclaredSetting(NamedTuple):
+    """The value of an explicit setting, and a description of where it was set."""
+
     value: Any
     evidence: str
 
 
 @dataclass(frozen=True, kw_only=True)
 class Situation:
-    """An app, and the sources of its next release.
+    """The input for planning a deployment: the app, its releases, and facts on its new code.
 
     :ivar app: with only the administrator's settings.
     :ivar project: the project's own settings.

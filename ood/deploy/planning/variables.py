@@ -29,7 +29,9 @@ NAMES_SHOWN = 40
 
 @dataclass(frozen=True)
 class SuppliedVariables:
-    """:ivar values: to record with the release, with placeholders.
+    """The environment variables that ood sets for a release.
+
+    :ivar values: to record with the release, with placeholders.
     :ivar generated: the variables that get a new random value.
     """
 
@@ -39,6 +41,7 @@ class SuppliedVariables:
 
 
 def plan_variables(situation: Situation) -> SuppliedVariables:
+    """Decide which environment variables ood keeps, adds or generates for a release."""
     if not situation.app.is_program:
         return SuppliedVariables()
     app, variables = situation.app, situation.facts.variables.variables
@@ -106,7 +109,7 @@ def _env(release: Release) -> Mapping[str, str]:
 
 
 def _earlier_secret(situation: Situation, name: str) -> str:
-    """Return the value of a release that was rolled back or deleted; data may depend on it."""
+    """Return a secret from a release that was rolled back or deleted; data may depend on it."""
     facts = situation.current_facts or Facts()
     built = facts.variables.actions_key if name == ACTIONS_KEY else ""
     return built or next(filter(None, (_env(each).get(name) for each in situation.records)), "")
@@ -144,7 +147,7 @@ def _recorded(
 
 
 def _is_carried_over(situation: Situation, name: str, value: str) -> bool:
-    """Leave out the variables of a release's databases and start, which are planned anew."""
+    """Whether a variable is kept; those for databases and the start are planned anew."""
     now, before = situation.facts, situation.current_facts or Facts()
     if not is_app_variable(name) or name in now.databases.names | before.databases.names:
         return False

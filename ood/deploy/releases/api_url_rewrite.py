@@ -52,13 +52,17 @@ REMOVE = (
 
 
 async def rewrite_api_urls(steps: StepRunner, directory: str, api: ApiAddress) -> None:
+    """Replace an API's development address with the deployed one in a front end's build."""
     steps.begin("connecting the front end to its API")
     command = ("node", "-e", REWRITE, api.pattern, api.url, api.path)
     await steps.run(command, REWRITE_SECONDS_MAX, directory=directory)
 
 
 async def strip_localhost_urls(steps: StepRunner, directory: str, ports: Iterable[int]) -> None:
-    """Otherwise visitors' browsers would look for the API on their own machines."""
+    """Make URLs to localhost on ``ports`` relative in a front end's built files.
+
+    Otherwise visitors' browsers would look for the API on their own machines.
+    """
     steps.begin("pointing the front end at this app's API")
     pattern = rf"https?://(localhost|127\.0\.0\.1):({'|'.join(map(str, ports))})\b"
     await steps.run(("sh", "-c", REMOVE, "sh", directory, pattern), REWRITE_SECONDS_MAX)

@@ -84,7 +84,7 @@ class ReleaseArchives(TaskService):
         try:
             path = self.files.archive(name, record.name)
             await tarball.unpack(self._runner, path, target, account)
-            target.chmod(RELEASE_MODE)  # the original may be sealed
+            target.chmod(RELEASE_MODE)  # the original may be read-only
             if app.confine and can_make_read_only(account):
                 static = record.found.get("type") == STATIC
                 make_read_only = partial(

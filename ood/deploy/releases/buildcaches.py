@@ -36,7 +36,9 @@ NO_SOURCES = ("node_modules", ".git")
 
 
 class _Record(NamedTuple):
-    """:ivar release: the release whose build has left them.
+    """Metadata of the stored build caches.
+
+    :ivar release: the release whose build has left them.
     :ivar packages: the key of its packages.
     :ivar first_bytes: their size after the build that began them.
     """
@@ -48,7 +50,7 @@ class _Record(NamedTuple):
 
 
 class BuildCaches:
-    """The caches of one project's builds.
+    """Moves frameworks' caches into a release for its build, and out again afterwards.
 
     :param directory: where they are kept; only ood's user can enter it.
     :param projects: directories of the release in which build commands run.

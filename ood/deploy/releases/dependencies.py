@@ -1,4 +1,4 @@
-"""The parts of the service with which releases are made."""
+"""The subsystems of the service with which releases are made."""
 
 from __future__ import annotations
 
@@ -23,6 +23,8 @@ from ood.system.command import NodeRuntime
 
 @dataclass(frozen=True, kw_only=True)
 class BuildDependencies:
+    """The subsystems that every stage of a deployment may use."""
+
     files: ReleaseFiles
     analyzer: Analyzer
     runtime: NodeRuntime

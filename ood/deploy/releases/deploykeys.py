@@ -1,7 +1,7 @@
 """Keys for private repositories: created and shown when a repository refuses access.
 
-Each repository has its own, as forges require: ``keys/ID`` and ``keys/ID.pub`` in ood's home. The
-app's user can only read it while sources are fetched.
+Each repository has its own, as forges require: ``keys/ID`` and ``keys/ID.pub`` in the state
+directory. The app's user can only read it while sources are fetched.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def key_path(directory: Path, url: str) -> Path:
 
 
 class DeployKey:
-    """The key for one repository.
+    """The SSH key with which ood reads one private git repository.
 
     :param directory: holds all keys; only ood's user can read it.
     """

@@ -118,7 +118,10 @@ def _has_files(directory: Path) -> bool:
 
 
 def _has_content(directory: Path) -> bool:
-    """A dry run leaves only git's settings, which must not displace another app's packages."""
+    """Whether a directory holds more than git's settings.
+
+    A dry run leaves only git's settings, which must not displace another app's packages.
+    """
     with suppress(OSError):
         return bool({*os.listdir(directory)} - {".gitconfig", "known_hosts"})
     return False

@@ -1,7 +1,7 @@
 """The layout of releases and their records, under ``apps/`` in the state directory.
 
 ==========================================  =============================================
-``apps/APP/releases/NAME/``                 a release, of the app's user, or sealed
+``apps/APP/releases/NAME/``                 a release: the app's user's, or read-only
 ``apps/APP/releases/NAME.json``             written when it is complete: where it is from
 ``apps/APP/releases/NAME.facts``            a cache of its source analysis
 ``apps/APP/releases/NAME.tar.gz``           in a cluster: what other machines get
@@ -52,7 +52,7 @@ raises :class:`~ood.errors.ReleaseError` if the release must stay.
 
 
 class ReleaseFiles:
-    """The files of all releases.
+    """Locates, creates and removes the directories and records of all apps' releases.
 
     :param apps: the directory with all apps' files.
     """
@@ -150,7 +150,7 @@ class ReleaseFiles:
         shipped: Collection[str] | None = None,
         packages: Sequence[Path] = (),
     ) -> None:
-        """Seal a release, which then shares files with the newest other one. This blocks.
+        """Make a release read-only, sharing files with the newest other one. This blocks.
 
         :param shipped: its files, apart from the app's data; None if it has never run.
         :param packages: more trees to share files with.
@@ -207,7 +207,7 @@ class ReleaseFiles:
 
 
 async def remove_tree(runner: Runner, path: Path) -> None:
-    """Remove a tree of an app's user; rm doesn't follow symbolic links.
+    """Remove a directory tree that an app's user controls, without following symlinks.
 
     :raises ReleaseError: something is left.
     """

@@ -67,7 +67,9 @@ _NEW_LOCKS = {
 
 @dataclass(frozen=True)
 class AppliedFixes:
-    """:ivar fixes: those that the next release needs, too.
+    """The result of applying security fixes to a release's dependencies.
+
+    :ivar fixes: those that the next release needs, too.
     :ivar pins: the versions that were replaced.
     :ivar notes: for the user and the developer.
     :ivar own_files: the files that the sources didn't have.
@@ -80,7 +82,7 @@ class AppliedFixes:
 
 
 class SecurityFixer:
-    """Applies fixes to the sources of a new release.
+    """Pins patched versions of vulnerable packages in a release's manifests and lock file.
 
     :param base: the directory where packages are installed, relative to the release.
     :param own_lock: whether the lock file there is not from the sources, but made by ood.
@@ -106,7 +108,9 @@ class SecurityFixer:
     async def apply(
         self, fixes: Sequence[PackageFix], earlier: Callable[[str], str]
     ) -> AppliedFixes:
-        """:param earlier: returns a lock file to start from, by its path, if the sources have none.
+        """Apply ``fixes`` to the manifests, and update the lock file.
+
+        :param earlier: returns a lock file to start from, by its path, if the sources have none.
         :raises ReleaseError: the package manager has failed.
         """
         if not fixes or not self._files.has(PACKAGE):

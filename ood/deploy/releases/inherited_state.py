@@ -1,4 +1,4 @@
-"""What a new release takes over from the current one: its fixes, and on request its sources."""
+"""Carries security fixes, and on request the source, from one release to the next."""
 
 from __future__ import annotations
 
@@ -42,14 +42,14 @@ _WITH_REF = re.compile(r"(.+) [A-Za-z0-9][A-Za-z0-9._/@+-]*")
 
 
 def build_settings_digest(app: App) -> str:
-    """Return a digest of the administrator's settings for the plan; empty without any."""
+    """Return a digest of the app's settings that affect a deployment; empty if none is set."""
     own = to_plain(app)
     values = [(key, own[key]) for key in PLAN_SETTINGS if key in own]
     return sha256(msgspec.json.encode(values)).hexdigest() if values else ""
 
 
 class InheritedState:
-    """Relates one new release to the current one.
+    """The security fixes and source that a new release inherits from the current one.
 
     :ivar order: the order, with the current release's options if it repeats its sources.
     :ivar current: the record of the current release, if any.
@@ -88,7 +88,7 @@ class InheritedState:
         return source
 
     def undoes_rollback(self, fetched: Commit | None, releases: Sequence[Release]) -> bool:
-        """Whether a webhook would deploy an app that was rolled back, without any news.
+        """Whether a webhook would undo a rollback without bringing a new commit.
 
         :param releases: the app's releases, newest first.
         """

@@ -38,7 +38,7 @@ _IGNORED = re.compile(r"^\s*ignore-scripts(\s*=\s*|\s+)\"?true", re.MULTILINE)
 
 @asynccontextmanager
 async def hide(steps: StepRunner, directory: str) -> AsyncIterator[None]:
-    """Hide the install scripts of a sandboxed project within the block."""
+    """Rename a sandboxed project's install scripts within the block, so that they don't run."""
     names = _own_scripts(steps, directory)
 
     async def rename(old: str, new: str) -> None:
@@ -69,7 +69,7 @@ async def postpone(
 
 
 async def run(steps: StepRunner, recipe: BuildRecipe, manager: tuple[str, ...]) -> None:
-    """Run the scripts that :func:`hide` keeps from an installation."""
+    """Run the project's own install scripts, which :func:`hide` made the installation skip."""
     assert recipe.manager is not None
     prepares = recipe.manager.name != "yarn" or recipe.manager.version.startswith("1")
     for name in _own_scripts(steps, recipe.base):
@@ -78,7 +78,10 @@ async def run(steps: StepRunner, recipe: BuildRecipe, manager: tuple[str, ...]) 
 
 
 def are_postponed(steps: StepRunner) -> bool:
-    """Whether the project's scripts run after its installation, as those of sandboxed apps do."""
+    """Whether the project's install scripts run separately, after those of dependencies.
+
+    That is the case for sandboxed apps.
+    """
     return steps.context.sandbox is not None or steps.reuse.read_only
 
 

@@ -83,7 +83,7 @@ async def install(
 
 
 def use_node(steps: StepRunner, runtime: NodeRuntime) -> None:
-    """Let the commands use the Node that will run the app, and its headers if available.
+    """Make build commands use the Node that will run the app, and its headers if available.
 
     Native modules are compiled with the headers; without them each one downloads its own.
     """
@@ -121,7 +121,7 @@ def lacks_old_openssl(error: ReleaseError) -> bool:
 
 
 class Installation:
-    """Installs and builds one package.
+    """Runs the install and build commands of one package, working around common failures.
 
     :ivar job: its fallback, once a lock file has proved outdated.
     :ivar warnings: for the user.
@@ -147,7 +147,7 @@ class Installation:
         await self._link_manager()
 
     async def _install(self) -> bool:
-        """Return False if the job's fallback has to take over."""
+        """Install the dependencies; return False if the job's fallback has to take over."""
         await self._provide_programs()
         task = self.job.install
         if task is None or task.entry.value == NONE:

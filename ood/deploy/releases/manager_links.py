@@ -22,7 +22,9 @@ async def repair_manager_links(
     cache: Path,
     fetch: Callable[[PackageManager], Awaitable[str]],
 ) -> None:
-    """:param directory: the app's, relative to the release.
+    """Point a restored release's links to pnpm, Yarn or Bun at their present location.
+
+    :param directory: the app's directory, relative to the release.
     :param cache: the app's present download cache.
     :param fetch: downloads a manager into that cache, and returns its program.
     """

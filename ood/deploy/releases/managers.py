@@ -29,7 +29,7 @@ MODERN_YARN = "@yarnpkg/cli-dist"
 
 
 def installed_managers(path: str | None) -> Collection[str]:
-    """Return the package managers, and programs like Node, that are installed in ``path``."""
+    """Return those of pnpm, Yarn, Bun and Deno that are found in the search path ``path``."""
     return {name for name in ("pnpm", "yarn", "bun", "deno") if shutil.which(name, path=path)}
 
 
@@ -79,14 +79,14 @@ def allow_all_sources(steps: StepRunner, runtime: NodeRuntime, base: str) -> Non
 async def use_shrinkwrap(
     manager: PackageManager, base: str, steps: StepRunner, runtime: NodeRuntime
 ) -> None:
-    """Give a shrinkwrap file the only name under which a newer npm reads it."""
+    """Copy npm-shrinkwrap.json to package-lock.json if npm is too new to read the former."""
     if manager.because == "npm-shrinkwrap.json" and npm_major(runtime) >= STRICT_NPM:
         steps.begin(f"using {manager.because} as package-lock.json")
         await steps.run(("cp", "-f", manager.because, "package-lock.json"), directory=base)
 
 
 async def add_to_path(manager: PackageManager, program: str, steps: StepRunner) -> None:
-    """Let shell commands find a manager whose program is among the sources."""
+    """Put a package manager that the project bundles on the build's PATH."""
     directory = os.path.join(steps.context.cache, "managers", "own")
     script = 'mkdir -p "$1" && chmod +x "$2" && ln -sf "$2" "$1/$3"'
     await steps.run(("sh", "-c", script, "sh", directory, program, manager.name), installing=True)

@@ -35,9 +35,9 @@ _ABSENT = re.compile(r"\bE404\b|FETCH_404|404 Not Found| - 404$")
 
 
 class RegistryMirrors:
-    """The mirrors that an installation would use: those in its lock file, and Yarn's own.
+    """Tests the registry mirrors in a lock file, and Yarn's own, and bypasses broken ones.
 
-    :param base: its directory, relative to the release.
+    :param base: the directory of the installation, relative to the release.
     """
 
     def __init__(
@@ -50,7 +50,7 @@ class RegistryMirrors:
         self._configured: dict[str, str] = {}
 
     async def bypass(self, command: tuple[str, ...]) -> str:
-        """Replace those that don't work by the configured registry; return a warning if any.
+        """Replace broken mirrors by the configured registry; return a warning if any.
 
         :param command: that of the package manager.
         """

@@ -25,10 +25,10 @@ _ARGUMENTS = ("install", "--package-lock-only", "--ignore-scripts", "--no-audit"
 
 
 async def unpack_project(source: NpmSource, steps: StepRunner, runtime: NodeRuntime) -> bool:
-    """Unpack a package without a program into the release; return False if it has one.
+    """Unpack an npm package as the release's source; return False if it has a ``bin``.
 
-    It is a whole project with a start script, whose lock file and settings would be ignored if it
-    were installed as a dependency.
+    A package without one is a whole project with a start script, whose lock file and settings would
+    be ignored if it were installed as a dependency.
 
     :raises ReleaseError: the registry doesn't have it.
     """

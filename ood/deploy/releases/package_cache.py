@@ -38,7 +38,9 @@ INPUT_BYTES_MAX = 256 << 20
 
 @dataclass
 class PackageCacheRecord:
-    """:ivar key: see :class:`InstallInputs`.
+    """Metadata of cached ``node_modules``, which decides whether a build may reuse them.
+
+    :ivar key: see :class:`InstallInputs`.
     :ivar release: the release in which they were installed.
     :ivar sources: identifies that release's sources, and the release that it was to follow;
         empty once a build has succeeded with them.
@@ -62,7 +64,7 @@ class PackageCacheRecord:
 
 
 class PackageCache:
-    """The packages of one installation, as one build sees them.
+    """Saves a build's ``node_modules``, and restores them for builds with the same inputs.
 
     :param directory: where they are kept; only ood's user can enter it.
     :param release: the directory of the build.
@@ -107,7 +109,7 @@ class PackageCache:
     # -- keeping
 
     def keep(self, variables: Mapping[str, str], *, replaces: bool) -> None:
-        """Keep what was installed since :meth:`survey`, if another build can do with it.
+        """Cache the packages installed since :meth:`survey`, if another build can reuse them.
 
         :param replaces: whether the installation ignores packages that came with the sources.
         """

@@ -63,6 +63,7 @@ for (const root of roots) removeLinks(path.join(root, "node_modules"));
 
 
 async def prune(steps: StepRunner, recipe: BuildRecipe) -> None:
+    """Remove the development dependencies from a built release."""
     await steps.reuse.note_writes()
     steps.begin("removing build dependencies")
     roots = (

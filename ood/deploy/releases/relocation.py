@@ -12,7 +12,7 @@ PIECE_BYTES = 1 << 18
 
 
 def release_name_offsets(file: int, release: str) -> Iterator[int]:
-    """Yield the places at which an open file names ``release``."""
+    """Yield the byte offsets at which the name ``release`` occurs in an open file."""
     name, start = release.encode(), 0
     while piece := os.pread(file, PIECE_BYTES + len(name) - 1, start):
         found = piece.find(name)
@@ -25,7 +25,10 @@ def release_name_offsets(file: int, release: str) -> Iterator[int]:
 
 
 def relocate(path: str, old: str, new: str) -> None:
-    """Make a file name the release ``new`` instead of ``old``; nobody else may control its path."""
+    """Replace the release name ``old`` with ``new`` inside a file, in place.
+
+    No other user may control ``path``.
+    """
     with open(path, "r+b", buffering=0) as file:
         for offset in release_name_offsets(file.fileno(), old):
             os.pwrite(file.fileno(), new.encode(), offset)

@@ -1,7 +1,7 @@
-"""What a build takes over from earlier ones, and leaves for later ones.
+"""Passes installed packages and build caches from one build to the next.
 
 ====================================  ======================================================
-``apps/APP/reuse/PLACE/packages/``    see :mod:`.packages`
+``apps/APP/reuse/PLACE/packages/``    see :mod:`.package_cache`
 ``apps/APP/reuse/PLACE/caches/``      see :mod:`.buildcaches`
 ====================================  ======================================================
 
@@ -32,10 +32,10 @@ T = TypeVar("T")
 
 
 class BuildReuse:
-    """The reused parts of one build.
+    """One build's access to the packages and caches that earlier builds have left.
 
     :param release: its directory.
-    :ivar read_only: whether the release will be sealed, so that it may share the kept packages.
+    :ivar read_only: whether the release will be read-only, so that it may share the kept packages.
     :ivar fresh: whether it is to take nothing over.
     :ivar sources: identifies its sources, and the release that it is to follow.
     :ivar is_used: whether it has got anything.
@@ -112,17 +112,17 @@ class BuildReuse:
         return any(kept.has_links for kept in self._packages.values())
 
     async def note_writes(self) -> None:
-        """Call this before packages are removed from the release."""
+        """Record which packages the build has changed; call this before any are removed."""
         for kept in self._packages.values():
             await self.attempt(kept.note_writes)
 
     async def forget_writes(self) -> None:
-        """Call this after a failure, which hard links may have caused."""
+        """Give the next build copies instead of hard links, which may have caused a failure."""
         for kept in self._packages.values():
             await self.attempt(kept.forget_writes)
 
     async def conclude(self) -> None:
-        """Call this after a build that has succeeded; it drops what that had no use for."""
+        """Record that the build has succeeded, and drop the caches that it didn't use."""
         for kept in self._packages.values():
             await self.attempt(partial(kept.conclude, learns=not self.fresh))
         used = {kept.directory.parent for kept in self._packages.values()}

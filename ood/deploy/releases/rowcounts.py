@@ -39,7 +39,10 @@ async def count_app_rows(
 
 
 async def with_table_check(databases: IDatabases, name: str, running: Release) -> Release:
-    """Return a running release's record, with a failure if its server has created no tables."""
+    """Return a release's record, noting a failure if the app didn't create its own tables.
+
+    This only applies to a running release that was expected to create them at startup.
+    """
     tables = running.tables
     if tables is None or not tables.is_left_to_server:
         return running

@@ -23,7 +23,7 @@ PATHS_PER_COPY = 200
 
 
 async def make_self_contained(steps: StepRunner, base: str, in_thread: InThread) -> None:
-    """Copy the cached files that the release links to into it, and make its links relative.
+    """Copy linked files from the download cache into a release, and make its links relative.
 
     :param base: directory where packages are installed, relative to the release.
     :raises ReleaseError: that failed.
@@ -81,7 +81,7 @@ def replace_link(release: UserTree, link: str, target: Path) -> None:
     """Atomically replace a link with a relative one to ``target``."""
     fresh, text = release.unused_path(link), release.relative(link, target)
     with release.parent(fresh) as (directory, name):
-        if os.fstat(directory).st_uid == 0:  # it is sealed, and so the link is root's
+        if os.fstat(directory).st_uid == 0:  # it is read-only, and so the link is root's
             os.symlink(text, name, dir_fd=directory)
         else:
             release.symlink(fresh, text)

@@ -275,7 +275,10 @@ class StepRunner:
         return outcome.lines
 
     def _account(self, installing: bool) -> SystemUser:
-        """Let a build download despite ``allowOutgoing``; a migration is limited like the app."""
+        """Return the account for a command, with the group that selects its firewall rules.
+
+        Let a build download despite ``allowOutgoing``; a migration is limited like the app.
+        """
         account, stages = self.context.account, self.context.sandbox
         if stages is None or not stages.examiner.app.allow_outgoing:
             return account
@@ -297,9 +300,9 @@ class StepRunner:
 
     @contextmanager
     def _watch_memory(self, errors: CommandErrors) -> Iterator[Callable[[int], None]]:
-        """Yield a function that puts a process under the memory guard until the block ends.
+        """Yield a function that registers a process with ood's OOM killer until the block ends.
 
-        :raises ReleaseError: the guard has killed it.
+        :raises ReleaseError: the OOM killer has killed it.
         """
         started: list[MemoryConsumer] = []
 
@@ -325,7 +328,7 @@ class StepRunner:
         return stages.installing if installing else stages.building
 
     def _refusal(self, lines: Sequence[str], installing: bool) -> Explanation | None:
-        """Explain the failure of a command that its confinement has stopped."""
+        """Explain the failure of a command that its sandbox has stopped."""
         stages = self.context.sandbox
         if stages is None or self._fetching:
             return None

@@ -44,7 +44,7 @@ FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CL
 
 
 class ArchiveInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The archive of a release.
+    """The checksum, size and platform of a release's archive.
 
     :ivar sha256: of the whole file.
     :ivar size: its length in bytes.
@@ -57,7 +57,7 @@ class ArchiveInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def platform() -> str:
-    """Return the platform of native programs: processor and C library."""
+    """Return the platform of native programs: CPU and C library."""
     try:
         libc = "glibc" if os.confstr("CS_GNU_LIBC_VERSION") else "musl"
     except (ValueError, OSError):
@@ -159,7 +159,7 @@ def _lend(descriptor: int, account: SystemUser) -> None:
 
 
 async def unpack(runner: Runner, path: Path, directory: Path, account: SystemUser) -> None:
-    """Fill the empty ``directory``, which belongs to the account.
+    """Unpack a release's archive into the empty ``directory``, which ``account`` owns.
 
     :raises ReleaseError: the archive is incomplete.
     """

@@ -53,13 +53,16 @@ FRONTEND = "frontend"
 
 
 def sources_request(situation: Situation, steps: StepRunner) -> AnalysisRequest:
+    """Return the request to analyse a release's source code before it is built."""
     return analysis_request(
         situation, steps.context.target, installed_managers(steps.context.env.get("PATH"))
     )
 
 
 class BuildStage:
-    """:ivar found: the settings that serve the built release.
+    """The deployment stage that edits the source code, installs packages and builds.
+
+    :ivar found: the settings that serve the built release.
     :ivar facts: with those of the build's output, once there is some.
     """
 
@@ -74,7 +77,10 @@ class BuildStage:
         self.facts = situation.facts
 
     def decide(self, *, needs_tools: bool) -> None:
-        """:param needs_tools: whether the release command needs development dependencies."""
+        """Plan the install and build commands of the app and its front end.
+
+        :param needs_tools: whether the release command needs development dependencies.
+        """
         situation, facts = self._situation, self.facts.build
         self._job = plan_build_job(situation, facts.recipe, needs_tools=needs_tools)
         pages = facts.frontend
@@ -113,7 +119,10 @@ class BuildStage:
     async def run(
         self, runtime: NodeRuntime, hidden: Collection[str], migration: MigrationStage
     ) -> None:
-        """:param hidden: the files that ood has added."""
+        """Install and build, then decide from the output how the release is served.
+
+        :param hidden: the files that ood has added.
+        """
         situation, steps, connection = self._situation, self._steps, self._connection
         context, steps.context = steps.context, steps.context.with_variables(connection.build_env)
         if self._frontend is not None:
@@ -151,7 +160,10 @@ class BuildStage:
         await self._remove_packages(job.recipe)  # the server may install there, too
 
     def _drop_frontend(self, error: ReleaseError) -> None:
-        """A front end is a guess, so its failure only stops the update of an app that has one."""
+        """Go on without the front end, or raise ``error`` if the app has had one so far.
+
+        A new front end is only a guess, so its failure doesn't stop a deployment.
+        """
         if may_have_frontend(self._situation):
             raise error
         self._frontend = None
@@ -159,7 +171,7 @@ class BuildStage:
         self.notes += (*error.details, *map(str, error.remedies))
 
     async def _carry_out(self, job: BuildJob, runtime: NodeRuntime) -> BuildJob:
-        """Return the job that has succeeded."""
+        """Run a job; return the one that succeeded, which may be its fallback."""
         if job.recipe.manager is not None and job.recipe.manager.name == "npm":
             self._advice.append(
                 unknown_manager_advice(self._situation, "npm", str(npm_major(runtime)))
@@ -230,7 +242,7 @@ class BuildStage:
             await self._steps.run(("rm", "-rf", "--", *sorted(paths)), FILES_SECONDS_MAX)
 
     async def _remove_manifests(self, recipe: BuildRecipe, published: str) -> None:
-        """Keep a package that is published as a whole from showing them."""
+        """Remove package.json and lock files if visitors could download them."""
         if recipe.manager and os.path.normpath(published) == os.path.normpath(recipe.directory):
             await self._steps.run(("rm", "-f", PACKAGE, *LOCK_FILES), directory=recipe.directory)
 

@@ -27,7 +27,10 @@ from ood.text.dotenv import assignments
 
 
 class DatabaseStage:
-    """:ivar provided: valid after :meth:`decide`."""
+    """The deployment stage that creates an app's databases and sets their variables.
+
+    :ivar provided: the databases that the release will have; valid after :meth:`decide`.
+    """
 
     def __init__(self, deps: BuildDependencies, situation: Situation, steps: StepRunner) -> None:
         self._deps, self._situation, self._steps = deps, situation, steps
@@ -37,7 +40,10 @@ class DatabaseStage:
         self.provided, self.plan = ProvidedDatabases(), Plan()
 
     async def decide(self) -> None:
-        """:raises QuestionError: the administrator can be asked whether to create a database."""
+        """Plan the app's databases, without creating any.
+
+        :raises QuestionError: the administrator can be asked whether to create a database.
+        """
         situation, databases = self._situation, self._deps.databases
         if not situation.app.is_program:
             return
@@ -105,7 +111,7 @@ def _commented_out(text: str, names: Collection[str]) -> str:
 async def engines_with_dead_logins(
     facts: Facts, databases: IDatabases, user: str | None, engines: Collection[str]
 ) -> set[str]:
-    """Return those of ``engines`` for which the sources have a login on localhost that fails.
+    """Return the ``engines`` whose localhost credentials in the source code don't work here.
 
     :param user: the app's system user, who runs the client.
     """
@@ -118,7 +124,10 @@ async def engines_with_dead_logins(
 
 
 async def _works(login: Login, databases: IDatabases) -> bool:
-    """Try a login for SQL, because the server at that port may be the one of ood's other apps."""
+    """Whether credentials for a database on localhost seem to work.
+
+    SQL credentials are tried, because the server at that port may belong to ood's other apps.
+    """
     if port_is_free(login.port):
         return False
     try:

@@ -56,7 +56,9 @@ LOGIN_FIELDS = ("url", "host", "port", "database", "user", "password")
 
 
 class MigrationStage:
-    """:ivar in_build: whether install or build scripts may change the app's data.
+    """The deployment stage that runs migrations or the release command, and checks them.
+
+    :ivar in_build: whether install or build scripts may change the app's data.
     :ivar is_due: whether there is anything to run; known once it is validated.
     """
 
@@ -93,7 +95,10 @@ class MigrationStage:
         return pending_migrations.build_will_migrate(self._comparable(), self._database)
 
     def _comparable(self) -> Situation:
-        """Leave out a current release that ran other commands, which its facts may not show."""
+        """Return the situation, without the current release if that ran other commands.
+
+        Its facts may not show the difference.
+        """
         situation, current = self._situation, self._situation.current
         is_same = current is not None and current.build_settings == build_settings_digest(
             situation.app
@@ -109,7 +114,7 @@ class MigrationStage:
 
     @property
     def keeps_tools(self) -> bool:
-        """Whether they must stay, for a command that is left to the administrator."""
+        """Whether development dependencies must stay, for a command that is run by hand."""
         offered = migrationplan.offered_steps(self._situation, self._decision)
         return bool(self.record.failure) or any(step.needs_tools for step in offered)
 
@@ -201,7 +206,7 @@ class MigrationStage:
     async def run(self) -> None:
         decision, before = self._decision, self._database.rows or {}
         if decision.namespaces:
-            await self._attempt(decision.namespaces)  # a user given by URL may lack the right
+            await self._attempt(decision.namespaces)  # a user given by URL may lack permission
         try:
             await self._run_steps()
         except ReleaseError as error:
@@ -306,7 +311,7 @@ class MigrationStage:
         """Examine a command that has exited with 0: many scripts print their error and go on."""
         total, recorded = self._schema.numbered_migrations, count_applied(self._database.rows)
         new = total - self._previous.numbered_migrations if step.kind == MIGRATES else 0
-        # After a rollback, the journal already has the new ones.
+        # After a rollback, the migrations table already has the new ones.
         is_short = recorded is not None and new > 0 and recorded < min(before + new, total)
         if printed.text and is_short:
             raise ReleaseError(
@@ -351,7 +356,7 @@ class MigrationStage:
                 self.notes.append(migrationplan.not_repeated_note(self._situation, step))
 
     def _report_failure(self, reason: str) -> None:
-        """Let a new database do without its step; the next update tries again."""
+        """Record that a new database's setup has failed; the next update tries again."""
         if self._database.engine not in SQL or self._schema.server_creates:
             self._observed["is_left_to_server"] = self._database.engine in SQL
             self.notes.append(f"the app may work without this step: {reason}")

@@ -17,7 +17,10 @@ from ood.system.command import NodeRuntime
 
 
 class NodeStage:
-    """:ivar choice: None for the machine's own."""
+    """The deployment stage that chooses and installs a release's Node.js version.
+
+    :ivar choice: the chosen version; None for the system's.
+    """
 
     def __init__(self, deps: BuildDependencies, app: App, steps: StepRunner) -> None:
         self._deps, self._app, self._steps = deps, app, steps

@@ -20,7 +20,10 @@ MKDIR_SECONDS_MAX = 60.0
 
 
 class VariableStage:
-    """:ivar env: the variables that ood supplies, with placeholders."""
+    """The deployment stage that sets environment variables and generates secrets.
+
+    :ivar env: the variables that ood supplies, with placeholders.
+    """
 
     def __init__(self, deps: BuildDependencies, situation: Situation, steps: StepRunner) -> None:
         self._deps, self._situation, self._steps = deps, situation, steps
