@@ -18,7 +18,10 @@ from ood.detect.variables.analysis import analyse_variables
 
 
 def analyse_project(files: Files, request: AnalysisRequest) -> Facts:
-    """:raises BrokenPackageError: a package.json can't be read."""
+    """Run the detectors for the request's stage over a project; return their facts.
+
+    :raises BrokenPackageError: a package.json can't be read.
+    """
     with index_mode(code=request.reads_code):
         return _analyse(files, request)
 

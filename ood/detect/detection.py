@@ -25,7 +25,7 @@ classImplements(AnyApplication, IPlugin, IDetector)
 
 @cache
 def detectors() -> tuple[IDetector, ...]:
-    """Return all detectors, the most specific first.
+    """Return all framework detectors, the most specific first.
 
     :raises PluginError: one can't be imported, or two have the same name.
     """
@@ -36,7 +36,7 @@ def detectors() -> tuple[IDetector, ...]:
 def plan_build(
     files: Files, answers: Mapping[str, str] | None = None, programs: Collection[str] = ()
 ) -> BuildPlan:
-    """Return how to install and build sources.
+    """Detect how a project is installed and built.
 
     :param answers: the user's answers, by the ``option`` of an earlier plan's question.
     :param programs: installed package managers.

@@ -16,7 +16,10 @@ from ood.detect.variables.facts import VariableFacts
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar failure: why the source code wasn't read, although it should have been."""
+    """Everything that the source analysis has found out about an app, by subject.
+
+    :ivar failure: why the source code wasn't read, although it should have been.
+    """
 
     build: BuildFacts = BuildFacts()
     orms: tuple[Orm, ...] = ()

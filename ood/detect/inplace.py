@@ -20,7 +20,7 @@ _ASSIGNMENT = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)=(.*)")
 
 @dataclass(frozen=True)
 class DetectedStart:
-    """How to run an app.
+    """The start command detected for an app that runs in its own directory.
 
     :ivar why: where the start command was found.
     :ivar uninstalled: whether dependencies are missing.
@@ -40,7 +40,10 @@ class DetectedStart:
 
 
 def detect_start(files: Files) -> DetectedStart:
-    """:raises NotFoundError: nothing was found, or it can't run."""
+    """Detect an app's start command from its package.json or the usual file names.
+
+    :raises NotFoundError: nothing was found, or it can't run.
+    """
     project = Project(files)
     try:
         missing = bool(project.package.get("dependencies"))

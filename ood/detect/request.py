@@ -1,4 +1,4 @@
-"""What the service asks of the analysis."""
+"""The request that the service sends to the source analysis."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ RUNNING = "running"
 
 
 class StartScript(msgspec.Struct, frozen=True):
-    """An app's ``script`` and ``interpreter``."""
+    """The script that starts an app, and the interpreter that runs it."""
 
     script: str = ""
     interpreter: str = "node"
 
 
 class AnalysisRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """It has no secrets.
+    """A request to analyse an app's source code. It contains no secrets.
 
     :ivar root: the path of the sources.
     :ivar app: the app's name, for advice.
-    :ivar directory: the app's own below ``root``; unknown at the stage ``sources``.
+    :ivar directory: the app's directory below ``root``; unknown at the stage ``sources``.
     :ivar base: likewise, that of its workspace.
     :ivar hidden: files that ood has added.
     :ivar reads_code: whether anything may be inferred from source code and examples.
@@ -35,7 +35,7 @@ class AnalysisRequest(msgspec.Struct, frozen=True, kw_only=True):
     :ivar commands: those that settings declare, by key.
     :ivar skipped: the keys of the plan's entries that are turned off.
     :ivar start: None if it is to be detected.
-    :ivar current_directory: the app's own so far; None without a release.
+    :ivar current_directory: the app's directory so far; None without a release.
     :ivar extra_packages: the setting of that name.
     :ivar only_files: whether the app must be a static site.
     :ivar frontend: the directory of a front end that has been built apart.

@@ -12,7 +12,7 @@ from ood.system.programs.calling import ProgramCrashError
 from ood.system.programs.protocol import HelperProgram, HelperProgramError
 
 CPU_SECONDS_MAX = 60
-"""Processor time of one analysis: over ten times that of a large project."""
+"""CPU time of one analysis: over ten times that of a large project."""
 SECONDS_MAX = 300
 """Its timeout; on a busy machine, it gives way to the running apps."""
 MEMORY_BYTES_MAX = 1 << 30
@@ -30,12 +30,15 @@ PROGRAM = HelperProgram(
 
 
 class AnalysisError(ReleaseError):
-    """The program has crashed, or exceeded a limit."""
+    """The source analysis has crashed, or exceeded a resource limit."""
 
 
 @contextmanager
 def as_release_errors() -> Iterator[None]:
-    """Translate the program's failures; the only one that it reports is a broken package.json."""
+    """Convert failures of the analysis program in the block to :class:`ReleaseError`.
+
+    The only error that the program itself reports is a broken package.json.
+    """
     try:
         yield
     except ProgramCrashError as error:

@@ -18,7 +18,10 @@ from ood.system.programs.calling import call_blocking
 
 
 def analyse_blocking(request: AnalysisRequest) -> Facts:
-    """Like :meth:`ood.detect.analyzer.service.Analyzer.analyse`, as the directory's owner."""
+    """Analyse source code in a child process, as the directory's owner, and wait for it.
+
+    This is the blocking counterpart of :meth:`ood.detect.analyzer.service.Analyzer.analyse`.
+    """
     try:
         return _run(request)
     except AnalysisError as error:

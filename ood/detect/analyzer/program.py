@@ -20,6 +20,7 @@ detectors()  # a process on standby loads them while it waits for its request
 
 
 def main(request: AnalysisRequest) -> Facts:
+    """Sandbox this process, then analyse the requested source code."""
     restrict()
     files = DiskFiles(
         Path(request.root), inside_only=request.stage != RUNNING, hidden=request.hidden
@@ -31,7 +32,7 @@ def main(request: AnalysisRequest) -> Facts:
 
 
 def restrict() -> None:
-    """Limit this process's resources, and give up the right to change or run any file."""
+    """Limit this process's resources, and give up permission to change or run any file."""
     limits = {
         resource.RLIMIT_AS: MEMORY_BYTES_MAX,
         resource.RLIMIT_CPU: CPU_SECONDS_MAX,

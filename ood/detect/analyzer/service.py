@@ -48,7 +48,10 @@ class _Stored(msgspec.Struct, frozen=True):
 
 
 class Analyzer:
-    """:param apps: the directory with all apps' files."""
+    """Analyses apps' source code in a child process, and caches the resulting facts.
+
+    :param apps: the directory with all apps' files.
+    """
 
     def __init__(self, runner: Runner, apps: Path) -> None:
         self._runner, self._apps = runner, str(apps)

@@ -27,7 +27,9 @@ _PRESET_FILES = ("nuxt.config", "app.config", "nitro.config")
 
 @dataclass(frozen=True)
 class NodeAdapter:
-    """:ivar file: the framework's configuration file, without extension.
+    """A rule that replaces a framework's cloud adapter, such as Vercel's, with Node's.
+
+    :ivar file: the framework's configuration file, without extension.
     :ivar others: matches the names of cloud adapters.
     :ivar package: the Node adapter's package.
     :ivar call: the expression that creates the Node adapter.
@@ -72,7 +74,7 @@ ADAPTERS = (
 
 
 def node_adapter_edits(project: Project) -> tuple[dict[str, str], str]:
-    """Return the files that make an app build for Node, and the package that they need, if any."""
+    """Return edited files that retarget a cloud app at Node, and the package to add, if any."""
     index = index_of(project)
     for adapter in ADAPTERS:
         file = index.configuration(adapter.file)
@@ -93,7 +95,10 @@ def node_adapter_edits(project: Project) -> tuple[dict[str, str], str]:
 
 
 def allowed_hosts_edits(project: Project) -> dict[str, str]:
-    """Astro takes every unlisted host for localhost, and then refuses the app's own forms."""
+    """Return an edited Astro configuration that accepts any host name, keyed by path.
+
+    Astro takes every unlisted host for localhost, and then refuses the app's own forms.
+    """
     file = index_of(project).configuration("astro.config")
     if any(file.words("allowedDomains")) or not any(file.words("@astrojs/node", f"./{FILE}")):
         return {}

@@ -39,7 +39,10 @@ from ood.model.plan import NONE
 
 
 def analyse_build(files: Files, request: AnalysisRequest) -> tuple[Files, BuildFacts]:
-    """Return the files as they will be after the planned edits, and how to build them."""
+    """Detect how a project is installed and built.
+
+    :return: its files as they will be after the planned edits, and the facts about its build.
+    """
     editor = SourceEditor(files, request)
     editor.prepare_tree()
     answers = request.answers
@@ -100,7 +103,10 @@ def _directory_by_commands(
 
 
 def _recipe(files: Files, plan: BuildPlan, request: AnalysisRequest, adapter: str) -> BuildRecipe:
-    """:param adapter: a package to add before the build; may be empty."""
+    """Complete a build plan with code generators and a fallback for another lock file.
+
+    :param adapter: a package to add before the build; may be empty.
+    """
     base, manager = Project(files, plan.base), plan.manager
     project = Project(files, Project(files).path(plan.directory))
     if manager is None:

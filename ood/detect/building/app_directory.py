@@ -27,7 +27,7 @@ _DEEPER = ("*/*", "*/*/*")
 
 
 def app_directory(root: Project, detectors: Sequence[IDetector], answer: str) -> str | Question:
-    """Return the app's directory, or a question."""
+    """Return the app's directory in a repository, or a question if the user has to choose."""
     answer = answer.strip("/")
     if answer and not root.has_directory(answer):
         candidates = _app_directories(root, detectors)
@@ -65,7 +65,7 @@ def app_directory(root: Project, detectors: Sequence[IDetector], answer: str) ->
 
 
 def container_builds(root: Project) -> tuple[BuildCommand, ...]:
-    """Return the commands that build a server out of several packages, by its Dockerfile."""
+    """Return the build commands of a Dockerfile that assembles a workspace's server."""
     if not workspaces.patterns(root) or serving.dockerfile_server(root) is None:
         return ()
     return tuple(

@@ -12,12 +12,15 @@ FILE = "app.json"
 
 
 def predeploy_command(project: Project) -> str:
-    """Return the command that has to succeed before a release is used; empty without one."""
+    """Return Dokku's ``predeploy`` script from app.json; empty without one.
+
+    It has to succeed before a release is used.
+    """
     return _scripts(project).get("predeploy", "")
 
 
 def health_path(project: Project) -> str:
-    """Return the path of the health check; empty without one."""
+    """Return the path of the health check in app.json; empty without one."""
     checks = _object(project.settings(FILE).get("healthchecks")).get("web")
     for check in checks if isinstance(checks, list) else ():
         path = string_entries(check).get("path", "")
@@ -27,10 +30,12 @@ def health_path(project: Project) -> str:
 
 
 def postdeploy_command(project: Project) -> str:
+    """Return Dokku's ``postdeploy`` script from app.json; empty without one."""
     return _scripts(project).get("postdeploy", "")
 
 
 def cron_jobs(project: Project) -> Iterator[DeclaredProcess]:
+    """Yield the cron jobs that app.json declares."""
     listed = project.settings(FILE).get("cron")
     for job in map(string_entries, listed if isinstance(listed, list) else ()):
         if (command := job.get("command")) and (schedule := job.get("schedule")):

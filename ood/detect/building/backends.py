@@ -97,7 +97,7 @@ def _all_code(server: Project) -> list[SourceFile]:
 
 
 def strips_prefix(pages: Project, server: Project) -> bool:
-    """Whether a front end's development proxy removes the API's prefix, unknown to its server."""
+    """Whether a front end's development proxy strips ``/api`` for a server that lacks it."""
     for file in frontends.bundler_files(pages):
         rewrites = [[node.text for node in call.arguments] for call in file.calls("replace")]
         for table in file.properties("pathRewrite"):
@@ -109,10 +109,10 @@ def strips_prefix(pages: Project, server: Project) -> bool:
 
 
 def local_calls(pages: Project, server: Project) -> tuple[LocalhostCall, ...]:
-    """Return the ports on localhost that a front end calls.
+    """Return the ports on localhost that a front end calls, marking those of its own server.
 
-    Its server's are those that the server or the development proxy names. If it calls none of
-    these, they are those at which it calls a path that the server has.
+    A port is the server's if the server or the development proxy names it. If the front end calls
+    none of these, a port counts if the server has the path that is called there.
     """
     urls = [*dict.fromkeys(_local_urls(pages, server))][:CALLS_MAX]
     if not urls:
@@ -133,7 +133,7 @@ def local_calls(pages: Project, server: Project) -> tuple[LocalhostCall, ...]:
 
 
 def _local_urls(pages: Project, server: Project) -> Iterator[tuple[str, int, str]]:
-    """Yield the file, port and path of each."""
+    """Yield the file, port and path of each localhost URL in a front end."""
     others = {file.place for file in frontends.bundler_files(pages)}
     others |= {file.place for file in frontends.loaded_by_start(server)}
     for file in browser_files(pages, nested=False):
@@ -157,9 +157,10 @@ def _examples(pages: Project) -> tuple[str, ...]:
 
 
 def api_url_defaults(pages: Project) -> dict[str, str]:
-    """Return the variables for a front end's API, as in its examples.
+    """Return defaults for a front end's API URL variables, taken from its example env files.
 
-    One that has none, and that the code puts before ``/api``, is empty instead of "undefined".
+    A variable without an example, which the code puts before ``/api``, defaults to the empty
+    string; otherwise URLs would begin with "undefined".
     """
     code, own = [*browser_files(pages, nested=False)], file_variables(pages)
     readers = (script_of(file) for file in code if _API_VARIABLE.search(file.text))
@@ -175,7 +176,7 @@ def api_url_defaults(pages: Project) -> dict[str, str]:
 
 
 def api_use(pages: Project, with_api: FrontendWithApi | None) -> ApiUse:
-    """Describe a server-rendered front end whose API is another app."""
+    """Return the variables and paths by which a server-rendered front end calls its API."""
     paths = tuple(path for path in (with_api.paths if with_api else ()) if path != API_PREFIX)
     public = {
         f"NUXT_PUBLIC_{_CAPITAL.sub('_', key).upper()}": string.name

@@ -15,7 +15,7 @@ _SCRIPT_TAG = re.compile(r"</?script\b[^>]{0,500}>")
 
 
 def browser_files(project: Project, *, nested: bool) -> Iterator[SourceFile]:
-    """Yield a project's code, pages and components, with the scripts among its static files."""
+    """Yield a project's scripts and its HTML, Vue and Svelte files, including static ones."""
     index = index_of(project, nested=nested)
     places = (f"{top}/{rest}" for top in ("public", "static", "assets") for rest in ("*", "*/*"))
     static = (path for place in places for path in project.matching(place))
@@ -23,7 +23,7 @@ def browser_files(project: Project, *, nested: bool) -> Iterator[SourceFile]:
 
 
 def script_of(file: SourceFile) -> SourceFile:
-    """Return the code in a file, without any markup around it."""
+    """Return the ``<script>`` code of an HTML, Vue or Svelte file; other files unchanged."""
     if not file.path.endswith(MARKUP):
         return file
     return SourceFile(f"{file.path}.ts", "\n".join(_SCRIPT_TAG.split(file.text)[1::2]), file.place)

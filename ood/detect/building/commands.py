@@ -101,12 +101,12 @@ NOTHING = StartTarget(None)
 
 
 def shell_start(command: str) -> StartTarget:
-    """Return a start for a command that requires a shell."""
+    """Return the start target for a command that requires a shell."""
     return StartTarget(Server(COMMAND_FILE, "sh", command_line=command), plain=True)
 
 
 def literal_node_server(project: Project, line: str) -> Server | None:
-    """Return the server of a plain call of Node, with nothing dropped or added; otherwise None."""
+    """Parse a plain ``node FILE`` command exactly as written; None for other commands."""
     line = expand_command(project, line) if _CALL.fullmatch(line) else line
     env, words = _unwrapped(_words(line))
     call = parse_node_call(words[1:]) if words[:1] == ["node"] else None
@@ -117,7 +117,7 @@ def literal_node_server(project: Project, line: str) -> Server | None:
 
 
 def with_exec(line: str) -> str:
-    """Let a simple command replace its shell, so that it gets the signals itself."""
+    """Prefix a simple shell command with ``exec``, so that it receives signals itself."""
     words = _words(line)
     if not words or words[0] in {"exec", "."}:
         return line
@@ -163,7 +163,7 @@ def without_builds(project: Project, command: str) -> str:
 
 
 def without_generators(command: str) -> str:
-    """Remove the steps that generate an ORM's client, which every build does."""
+    """Remove steps like ``prisma generate`` from a command; every build runs them anyway."""
     return _GENERATOR.sub(r"\1\2", command)
 
 
@@ -197,7 +197,7 @@ def start_of_command(project: Project, command: str, depth: int = 0) -> StartTar
 
 
 def with_env(start: StartTarget, env: Mapping[str, str]) -> StartTarget:
-    """Add variables to a start; existing ones take precedence."""
+    """Add environment variables to a start target; its own take precedence."""
     if not isinstance(start.serving, Server):
         return start
     return replace(start, serving=replace(start.serving, env={**env, **start.serving.env}))

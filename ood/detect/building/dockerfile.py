@@ -27,7 +27,7 @@ _NO_BUILD = re.compile(r"\s(?:install|i|ci|add|dlx|exec)\s")
 
 @dataclass(frozen=True)
 class DockerStage:
-    """The program of a stage in a Dockerfile.
+    """The commands, variables and paths of one stage in a Dockerfile.
 
     :ivar entrypoint: run with ``command`` as its arguments; empty without one.
     :ivar env: variables that are valid outside of the container, too.

@@ -19,7 +19,10 @@ from ood.model.plan import DECLARED, EDIT, INFERRED
 
 
 class SourceEditor:
-    """:ivar files: the sources with all edits so far."""
+    """Collects ood's edits to a project's source code in memory, without writing files.
+
+    :ivar files: the sources with all edits so far.
+    """
 
     def __init__(self, files: Files, request: AnalysisRequest) -> None:
         self.files, self._request = files, request
@@ -34,7 +37,7 @@ class SourceEditor:
         evidence: str = "",
         basis: str = DECLARED,
     ) -> bool:
-        """Return whether the edit applies."""
+        """Record an edit unless it is empty or turned off; return whether it applies."""
         if not files or f"{EDIT}:{name}" in self._request.skipped:
             return False
         self.files = FileOverlay(self.files, files)
@@ -70,7 +73,7 @@ class SourceEditor:
         return self._add("packages", summary, files, "your setting extraPackages")
 
     def prepare_package(self, plan: BuildPlan) -> str:
-        """Return the package that the edits need, if any."""
+        """Record the edits for one package; return the dependency that they need, if any."""
         project, package = Project(self.files, plan.directory), ""
         manifest = project.path(PACKAGE)
         needed = {

@@ -32,7 +32,7 @@ _REQUIRES_FILE = re.compile(
 
 
 def missing_settings(project: Project) -> Iterator[tuple[str, str]]:
-    """Yield example configuration files, each with the name that the app reads."""
+    """Yield ``(example, path)`` for each configuration file that exists only as an example."""
     for directory in ("", "config"):
         for name in project.names(directory):
             path = f"{directory}/{name}".lstrip("/")
@@ -42,7 +42,7 @@ def missing_settings(project: Project) -> Iterator[tuple[str, str]]:
 
 
 def required_settings(project: Project, script: str) -> Iterator[tuple[str, str]]:
-    """Yield the :func:`missing_settings` that a program needs in order to start."""
+    """Yield ``(example, path)`` for each missing configuration file that ``script`` needs."""
     index = index_of(project)
     for example, real in missing_settings(project):
         code, name = [*index.loaded(script)], posixpath.basename(real)
@@ -65,7 +65,7 @@ def required_settings(project: Project, script: str) -> Iterator[tuple[str, str]
 
 
 def uncopied_modules(project: Project) -> Iterator[tuple[str, str]]:
-    """Yield the examples of TypeScript files that a build needs, each with the file's name."""
+    """Yield ``(example, path)`` for imported TypeScript files that exist only as examples."""
     index = index_of(project)
     for path in index.named(_EXAMPLE):
         real = _EXAMPLE.sub("", path)
@@ -81,7 +81,7 @@ def uncopied_modules(project: Project) -> Iterator[tuple[str, str]]:
 
 
 def misplaced_manifest(files: Files) -> str:
-    """Return the package.json of an app whose files are above it; empty if there is none.
+    """Return the path of a nested package.json that belongs in the root; empty if none.
 
     Some apps copy it into place with a set-up command.
     """

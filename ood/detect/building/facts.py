@@ -29,7 +29,7 @@ COMMAND_FILE = "ood-start.sh"
 
 
 class SourceEdit(msgspec.Struct, frozen=True, kw_only=True):
-    """A change to the sources, before anything is installed.
+    """A change that ood makes to a project's files before anything is installed.
 
     :ivar summary: says what changes, before the names of the files.
     :ivar files: their new content.
@@ -43,7 +43,9 @@ class SourceEdit(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BuildRecipe(msgspec.Struct, frozen=True, kw_only=True):
-    """How one package is installed and built; see :class:`~ood.detect.core.plan.BuildPlan`.
+    """The package manager and commands that install and build one package.
+
+    See :class:`~ood.detect.core.plan.BuildPlan` for the other fields.
 
     :ivar members: the packages of its workspace.
     :ivar fallback: the recipe by another lock file, in case this one's is outdated.
@@ -60,7 +62,7 @@ class BuildRecipe(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LocalhostCall(msgspec.Struct, frozen=True, kw_only=True):
-    """A port on localhost that code for the browser names.
+    """A port on localhost that a front end's code calls, and the file that does so.
 
     :ivar is_own: whether that is the app's server, on its developer's machine.
     """
@@ -71,7 +73,7 @@ class LocalhostCall(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Frontend(msgspec.Struct, frozen=True, kw_only=True):
-    """Pages that are built apart from their server.
+    """A front end that is built separately from its server.
 
     :ivar variables: those for the API's address, with their values for developers.
     :ivar strips_prefix: whether its development proxy removes ``/api``, unknown to the server.
@@ -83,7 +85,7 @@ class Frontend(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ApiUse(msgspec.Struct, frozen=True, kw_only=True):
-    """How a server-rendered front end calls its API, which is another app.
+    """The variables and paths by which a server-rendered front end calls a separate API app.
 
     :ivar variables: as in :class:`Frontend`.
     :ivar nuxt_variables: the same for Nuxt's public runtime configuration; None without Nuxt.
@@ -98,7 +100,7 @@ class ApiUse(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DeclaredProcess(msgspec.Struct, frozen=True, kw_only=True):
-    """A declared cron job or background worker.
+    """A cron job or background worker declared in a Procfile, app.json or vercel.json.
 
     :ivar name: empty if it has none.
     :ivar script: the file or script that its command runs, if that is known.
@@ -114,7 +116,10 @@ class DeclaredProcess(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ExampleFile(msgspec.Struct, frozen=True, kw_only=True):
-    """The example of a missing configuration file; both are relative to the app's directory."""
+    """A missing configuration file, and the example of it that the project ships.
+
+    Both paths are relative to the app's directory.
+    """
 
     example: str
     path: str
@@ -122,7 +127,9 @@ class ExampleFile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ServingFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """It has a ``server``, a ``site``, a ``question``, or none of them.
+    """The detected way to serve an app: a server to start, or a static site.
+
+    It has a ``server``, a ``site``, a ``question`` for the user, or none of them.
 
     :ivar copies: relative to the app's directory.
     :ivar prune: whether it runs without development dependencies.
@@ -147,7 +154,9 @@ class ServingFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar directory: the app's own.
+    """The findings of the source analysis on how a project is installed and built.
+
+    :ivar directory: the app's directory.
     :ivar base: that of its workspace.
     :ivar command_directory: where ``buildCommand`` runs.
     :ivar lacking: a runtime that isn't installed, such as Bun.

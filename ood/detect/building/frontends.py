@@ -34,7 +34,7 @@ RENDERING = (
 files.
 """
 MOBILE = ("expo", "react-native", "@capacitor/core", "nativescript", "electron")
-"""Packages that indicate a mobile or desktop app rather than an app."""
+"""Packages that indicate a mobile or desktop app rather than a website."""
 PAGES = ("index.html", "public/index.html", "src/index.html", "app/index.html")
 """Usual locations of a browser app's HTML page."""
 BUNDLERS = ("vite.config", "vue.config", "webpack.config", "rollup.config", "angular")
@@ -53,7 +53,7 @@ _BUILT = re.compile(r"^(?:dist|build|lib|out)/(?:src/)?")
 
 
 def frontend_builds(root: Project, project: Project) -> Iterator[BuildCommand]:
-    """Yield the commands that install and build the frontends."""
+    """Yield the commands that install and build the front ends which a server serves."""
     for directory in served_by(root, project):
         pages = Project(root.files, directory)
         is_nuxt = pages.uses("nuxt") and "generate" in pages.scripts  # its build is a server
@@ -64,7 +64,7 @@ def frontend_builds(root: Project, project: Project) -> Iterator[BuildCommand]:
 
 
 def served_by(root: Project, project: Project, among: Sequence[str] | None = None) -> list[str]:
-    """Return the packages whose build a server serves, but doesn't run itself.
+    """Return the directories of front ends that a server serves but doesn't build itself.
 
     :param among: their directories; by default those outside of a workspace.
     """
@@ -110,6 +110,7 @@ def _dirnames(expression: Node) -> Iterator[Node]:
 
 
 def bundler_files(pages: Project) -> list[SourceFile]:
+    """Return a front end's bundler configuration files, such as vite.config.js."""
     return [index_of(pages).configuration(stem) for stem in BUNDLERS]
 
 
@@ -121,6 +122,7 @@ def server_sources(server: Project) -> list[SourceFile]:
 
 
 def loaded_by_start(server: Project) -> Iterator[SourceFile]:
+    """Yield a server's start script and the project files that it imports."""
     started = started_file(server)
     script = started.script if isinstance(started, Server) and started.interpreter == "node" else ""
     return index_of(server, nested=False).loaded(script, _BUILT.sub("src/", script))
@@ -204,7 +206,7 @@ def sibling_pages_directory(root: Project, server: Project) -> str:
 
 
 def missing_static_directory(project: Project, server: Server) -> tuple[str, bool]:
-    """Return the directory that a server publishes, if the sources lack its pages.
+    """Return the static directory that a server serves, if its pages aren't in the source.
 
     A Dockerfile or a developer's script copies the built front end there.
 
@@ -232,7 +234,7 @@ def _names_of_cwd(file: SourceFile) -> set[str]:
 
 
 def is_api(project: Project, detectors: Sequence[IDetector]) -> bool:
-    """Whether a package is a server that may have no pages."""
+    """Whether a package is a back-end server, as opposed to a front end or a library."""
     try:
         detector = detector_of(project, detectors)
         if server_framework(project) or (detector is not None and detector.name in API_FRAMEWORKS):
@@ -254,7 +256,7 @@ def is_frontend(project: Project, detectors: Sequence[IDetector]) -> bool:
 
 
 def unshown_frontend(root: Project, server: Project, detectors: Sequence[IDetector]) -> str:
-    """Return the directory of a front end that a server without a home page may lack.
+    """Return the directory of a likely front end, to suggest if the app has no home page.
 
     :return: ``.`` for the root; empty if the sources have none.
     """

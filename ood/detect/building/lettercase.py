@@ -20,7 +20,7 @@ Names = Callable[[str], Sequence[str]]
 
 
 def corrected_imports(project: Project) -> Iterator[tuple[str, str]]:
-    """Yield the path and the corrected text of each file that has such imports."""
+    """Yield the path and corrected text of each file whose imports have the wrong case."""
     names, left = cache(project.names), CHARACTERS_MAX
     for file in browser_files(project, nested=True):
         correct, text = partial(_corrected, names, posixpath.dirname(file.path)), file.text

@@ -36,7 +36,7 @@ LIFECYCLE = ("preinstall", "install", "postinstall", "preprepare", "prepare", "p
 
 @dataclass(frozen=True)
 class InstallArguments:
-    """Arguments of a package manager.
+    """The command-line arguments with which a package manager installs dependencies.
 
     :ivar everything: install everything in the lock file.
     :ivar production: install without development dependencies.
@@ -195,6 +195,7 @@ def _yarn_version(project: Project, version: str) -> tuple[str, str]:
 
 
 def arguments_of(manager: PackageManager) -> InstallArguments:
+    """Return the variants of the install command for a package manager and its version."""
     if manager.name != "yarn":
         return ARGUMENTS[manager.name]
     of_major = {"1": _CLASSIC, "2": _YARN_2, "3": _YARN_2}
@@ -202,19 +203,22 @@ def arguments_of(manager: PackageManager) -> InstallArguments:
 
 
 def install_arguments(manager: PackageManager, *, whole: bool) -> tuple[str, ...]:
-    """:param whole: whether to include development dependencies."""
+    """Return the arguments with which a package manager installs a project's dependencies.
+
+    :param whole: whether to include development dependencies.
+    """
     arguments = arguments_of(manager).everything if whole else arguments_of(manager).production
     return arguments if manager.because != "package.json" else without_lock(manager, arguments)
 
 
 def without_lock(manager: PackageManager, arguments: tuple[str, ...]) -> tuple[str, ...]:
-    """Adapt ``arguments`` to a lock file that is missing or outdated."""
+    """Adapt install arguments to a lock file that is missing or outdated."""
     unlocked = arguments_of(manager).unlocked
     return tuple(unlocked.get(one, one) for one in arguments)
 
 
 def has_install_scripts(project: Project) -> bool:
-    """Whether the installation runs scripts of the project, which may need everything."""
+    """Whether package.json has scripts like ``postinstall``, which may need any dependency."""
     return any(name in project.scripts for name in LIFECYCLE)
 
 
@@ -224,7 +228,7 @@ def run_arguments(script: str) -> tuple[str, ...]:
 
 
 def program_arguments(manager: PackageManager, command: tuple[str, ...]) -> tuple[str, ...]:
-    """Return arguments that run a program of an installed package, or Node itself."""
+    """Return a package manager's arguments for running an installed program, or Node."""
     if command[0] == "node" and manager.name in {"npm", "yarn"}:
         return command if manager.name == "yarn" else ("exec", "--call", shlex.join(command))
     if manager.name == "npm":
@@ -233,6 +237,6 @@ def program_arguments(manager: PackageManager, command: tuple[str, ...]) -> tupl
 
 
 def command_line(manager: PackageManager, arguments: tuple[str, ...]) -> str:
-    """Return a manager's command for people, without the options that don't affect its result."""
+    """Format a package manager's command for display, without inessential options."""
     shown = (word for word in arguments if word not in {*_QUIET, _NETWORK_TIMEOUT})
     return shlex.join((manager.name, *shown))

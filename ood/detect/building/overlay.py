@@ -9,7 +9,10 @@ from ood.detect.core.project import Files
 
 
 class FileOverlay:
-    """:param changes: the new content by path; None hides a file."""
+    """A view of a file tree with some files added, replaced or hidden in memory.
+
+    :param changes: the new content by path; None hides a file.
+    """
 
     def __init__(self, files: Files, changes: Mapping[str, str | None]) -> None:
         self._files, self._changes = files, changes

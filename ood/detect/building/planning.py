@@ -47,7 +47,7 @@ def plan(
     answers: Mapping[str, str],
     programs: Collection[str],
 ) -> BuildPlan:
-    """Return how to build sources.
+    """Detect a project's directory, package manager and build commands.
 
     :param answers: the user's answers, by option.
     :param programs: installed package managers.

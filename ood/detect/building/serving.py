@@ -76,11 +76,12 @@ generic = Framework(
 
 
 def detector_of(project: Project, detectors: Sequence[IDetector]) -> IDetector | None:
+    """Return the first framework detector that matches a project, or None."""
     return next((one for one in detectors if one.matches(project)), None)
 
 
 def title_of(project: Project, detector: IDetector | None) -> str:
-    """Return the display name of the project's kind."""
+    """Return the display name of a project's framework, such as ``Next.js``."""
     if detector is not None:
         return str(detector.title)
     if not project.package:
@@ -123,7 +124,10 @@ def _results(
 
 
 def is_production(project: Project, start: StartTarget) -> bool:
-    """Whether a start has steps or variables of its own, and runs no development tool."""
+    """Whether a start command is tailored to production, and so beats a framework's default.
+
+    Such a command has steps or variables of its own, and runs no development tool.
+    """
     server = start.serving
     script = start.evidence.partition('"')[2] or "start"  # one named "production" may only build
     if not isinstance(server, Server) or not script.startswith("start"):
@@ -186,7 +190,7 @@ def _with_framework(declared: Result, known: Sequence[Result]) -> Result:
 
 
 def declared_starts(project: Project, *, development: bool = True) -> Iterator[StartTarget]:
-    """Yield the starts that the project's own files specify.
+    """Yield the start targets in a project's Procfile, Dockerfile and scripts, best first.
 
     :param development: whether the script ``dev`` counts.
     """
@@ -228,12 +232,12 @@ def server_framework(project: Project) -> str:
 
 
 def started_file(project: Project) -> Serving | None:
-    """Return the server or files that the project starts directly, built or not."""
+    """Return the first server that a project's start commands run directly, built or not."""
     return next((one.serving for one in declared_starts(project) if one.plain), None)
 
 
 def missing_runtime(project: Project, programs: Collection[str]) -> str:
-    """Return the alternative runtime that a project needs, if it isn't installed."""
+    """Return "Bun" or "Deno" if the project needs it and it isn't installed; else empty."""
     start = next((project.scripts[name] for name in STARTS if name in project.scripts), "")
     other = _OTHER_RUNTIME.search(start)
     found = other[1] if other else "deno" if _is_deno(project) else ""
@@ -256,7 +260,7 @@ def main_process(project: Project) -> str:
 
 
 def exists(project: Project, serving: Serving | None) -> bool:
-    """Whether the server or files already exist."""
+    """Whether a server's script, or a static site's index.html, exists in the project."""
     if isinstance(serving, Site):
         return project.has(posixpath.join(serving.directory, "index.html"))
     return serving is not None and (
@@ -272,7 +276,7 @@ def _is_source(project: Project, serving: Serving) -> bool:
 
 
 def is_prunable(project: Project, serving: Serving) -> bool:
-    """Whether the result runs without the build's dependencies.
+    """Whether a server or static site works without development dependencies.
 
     npm may start any program, and a package that is loaded before the app must be found.
     """
@@ -319,7 +323,7 @@ def _is_library(project: Project, path: str) -> bool:
 
 
 def result_for_bin(project: Project, detectors: Sequence[IDetector]) -> Result | None:
-    """Return the program of an npm package; such an app may contain nothing else."""
+    """Return how to serve a package by running its ``bin`` program; None without one."""
     file = own_program(project, str(project.package.get("name", "")))
     if file is None or not project.has(file):
         return None
@@ -361,7 +365,7 @@ def is_server(project: Project) -> bool:
 
 
 def result_for_script(project: Project, script: str, detectors: Sequence[IDetector]) -> Result:
-    """Return the result for a user's choice: a script of package.json, or a file."""
+    """Return how to serve a project with the package script or file that the user chose."""
     title = title_of(project, detector_of(project, detectors))
     if script in project.scripts:
         started = start_of_script(project, script).serving or Server(script, "npm")
@@ -370,7 +374,7 @@ def result_for_script(project: Project, script: str, detectors: Sequence[IDetect
 
 
 def result_for_server(project: Project, server: Server, detectors: Sequence[IDetector]) -> Result:
-    """Return the result for a server that a setting names."""
+    """Return how to serve a project with a configured server, plus its framework's needs."""
     detector = detector_of(project, detectors)
     result = Result(title_of(project, detector), server, project.directory)
     return _with_framework(result, [*detector.results(project)] if detector is not None else ())

@@ -29,7 +29,10 @@ from ood.model.plan import DECLARED, EDIT, INFERRED
 
 
 def analyse_serving(project: Project, request: AnalysisRequest) -> tuple[Project, ServingFacts]:
-    """Return the built project with the file of its start command, and how it starts."""
+    """Detect how a built project is started or served.
+
+    :return: the project, with ood's start script added if it needs one, and the facts.
+    """
     facts = _described(project, _result(project, request))
     if (server := facts.server) is None:
         return project, facts
@@ -42,7 +45,10 @@ def analyse_serving(project: Project, request: AnalysisRequest) -> tuple[Project
 
 
 def expected_serving(project: Project, request: AnalysisRequest, *, builds: bool) -> ServingFacts:
-    """Return the start if the sources settle it; otherwise one without server or app."""
+    """Predict, before the build, how a project will be started or served.
+
+    If the source code doesn't settle that, the result has neither ``server`` nor ``site``.
+    """
     detector = serving.detector_of(project, detection.detectors())
     title, found = serving.title_of(project, detector), _result(project, request)
     is_chosen = request.start or SCRIPT in request.answers or START_COMMAND in request.commands

@@ -1,4 +1,4 @@
-"""Finds the builds that a start command runs before its server, which ood starts without it."""
+"""Finds the build steps in a start command, which ood runs at deployment instead."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ Script = tuple[str, str]
 def start_builds(
     root: Project, project: Project, manager: PackageManager, planned: Sequence[BuildCommand]
 ) -> Iterator[BuildCommand]:
-    """Yield the builds of the start scripts that ``planned`` doesn't run already."""
+    """Yield the build commands inside start scripts that ``planned`` doesn't already run."""
     done = {
         script
         for build in planned

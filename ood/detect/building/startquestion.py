@@ -30,6 +30,7 @@ DEPTH_MAX = 3
 
 
 def start_question(files: Files, directory: str) -> Question:
+    """Return the question that asks the user which script or file starts the app."""
     project = Project(files, directory)
     scripts = project.scripts
     missing = _misnamed(project)

@@ -18,6 +18,7 @@ REQUEST = (
 
 
 def cron_jobs(project: Project) -> Iterator[DeclaredProcess]:
+    """Yield the cron jobs in vercel.json, as commands that send the app a request."""
     listed = project.settings(FILE).get("crons")
     for job in map(string_entries, listed if isinstance(listed, list) else ()):
         if (path := job.get("path", "")).startswith("/") and (schedule := job.get("schedule")):

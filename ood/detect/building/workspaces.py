@@ -40,7 +40,7 @@ _INSTALLS = re.compile(
 
 
 def patterns(root: Project) -> tuple[str, ...]:
-    """Return the patterns of a workspace's packages; empty if it isn't one."""
+    """Return the glob patterns of a workspace's packages; empty if ``root`` is no workspace."""
     declared = root.package.get("workspaces")
     if isinstance(declared, dict):
         declared = declared.get("packages")
@@ -51,7 +51,7 @@ def patterns(root: Project) -> tuple[str, ...]:
 
 
 def members(root: Project, wanted: Sequence[str] = ()) -> Sequence[str]:
-    """Return the directories of a tree's packages, without its root.
+    """Return the directories of the packages below ``root`` that match glob patterns.
 
     :param wanted: patterns; those that begin with ``!`` exclude packages.
     """
@@ -72,12 +72,12 @@ def _expanded(root: Project, pattern: str) -> Iterator[str]:
 
 
 def packages(root: Project) -> Sequence[str]:
-    """Return the directories of all packages that are not deep in the tree."""
+    """Return the directories of a workspace's members, or else of packages in usual places."""
     return members(root, patterns(root) or _USUAL)
 
 
 def standalone_packages(root: Project) -> Sequence[str]:
-    """Return the directories of packages outside of a workspace."""
+    """Return the directories of a repository's nested packages; none if it is a workspace."""
     return () if patterns(root) else packages(root)
 
 
@@ -106,7 +106,7 @@ def _entered(project: Project, command: str) -> Sequence[str]:
 
 
 def expand_scripts(project: Project, *names: str) -> str:
-    """Return the named scripts that exist and the scripts they run, one per line."""
+    """Return the commands of the named package scripts and of those they call, one per line."""
     return "\n".join(_expand_script(project, one) for one in names if one in project.scripts)
 
 

@@ -20,12 +20,12 @@ CODE = (*ENDINGS, ".ts", ".mts", ".html")
 
 
 def application_of(project: Project) -> str:
-    """Return the package for which a release was created; empty if it has its own sources."""
+    """Return the npm package that a release wraps; empty if it has its own source code."""
     return string_entries(project.package.get("ood")).get("app", "")
 
 
 def only_package(project: Project, added: Collection[str] = ()) -> str:
-    """Return the only package installed in an otherwise empty directory, or an empty string.
+    """Return the sole dependency of a project with no code of its own; otherwise empty.
 
     :param added: files that ood itself may have added.
     """
@@ -39,14 +39,14 @@ def only_package(project: Project, added: Collection[str] = ()) -> str:
 
 
 def only_program(project: Project) -> str:
-    """Like :func:`only_package`, but only if the package is installed and has a program."""
+    """Return the sole dependency of a codeless project, if it is installed and has a ``bin``."""
     name = only_package(project)
     return name if name and package_program(project, name) is not None else ""
 
 
 @dataclass(frozen=True)
 class Application:
-    """An app that needs special settings, or has a special name.
+    """A detector for a known npm app, such as Ghost, with the settings that it needs.
 
     Its home is the app's data directory, where most such apps keep everything that they write.
 
@@ -97,7 +97,7 @@ class Application:
 
 @dataclass(frozen=True)
 class AnyApplication:
-    """An unknown app: its program is run without arguments.
+    """A detector for any other npm app, whose program is run without arguments.
 
     :ivar package: returns a project's only package; empty: none.
     """

@@ -63,7 +63,9 @@ class Directory:
 
 @dataclass(frozen=True)
 class Framework:
-    """:ivar name: unique.
+    """A declarative description of how to recognize, build and serve a framework's apps.
+
+    :ivar name: unique.
     :ivar title: its display name.
     :ivar packages: a project that depends on one of them uses the framework.
     :ivar outputs: possible results of its build, in order of preference.

@@ -1,4 +1,4 @@
-"""What frameworks do in a release while it runs: where their server works, and what they cache.
+"""Finds the working directory and the caches of a framework in a running release.
 
 This is read from the release's files, so it also holds for releases that an earlier ood built.
 """
@@ -53,7 +53,12 @@ def cache_predicate(shipped: Collection[str]) -> Callable[[str], bool]:
 
 
 def working_directory(shipped: Collection[str], directory: str) -> str:
-    """Return the directory that the server changes to, of the app in ``directory``."""
+    """Return the directory in which the server of the app in ``directory`` really runs.
+
+    The two differ for a standalone Next.js build, whose server changes to its own directory.
+
+    :param shipped: the paths of the release's files.
+    """
     outs, prefix = _next_outs(shipped), f"{directory}/" if directory else ""
     servers = [
         path

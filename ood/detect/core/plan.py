@@ -15,7 +15,7 @@ FIRST_START_MS = 300_000
 
 @dataclass(frozen=True)
 class Server:
-    """A server, as settings of an app.
+    """The script, arguments and environment that start an app's server process.
 
     :ivar script: the file relative to the app's directory; with npm the name of a script.
     :ivar args: its arguments; :data:`~ood.model.values.placeholders.DATA` and
@@ -67,7 +67,7 @@ class Server:
 
 @dataclass(frozen=True)
 class Site:
-    """Files that ood serves itself.
+    """A static site: a directory of files that ood serves itself.
 
     :ivar directory: relative to the app's directory, which is the default.
     :ivar fallback: the file for unknown paths, if the browser's router handles them.
@@ -77,7 +77,7 @@ class Site:
     fallback: str = ""
 
     def settings(self) -> dict[str, Any]:
-        """Return the app as app settings, omitting defaults."""
+        """Return the static site as app settings, omitting defaults."""
         values = {"type": "static", "root": self.directory, "fallback": self.fallback}
         return {key: value for key, value in values.items() if value}
 
@@ -91,11 +91,11 @@ Serving = Server | Site
 
 @dataclass(frozen=True)
 class Question:
-    """A question to the user.
+    """A question that the user has to answer, because detection can't decide it.
 
     :ivar option: name of the answer for :func:`~ood.detect.detection.plan_build`.
     :ivar choices: likely answers, the likeliest first; empty for free text.
-    :ivar site: an app that can be created without an answer.
+    :ivar site: a front end and its API, which can be deployed together without an answer.
     """
 
     option: str
@@ -106,7 +106,9 @@ class Question:
 
 @dataclass(frozen=True)
 class PackageManager:
-    """:ivar name: ``npm``, ``pnpm``, ``yarn`` or ``bun``.
+    """The package manager that a project uses, and its version.
+
+    :ivar name: ``npm``, ``pnpm``, ``yarn`` or ``bun``.
     :ivar version: may be only the major version; empty: any.
     :ivar because: the file that decided it, for messages.
     :ivar file: its own program in the sources, if there is one.
@@ -123,7 +125,7 @@ class PackageManager:
 
 @dataclass(frozen=True)
 class Copy:
-    """Files that a server needs beside it, but that its build leaves elsewhere.
+    """A file or directory to copy after the build, to where the server expects it.
 
     :ivar source: a file or directory, relative to the app's directory; it may be missing.
     :ivar target: its destination.
@@ -135,7 +137,7 @@ class Copy:
 
 @dataclass(frozen=True)
 class BuildCommand:
-    """A build command.
+    """One call of the package manager in a build, such as ``run build``.
 
     :ivar arguments: for the package manager.
     :ivar directory: working directory, relative to the root of the sources.
@@ -152,7 +154,7 @@ class BuildCommand:
 
 @dataclass(frozen=True)
 class BuildPlan:
-    """How a project is installed and built.
+    """The detected way to install and build a project.
 
     All paths are relative to the sources.
 
@@ -186,7 +188,7 @@ class BuildPlan:
 
 @dataclass(frozen=True)
 class Result:
-    """How a project is served, once it is installed and built.
+    """A detected way to serve a built project, as a server or a static site.
 
     :ivar title: its kind, such as ``Next.js, standalone``.
     :ivar directory: working directory, relative to the root of the sources.

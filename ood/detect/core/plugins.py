@@ -11,9 +11,10 @@ PLUGIN_DIRECTORIES: Mapping[str, str] = {
     "node-red": f"{DATA}/.node-red",
     "n8n": f"{DATA}/.n8n/nodes",
 }
-"""By the app's package."""
+"""Plugin directories by the app's package name."""
 
 
 def plugin_directories(project: Project) -> tuple[str, ...]:
+    """Return the directories where apps like Node-RED install executable plugins."""
     packages = {*project.dependencies, str(project.package.get("name"))}
     return tuple(path for name, path in PLUGIN_DIRECTORIES.items() if name in packages)

@@ -38,7 +38,10 @@ class BrokenPackageError(ValueError):
 
 
 class Project:
-    """:ivar directory: relative to the tree's root."""
+    """A read-only view of one package in a source tree: its package.json and its files.
+
+    :ivar directory: relative to the tree's root.
+    """
 
     def __init__(self, files: Files, directory: str = "") -> None:
         self.files = files

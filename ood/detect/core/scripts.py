@@ -28,7 +28,7 @@ CODE = re.compile(r"\.[cm]?[jt]s\Z")
 
 
 def expand_command(project: Project, command: str, kept: Container[str] = ()) -> str:
-    """Return a command with the scripts that it calls, and their hooks, in place of the calls.
+    """Replace each ``npm run NAME`` in a command with that script and its pre/post hooks.
 
     :param kept: scripts whose calls stay.
     """
@@ -48,8 +48,9 @@ def expand_command(project: Project, command: str, kept: Container[str] = ()) ->
 
 
 def expand_sequence(project: Project, command: str, kept: Container[str] = ()) -> str:
-    """Like :func:`expand_command`, for a line of :data:`COMMAND`; empty if it has conditions or
-    loops.
+    """Inline the package scripts that a command calls, including those of ``run-s``.
+
+    The result can be split with :data:`COMMAND`. It is empty if it has conditions or loops.
     """
 
     def calls(series: re.Match[str]) -> str:

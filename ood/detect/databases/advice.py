@@ -20,7 +20,7 @@ _PLACEHOLDER = re.compile(r"<[\w -]{1,40}>|\byour[ _-]", re.IGNORECASE)
 
 
 def known_variables(env: Mapping[str, str], engines: Collection[str]) -> dict[str, str]:
-    """Leave out the variables with a placeholder for a database that the app doesn't have."""
+    """Return ``env`` without the variables that refer to a database not in ``engines``."""
     absent = [f"{{{engine}." for engine in TITLES if engine not in engines]
     return {name: text for name, text in env.items() if not any(part in text for part in absent)}
 
@@ -31,7 +31,7 @@ def env_file_wins(facts: Facts) -> bool:
 
 
 def local_logins(facts: Facts) -> Iterator[Login]:
-    """Yield the logins for this machine in an app's sources, which are often the developer's."""
+    """Yield the localhost database credentials in an app's code, often the developer's."""
     needed = {need.engine for need in facts.databases.needs}
     for engine in (engine for engine in PORTS if engine in needed):
         access = facts.databases.access(engine)
@@ -46,7 +46,7 @@ def local_logins(facts: Facts) -> Iterator[Login]:
 def unmet_needs(
     facts: Facts, given: Collection[str], dead: Collection[str]
 ) -> Iterator[DatabaseNeed]:
-    """Yield the needs for which an app has no address.
+    """Yield the databases that an app uses but has no working address for.
 
     :param given: the variables that its settings have.
     :param dead: the engines whose :func:`local_logins` don't work.
@@ -66,13 +66,14 @@ def unmet_needs(
 
 
 def is_required(facts: DatabaseFacts, need: DatabaseNeed, dead: Collection[str]) -> bool:
-    """Whether an app seems to fail without a database of ood's."""
+    """Whether an app is likely to fail unless ood provides the database ``need``."""
     if facts.access(need.engine).at_default_address:
         return need.engine in dead
     return not need.is_optional
 
 
 def database_question(engines: Sequence[str]) -> QuestionError:
+    """Return the error that asks the user whether to create the databases an app needs."""
     titles = " and ".join(TITLES[engine] for engine in engines)
     text = (
         f"The app needs {titles}. Should ood create a database, and install its server if "
@@ -83,6 +84,7 @@ def database_question(engines: Sequence[str]) -> QuestionError:
 
 
 def unmet_suggestion(facts: DatabaseFacts, app: str, need: DatabaseNeed) -> Suggestion:
+    """Return the suggestion to add a database that an app uses but doesn't have."""
     engine, title = need.engine, TITLES[need.engine]
     if facts.access(engine).at_default_address:
         return _default_address(facts, app, engine)
@@ -114,7 +116,7 @@ def _default_address(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
 def login_suggestions(
     facts: DatabaseFacts, app: str, engine: str, port: str, given: Mapping[str, str]
 ) -> Iterator[Suggestion]:
-    """Warn of code that may miss a database of ood's, or publish its password.
+    """Yield warnings about code that may not reach ood's database, or may leak its password.
 
     :param given: the variables that the app's settings have.
     """
@@ -155,7 +157,7 @@ def _without_tls(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
 def diagnose_unread_login(
     facts: DatabaseFacts, app: str, engine: str, given: Mapping[str, str]
 ) -> Diagnosis | None:
-    """Say if no variable is known to lead an app to a database.
+    """Return a diagnosis if the app seems to read its database credentials from no variable.
 
     :param app: empty if it doesn't exist yet.
     """
@@ -175,6 +177,7 @@ def diagnose_unread_login(
 def storage_suggestions(
     facts: DatabaseFacts, app: str, given: Collection[str]
 ) -> Iterator[Suggestion]:
+    """Yield warnings about an in-memory database, or settings meant only for development."""
     if facts.in_memory:
         cause = (
             f"it uses an in-memory database, which is empty after every restart ({facts.in_memory})"
@@ -191,6 +194,7 @@ def storage_suggestions(
 
 
 def redirection_warning(app: str, variable: str, host: str) -> Suggestion:
+    """Return the warning that a variable now points to ood's database instead of ``host``."""
     return Suggestion(
         text=f"In the source code, {variable} points to {host}. It now points to ood's database "
         "instead, unless you set all variables of that connection.",
@@ -200,6 +204,7 @@ def redirection_warning(app: str, variable: str, host: str) -> Suggestion:
 
 
 def set_command(app: str, variable: str, value: str) -> str:
+    """Return the ``ood config`` command line that sets an app's environment variable."""
     return join(("ood", "config", "-a", app, "-s", f"env.{variable}", value))
 
 

@@ -39,6 +39,7 @@ _SEPARATORS = bytes(byte if chr(byte).isalnum() and byte < 128 else 32 for byte 
 
 
 def analyse_databases(project: Project, request: AnalysisRequest) -> DatabaseFacts:
+    """Detect which databases a project uses, and how it gets their credentials."""
     index, orms = index_of(project), find_orms(project)
     connections = find_connections(index)
     needs = tuple(find_needs(index, connections, orms))

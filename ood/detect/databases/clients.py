@@ -1,4 +1,4 @@
-"""Finds where an app connects to databases, and where each part of the login comes from."""
+"""Finds where an app connects to databases, and where the credentials come from."""
 
 from __future__ import annotations
 
@@ -62,8 +62,10 @@ _SSLMODE = re.compile(r"[?&]sslmode=(?:require|verify)")
 
 @dataclass
 class Connection:
-    """:ivar node: the call, or the options that a tool reads.
-    :ivar parts: the possible values of each part of the login.
+    """A place where an app's code connects to a database, with the credentials it passes.
+
+    :ivar node: the call, or the options that a tool reads.
+    :ivar parts: the possible values of each field of the credentials, such as ``host``.
     :ivar written_url: the beginning of a URL in the code.
     :ivar options: the object that has its host, user or database.
     :ivar tls: the option ``ssl``, or the text that appends ``sslmode`` to its URL.
@@ -100,7 +102,7 @@ class Connection:
 
     @property
     def takes_login(self) -> bool:
-        """Whether variables can lead a URL to a server with a password and a port of its own."""
+        """Whether variables can supply the user, password and port of the connection's URL."""
         if self.written_url is None or self.variables("url") or self.variables(SERVER):
             return True
         is_direct = "+srv:" not in self.written_url.text and not self.is_elsewhere
@@ -108,13 +110,13 @@ class Connection:
 
     @property
     def is_elsewhere(self) -> bool:
-        """Whether it always leads to another machine, which must not get ood's passwords."""
+        """Whether the host is a fixed remote one, which must not get ood's passwords."""
         host = self.fixed("host")
         return host is not None and host.text not in {"", *LOCAL} and not self.variables("url")
 
 
 def find_connections(index: SourceIndex) -> list[Connection]:
-    """Return the connections in calls of drivers, and in settings that a tool reads itself."""
+    """Return the database connections in an app's driver calls and configuration files."""
     flow = DataFlow(index)
     every = map(_with_dialect, chain(_in_calls(index, flow), _in_settings(index, flow)))
     found = [*islice((each for each in every if each.engine), CONNECTIONS_MAX)]

@@ -20,6 +20,8 @@ _REFUSED_USER = re.compile(r"""(?:(?:denied|failed) for user|\brole) ["']([^"'\n
 
 
 class Diagnosis(NamedTuple):
+    """The cause of an app's database problem, and its remedy, as text for the user."""
+
     cause: str
     remedy: str
 
@@ -30,22 +32,27 @@ class Diagnosis(NamedTuple):
 
 
 def add_command(app: str, engine: str) -> str:
+    """Return the command line that creates a database for an app."""
     return f"ood database add {quote(app)} {quote(engine)}"
 
 
 def need_advice(app: str, engine: str) -> str:
+    """Return a message that an app needs a database, with the command that creates it."""
     return (
         f"it needs {TITLES.get(engine, engine)}; to create a database: {add_command(app, engine)}"
     )
 
 
 def likely_need_advice(app: str, engine: str, evidence: str = "") -> Remedy:
+    """Return the remedy of creating a database that an app seems to need."""
     title = TITLES.get(engine, engine) + (f" ({evidence})" if evidence else "")
     return Remedy(f"it seems to need {title}; to create a database", add_command(app, engine))
 
 
 def conflicting_literals(access: DatabaseAccess, engine: str, port: str) -> list[LoginLiteral]:
-    """Return the literals that don't suit a database of ood's, including an implied port.
+    """Return the hard-coded credentials that keep an app from reaching ood's database.
+
+    A default port that the code can't override counts, too.
 
     :param port: that of the database; empty for the default one.
     """
@@ -59,7 +66,7 @@ def conflicting_literals(access: DatabaseAccess, engine: str, port: str) -> list
 
 
 def diagnose_fixed_login(facts: DatabaseFacts, engine: str, port: str = "") -> Diagnosis | None:
-    """Name the parts of a login that no variable can change."""
+    """Return a diagnosis if hard-coded credentials keep an app from using ood's database."""
     access = facts.access(engine)
     literals = conflicting_literals(access, engine, port)
     if not literals:
@@ -87,7 +94,7 @@ def _options(access: DatabaseAccess, literals: Sequence[LoginLiteral]) -> str:
 
 
 def diagnose_refused_login(facts: DatabaseFacts, engine: str, output: str) -> Diagnosis | None:
-    """Find the code behind a login or a TLS handshake that ``output`` shows to have failed."""
+    """Explain a failed database login or TLS handshake in ``output`` from the app's code."""
     access, refused = facts.access(engine), _REFUSED_USER.findall(output)
     if re.search(NO_DATABASE_TLS, output) or (access.tls and re.search(SELF_SIGNED, output)):
         place = access.tls and f" ({access.tls})"
@@ -111,7 +118,7 @@ def diagnose_refused_login(facts: DatabaseFacts, engine: str, output: str) -> Di
 
 
 def bypasses_database(facts: DatabaseFacts, login: Login) -> bool:
-    """Whether an app's code leads to another database than one that was given by its URL."""
+    """Whether an app hard-codes a host, port or database name that differs from ``login``."""
     suitable = {
         "host": LOCAL if login.host in LOCAL else {login.host},
         "database": {login.database},
@@ -122,7 +129,7 @@ def bypasses_database(facts: DatabaseFacts, login: Login) -> bool:
 
 
 def diagnose_mongodb_name(facts: DatabaseFacts, login: Login) -> Diagnosis | None:
-    """Say if an app's code selects another database than the one in the URL that ood has."""
+    """Return a diagnosis if the code selects another MongoDB database than ood backs up."""
     literals = facts.access(MONGODB).literals if login.engine == MONGODB and login.external else ()
     names = [one for one in literals if one.part == "database" and one.text != login.database]
     if not names or any(one.part == "url" for one in literals):

@@ -32,7 +32,7 @@ _CHOSEN = re.compile(r"\b(?:type|dialect|client)[\"']?[ \t]*:[ \t]*[\"']?([\w-]+
 def find_needs(
     index: SourceIndex, connections: Sequence[Connection], orms: Sequence[Orm]
 ) -> Iterator[DatabaseNeed]:
-    """Yield the main database, which may be SQLite, and then Redis."""
+    """Yield the databases that an app uses: its main one (perhaps SQLite), then Redis."""
     project, drivers = index.project, _drivers(index)
     beside = {NAMED.get(image) for name in COMPOSE for image in _IMAGE.findall(project.text(name))}
     if {MONGODB, REDIS} <= drivers.keys() and drivers.keys() & {*SQL}:  # it supports any

@@ -1,4 +1,4 @@
-"""The databases that an app uses, and how it gets their logins."""
+"""The databases that an app uses, and how it gets their credentials."""
 
 from __future__ import annotations
 
@@ -24,7 +24,9 @@ class DatabaseNeed(msgspec.Struct, frozen=True):
 
 
 class LoginVariable(msgspec.Struct, frozen=True):
-    """:ivar part: url, server, host, port, database, user or password; empty for an option.
+    """An environment variable from which an app reads a database URL, credential or option.
+
+    :ivar part: url, server, host, port, database, user or password; empty for an option.
     :ivar value: leads to ood's database, with placeholders.
     :ivar evidence: empty if the name is only a convention.
     :ivar remote_host: the other machine that its value in ``.env``, or its default, names.
@@ -39,7 +41,7 @@ class LoginVariable(msgspec.Struct, frozen=True):
 
 
 class LoginLiteral(msgspec.Struct, frozen=True):
-    """A part of a login that no variable can change.
+    """A database credential, such as the host or user, that is hard-coded in an app.
 
     :ivar text: empty for a password or a URL.
     """
@@ -50,7 +52,7 @@ class LoginLiteral(msgspec.Struct, frozen=True):
 
 
 class DatabaseAccess(msgspec.Struct, frozen=True, kw_only=True):
-    """How an app would reach a database of one engine.
+    """The variables and hard-coded values with which an app connects to one database engine.
 
     :ivar variables: those that it needs for that.
     :ivar alternatives: another form of the same login, or that of an optional second database.
@@ -85,13 +87,15 @@ class DatabaseAccess(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def locating(self) -> set[str]:
-        """The variables of which any says where the server is."""
+        """The names of the variables that give the database server's address."""
         every = (*self.variables, *self.alternatives)
         return {variable.name for variable in every if variable.part in LOCATING}
 
 
 class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar needs: its main database, if that has a server, and Redis.
+    """The findings of the source analysis on an app's databases.
+
+    :ivar needs: its main database, if that has a server, and Redis.
     :ivar uses_sqlite: whether it has a driver for SQLite, and no other main database.
     :ivar file: the variables without a default that choose its SQLite file, the URL first.
     :ivar in_memory: where it opens an SQLite database without a file.
@@ -117,7 +121,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def sql_engine(self) -> str:
-        """The SQL server that it uses; empty if there is none."""
+        """The engine of the app's SQL server; empty if there is none."""
         return next((need.engine for need in self.needs if need.engine in SQL), "")
 
     @property

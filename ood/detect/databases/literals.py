@@ -21,7 +21,10 @@ _WITHOUT_PGPORT = ("sequelize", "sequelize-typescript", "@sequelize/core", "@mik
 def hard_coded_access(
     index: SourceIndex, engine: str, connections: Sequence[Connection]
 ) -> DatabaseAccess:
-    """Return an access without its variables."""
+    """Return the credentials and TLS options that an app hard-codes for one engine.
+
+    The caller fills in the result's ``variables``.
+    """
     every = [each for each in connections if each.suits(engine)]
     own = [
         each for each in every if not each.in_script and (each.parts or each.written_url)
@@ -75,7 +78,10 @@ def _is_at_default_address(connection: Connection) -> bool:
 
 
 def _demands_tls(index: SourceIndex, engine: str, option: Node | TextValue | None) -> bool:
-    """PostgreSQL on the same machine has a self-signed certificate, and MariaDB may have none."""
+    """Whether a connection's TLS option would fail with a local database.
+
+    PostgreSQL on the same machine has a self-signed certificate, and MariaDB may have none.
+    """
     if option is None or engine not in SQL:
         return False
     if isinstance(option, TextValue):

@@ -1,4 +1,4 @@
-"""Chooses the variables through which an app gets the login of its database.
+"""Chooses the variables through which an app gets the credentials of its database.
 
 Those that an ORM declares or that reach a driver count, whatever their names. Names only count
 for code that can't be traced.
@@ -44,7 +44,10 @@ Variables = dict[str, LoginVariable]
 
 
 class LoginVariableFinder:
-    """:param main: the engine of the app's main database; may be empty."""
+    """Finds the environment variables from which an app reads its database credentials.
+
+    :param main: the engine of the app's main database; may be empty.
+    """
 
     def __init__(
         self, index: SourceIndex, connections: Sequence[Connection], orms: Sequence[Orm], main: str
@@ -154,7 +157,7 @@ class LoginVariableFinder:
                 yield name, LoginVariable(name, "", dialect, mention.evidence)
 
     def _spare_form(self, chosen: Variables, connections: Sequence[Connection]) -> set[str]:
-        """Of a URL and separate parts, return the form that the app can do without.
+        """Return the redundant variables of an app that reads both a URL and its fields.
 
         Its example shows which one it expects; otherwise a URL wins for which the code tests.
         """

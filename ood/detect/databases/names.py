@@ -62,7 +62,10 @@ _VALID = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,99}")
 
 
 class VariableMention(NamedTuple):
-    """:ivar value: its example or default."""
+    """A place where a project mentions an environment variable.
+
+    :ivar value: its example or default.
+    """
 
     evidence: str
     value: str = ""
@@ -70,16 +73,17 @@ class VariableMention(NamedTuple):
 
 
 def is_settable(name: str) -> bool:
+    """Whether ood may put database credentials into the environment variable ``name``."""
     return bool(_VALID.fullmatch(name)) and not _RESERVED.fullmatch(name)
 
 
 def is_conventional(name: str) -> bool:
-    """Whether a name is a conventional one without a prefix, such as ``DB_HOST``."""
+    """Whether a database variable has a usual name without a prefix, such as ``DB_HOST``."""
     return _PLAIN.fullmatch(name) is not None
 
 
 def find_mentions(index: SourceIndex) -> dict[str, VariableMention]:
-    """Return the variables in an app's examples, and those elsewhere that name a database."""
+    """Return the variables in example env files, and database-like ones in the code."""
     project, found = index.project, dict[str, VariableMention]()
     for name, mention in islice(_in_sources(index), NAMES_MAX):
         found.setdefault(name, mention)
@@ -109,7 +113,7 @@ def _candidates(text: str) -> Iterator[str]:
 
 
 def url_part_for(engine: str, name: str, value: str, *, is_main: bool) -> str:
-    """Return the part of a login that a variable seems to hold; empty if none.
+    """Guess which credential (``url``, ``host``, ...) a variable holds; empty if none.
 
     :param is_main: whether a word such as ``DB`` means this engine.
     """
@@ -124,6 +128,6 @@ def url_part_for(engine: str, name: str, value: str, *, is_main: bool) -> str:
 
 
 def dialect_for(engine: str, name: str) -> str:
-    """Return the value for a variable that seems to choose the engine; otherwise empty."""
+    """Return the value that selects ``engine`` in a variable like ``DB_DIALECT``, or ""."""
     match = re.fullmatch(rf"(?:[A-Z0-9]+_)*?(?:{ANY_SQL})_([A-Z]+)", name)
     return DIALECTS.get(engine, {}).get(match[1], "") if match else ""

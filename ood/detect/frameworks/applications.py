@@ -59,7 +59,7 @@ ghost = Application(
     },
     makes_database=True,
     health="/",
-    # Themes aren't shared: each release brings its own up-to-date copies.
+    # Themes aren't persistent: each release brings its own up-to-date copies.
     persistent=tuple(
         f"content/{name}/" for name in ("data", "files", "images", "media", "settings")
     ),

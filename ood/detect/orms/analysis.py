@@ -1,4 +1,4 @@
-"""Asks each provider about an app's package, and about those of its workspace that it uses."""
+"""Detects the ORMs of an app's package, and of the workspace packages that it uses."""
 
 from __future__ import annotations
 

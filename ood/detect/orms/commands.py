@@ -13,7 +13,7 @@ _OUTPUTS = ("dist", "build", "lib")
 
 
 def compiled_path(project: Project, file: str) -> str:
-    """Return the JavaScript for a file: as built, or else as expected. Empty if there is none."""
+    """Return the actual or expected path of a file's compiled JavaScript; empty if none."""
     if not file.endswith("ts"):
         return file
     script, options = f"{file[:-2]}js", string_entries(compiler_options(project))
@@ -30,6 +30,7 @@ def compiled_path(project: Project, file: str) -> str:
 
 
 def command_for_file(project: Project, file: str, *arguments: str) -> OrmCommand:
+    """Return the command that runs a JavaScript or TypeScript file of the project."""
     runners = ("tsx", "ts-node") if file.endswith("ts") else ()
     runner = next(filter(project.uses, runners), "")
     path = file if runner else compiled_path(project, file) or file
@@ -38,4 +39,5 @@ def command_for_file(project: Project, file: str, *arguments: str) -> OrmCommand
 
 
 def command_line_for(project: Project, file: str) -> str:
+    """Return the shell line that runs a JavaScript or TypeScript file of the project."""
     return command_for_file(project, file).line

@@ -106,7 +106,10 @@ def _schema_digest(package: PackageIndex) -> str:
 
 
 def _prompt(file: SourceFile) -> ConfirmationPrompt | None:
-    """With ``strict``, every push asks for confirmation, and no option overrides that."""
+    """Return the edit that turns ``strict`` off in a configuration, if it is on.
+
+    With ``strict``, every push asks for confirmation, and no option overrides that.
+    """
     strict = next((node for node in file.properties("strict") if node.type == "true"), None)
     if strict is None:
         return None

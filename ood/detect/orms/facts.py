@@ -8,7 +8,10 @@ from ood.model.plan import INFERRED
 
 
 class DetectedValue(msgspec.Struct, frozen=True):
-    """:ivar evidence: ``file:line``, relative to the root of the sources."""
+    """A value found in a project's files, and where it was found.
+
+    :ivar evidence: ``file:line``, relative to the root of the sources.
+    """
 
     value: str
     evidence: str
@@ -16,7 +19,9 @@ class DetectedValue(msgspec.Struct, frozen=True):
 
 
 class OrmCommand(msgspec.Struct, frozen=True):
-    """A shell command for the ORM's directory, with ``node_modules/.bin`` in ``PATH``.
+    """A shell command of an ORM, such as the one that applies its migrations.
+
+    It runs in the ORM's directory, with ``node_modules/.bin`` in ``PATH``.
 
     :ivar evidence: relative to the root of the sources.
     :ivar basis: declared if the project is laid out for the tool's documented deployment.
@@ -32,7 +37,7 @@ class OrmCommand(msgspec.Struct, frozen=True):
 
 
 class ConfirmationPrompt(msgspec.Struct, frozen=True):
-    """An option that makes a command wait for a confirmation.
+    """An ORM option that makes a command ask for confirmation, and the edit that disables it.
 
     :ivar path: its file, relative to the root of the sources.
     :ivar text: the content of that file with the option turned off.
@@ -44,7 +49,9 @@ class ConfirmationPrompt(msgspec.Struct, frozen=True):
 
 
 class Orm(msgspec.Struct, frozen=True, kw_only=True):
-    """Paths are relative to ``directory``, except in evidence.
+    """An ORM or migration tool that a package uses, with its configuration and commands.
+
+    Paths are relative to ``directory``, except in evidence.
 
     :ivar directory: that of its package, relative to the root of the sources.
     :ivar unknown_version: such as ``prisma 9``, if ood doesn't know that major version. There are
@@ -59,13 +66,13 @@ class Orm(msgspec.Struct, frozen=True, kw_only=True):
     :ivar schema_digest: changes with the files that ``push`` applies; may be empty.
     :ivar migrations: their files.
     :ivar has_migrations: also true if they are configured, but their files aren't known.
-    :ivar migrate: applies the migrations that the tool's journal doesn't list yet.
+    :ivar migrate: applies the migrations that the tool's migrations table doesn't list yet.
     :ivar prefers_migrate: whether scripts named "migrate" are usually meant for development.
     :ivar refuses_newer_journal: whether ``migrate`` fails once a later release has migrated.
-    :ivar push: makes the tables match the schema, without a journal.
+    :ivar push: makes the tables match the schema, without a migrations table.
     :ivar push_keeps_data: whether ``push`` refuses to drop data, so that updates can repeat it.
     :ivar generate: writes the client that the code imports, so it precedes the build.
-    :ivar resolve: the command that settles a failed migration in the journal.
+    :ivar resolve: the command that settles a failed migration in the migrations table.
     :ivar syncs_at: where the server creates or migrates its tables by itself, also in production.
     """
 

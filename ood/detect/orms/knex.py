@@ -37,7 +37,10 @@ def _detect(package: PackageIndex) -> Orm:
 
 
 def _cli(project: Project, knexfile: str) -> str:
-    """By itself, Knex loads TypeScript only as CommonJS, with ts-node."""
+    """Return the Knex command that can load ``knexfile``.
+
+    By itself, Knex loads TypeScript only as CommonJS, with ts-node.
+    """
     if not knexfile.endswith("ts"):
         return "knex"
     if _OWN_CLI.search(project.scripts.get("knex", "")):
@@ -46,7 +49,7 @@ def _cli(project: Project, knexfile: str) -> str:
 
 
 def _may_have_directory(project: Project, knexfile: SourceFile) -> bool:
-    """Without a directory for migrations, the command fails."""
+    """Whether a migrations directory may exist; without one, the command fails."""
     named = [node.string for node in knexfile.properties("directory") if "seeds" not in node.keys]
     paths = map(posixpath.normpath, filter(None, ("migrations", *named)))
     return None in named or any(

@@ -22,7 +22,7 @@ _STATEMENT = re.compile(rf"(?i)\b(?:{'|'.join(_VERBS)}) (?:table|column|index)")
 
 
 def orm_migrations(package: PackageIndex) -> tuple[str, ...]:
-    """Return the files that are migrations by their directory, or else by their content."""
+    """Return a package's migration files, recognized by their directory or their content."""
     placed = dict.fromkeys(package.named(_IN_DIRECTORY))
     others = (path for path in package.named(_NUMBERED) if path not in placed)
     return (*placed, *(path for path in others if _changes_schema(package.index.file(path))))
@@ -39,7 +39,7 @@ def migration_files(project: Project) -> list[str]:
 
 
 def count_migrations(paths: Iterable[str]) -> int:
-    """Return the least number of rows that these files add to a journal.
+    """Return the least number of rows that these migration files add to a migrations table.
 
     Files with one number, as for up and down, count once; those without one are helpers.
     """

@@ -52,7 +52,10 @@ def _detect(package: PackageIndex) -> Orm | None:
 
 
 def _required_variables(configuration: SourceFile) -> Iterator[DetectedValue]:
-    """Prisma's ``env()`` throws for a variable that isn't set, whatever the command."""
+    """Yield the variables without which Prisma's configuration doesn't load.
+
+    Prisma's ``env()`` throws for a variable that isn't set, whatever the command.
+    """
     for call in configuration.calls("env"):
         name = call.argument(0)
         if name and name.string and not call.function and not any(call.conditions()):

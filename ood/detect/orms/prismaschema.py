@@ -29,7 +29,9 @@ _URL = re.compile(r'\b(?:url|directUrl)\s*=\s*env\(\s*"(\w+)"')
 
 
 class SchemaLocation(NamedTuple):
-    """:ivar path: a file, or a folder of them.
+    """The location of a project's Prisma schema.
+
+    :ivar path: a file, or a folder of them.
     :ivar is_implicit: whether the CLI finds it without ``--schema``.
     """
 
@@ -39,6 +41,7 @@ class SchemaLocation(NamedTuple):
 
 
 def find_schema(package: PackageIndex, configuration: SourceFile) -> SchemaLocation | None:
+    """Locate a package's Prisma schema as the CLI would, or else by searching for it."""
     project = package.project
     if configured := next(configuration.properties("schema"), None):
         path = _configured_path(configured)
@@ -87,7 +90,7 @@ def _datasource(project: Project, path: str) -> re.Match[str] | None:
 def read_datasource(
     package: PackageIndex, schema: SchemaLocation
 ) -> tuple[DetectedValue | None, list[DetectedValue]]:
-    """Return the engine, and the variables for its URL."""
+    """Return the database engine and URL variables in a Prisma schema's ``datasource``."""
     for path in _files(package, schema.path):
         if block := _datasource(package.project, path):
             place = package.project.path(path)

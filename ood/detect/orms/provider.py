@@ -1,4 +1,4 @@
-"""The interface of a provider, and the view of a package that it gets."""
+"""The interface of an ORM provider, and the view of a package that it gets."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _NAMED_LIKE_SCRIPT = re.compile(r"(?i)seed|script|sync|migrat|setup|init|reset")
 
 
 class PackageIndex:
-    """A package's part of the index, without the workspace's other packages."""
+    """A view of the source index that leaves out the workspace's other packages."""
 
     def __init__(self, project: Project) -> None:
         self.project, self.index = project, index_of(project)
@@ -63,7 +63,9 @@ class PackageIndex:
 
 @dataclass(frozen=True, kw_only=True)
 class OrmProvider:
-    """:ivar packages: any of these shows that a package uses the tool. Each has the newest major
+    """The rules that recognize one ORM or migration tool and detect its commands.
+
+    :ivar packages: any of these shows that a package uses the tool. Each has the newest major
         version whose commands ood knows.
     :ivar migrate_command: matches a shell command that applies the tool's migrations.
     :ivar is_migrator: whether a file's code does so.
@@ -77,14 +79,17 @@ class OrmProvider:
 
 
 def engine_of(values: Iterable[Node | None], basis: str = DECLARED) -> DetectedValue | None:
-    """Return the engine that all values name; None if they differ, or one is computed."""
+    """Return the database engine that all expressions name; None if they differ or are computed."""
     found = {ENGINES.get(definition_of(node).string or ""): node for node in values if node}
     engine = next(iter(found)) if len(found) == 1 else None
     return DetectedValue(engine, found[engine].place, basis) if engine else None
 
 
 def url_variables(*values: Node | None) -> tuple[DetectedValue, ...]:
-    """Return the variables that are, or are alternatives for, whole values of a configuration."""
+    """Return the environment variables from which configuration values take a whole URL.
+
+    Both sides of ``||`` and ``??`` count.
+    """
     found: dict[str, DetectedValue] = {}
     waiting = [value for value in values if value]
     for value in waiting:

@@ -14,7 +14,7 @@ _ONE_MAJOR = re.compile(r"[~^=v ]*(\d{1,9})(?:\.(\d{1,9}))?[^| ]*")
 
 
 def range_of(project: Project, name: str) -> str:
-    """Return the range that a package, or else one above it, requires; empty if none does."""
+    """Return a dependency's version range in this package or one above it; empty if none."""
     tables = (
         string_entries(manifest(package).get(key))
         for package in _upwards(project)
@@ -24,7 +24,7 @@ def range_of(project: Project, name: str) -> str:
 
 
 def version_of(project: Project, name: str) -> tuple[int, int] | None:
-    """Return major and minor version; None if neither the range nor a lock file settles them."""
+    """Return a dependency's major and minor version, by its range or lock file, or None."""
     if not (wanted := range_of(project, name)):
         return None
     found = _ONE_MAJOR.fullmatch(wanted) or _ONE_MAJOR.match(next(_locked(project, name), ""))

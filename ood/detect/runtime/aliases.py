@@ -1,4 +1,4 @@
-"""Finds the short names that ``tsconfig.json`` gives to a project's own files.
+"""Finds the import aliases that ``tsconfig.json`` gives to a project's own files.
 
 TypeScript's compiler leaves them as they are, so Node takes them for packages.
 """
@@ -18,7 +18,7 @@ _RESOLVES = re.compile(r"\btsx\b|tsconfig-paths/register")
 
 
 def alias_prefixes(project: Project) -> tuple[str, ...]:
-    """Return the beginnings of such names."""
+    """Return the prefixes of the import aliases in tsconfig.json, such as ``@/``."""
     options = compiler_options(project)
     paths, base = options.get("paths"), options.get("baseUrl")
     found = [pattern.partition("*")[0] for pattern in paths] if isinstance(paths, Mapping) else []
@@ -32,6 +32,6 @@ def alias_prefixes(project: Project) -> tuple[str, ...]:
 
 
 def alias_aware_script(scripts: Mapping[str, object]) -> str:
-    """Return a script that starts the sources with a program that knows them; may be empty."""
+    """Return the name of a start script that resolves tsconfig.json's aliases, or ""."""
     names = (*STARTS, *DEVELOPMENT)
     return next((name for name in names if _RESOLVES.search(str(scripts.get(name, "")))), "")

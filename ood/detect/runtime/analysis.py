@@ -25,6 +25,7 @@ _WORD = re.compile(r"[\w@./-]+")
 
 
 def analyse_runtime(project: Project, request: AnalysisRequest) -> RuntimeFacts:
+    """Detect what an app loads when it runs, and whether it is a server or a worker."""
     index, start = index_of(project), request.start or StartScript()
     detector: object = detector_of(project, detectors())
     # A framework's own command says nothing about the app, and has hundreds of files.

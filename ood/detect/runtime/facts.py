@@ -6,7 +6,9 @@ import msgspec
 
 
 class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """Evidence is ``file:line`` or a package in package.json, and empty if nothing was found.
+    """The findings of the source analysis on how an app behaves while it runs.
+
+    Evidence is ``file:line`` or a package in package.json, and empty if nothing was found.
 
     :ivar worker: evidence that the app works in the background and opens no port.
     :ivar is_server: whether it depends on a framework that answers requests.

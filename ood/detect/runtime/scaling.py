@@ -51,7 +51,8 @@ _ADAPTER = re.compile(
 )
 """Packages that connect socket.io's servers; the one for Node's cluster needs a common primary."""
 NEXT_SHARES_SINCE = 14
-"""First version of Next.js whose workers share invalidations through ``guard/nextjs.cjs``."""
+"""First version of Next.js whose workers share invalidations through the preloaded ``nextjs.cjs``.
+"""
 SESSIONS = ("express-session", "@fastify/session", "fastify-session", "koa-generic-session")
 """Packages that store sessions in memory unless configured otherwise."""
 _SQLITE = re.compile("sqlite|libsql")
@@ -68,7 +69,9 @@ _KEEPS_SESSIONS = re.compile(
 
 @dataclass(frozen=True)
 class ScalingLimits:
-    """:ivar single_worker: why it can only have one worker; empty if it can have more.
+    """The known obstacles to running an app with several workers or on several servers.
+
+    :ivar single_worker: why it can only have one worker; empty if it can have more.
     :ivar sticky: why it needs sticky sessions; empty if it doesn't.
     :ivar remark: any other note; usually empty.
     :ivar local: why it can run on one machine only; empty if no reason is known.
@@ -83,7 +86,7 @@ class ScalingLimits:
 
 
 def scaling_limits(packages: Collection[str]) -> ScalingLimits:
-    """Return known restrictions of an app that uses ``packages``."""
+    """Return the known obstacles to scaling an app that uses ``packages``."""
     sticky = _first(packages, NEEDS_STICKY)
     session = next((name for name in SESSIONS if name in packages), "")
     if not sticky and session and not any(map(_KEEPS_SESSIONS.search, packages)):
@@ -109,7 +112,7 @@ def _faults(packages: Collection[str]) -> Iterator[str]:
 
 
 def nextjs_fault(major: int, *, several_machines: bool) -> str:
-    """Return why a Next.js app's invalidations miss some workers; empty if they reach all."""
+    """Return why a Next.js app's cache invalidations miss some workers; empty if they reach all."""
     if not major:
         return ""
     if major < NEXT_SHARES_SINCE:

@@ -36,7 +36,7 @@ def _joins(node: Node) -> bool:
 
 
 def sqlite_directories(index: SourceIndex) -> tuple[str, ...]:
-    """Return the directories in which the code wants a SQLite file."""
+    """Return the directories of the SQLite files whose paths appear in an app's code."""
     found = []
     for string in index.strings(_SQLITE_FILE):
         outer = string.passed_to or string.parent

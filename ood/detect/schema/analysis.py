@@ -58,6 +58,7 @@ _PUSHES = re.compile(r"push|schema:|sync")
 def analyse_schema(
     project: Project, request: AnalysisRequest, databases: DatabaseFacts, build: BuildFacts
 ) -> SchemaFacts:
+    """Detect the commands and code with which a project creates and migrates its tables."""
     index, orms, packages = index_of(project), find_orms(project), _packages(project)
     syncs = next((orm.syncs_at for orm in orms if orm.syncs_at), "")
     creates, auth_tables = (
@@ -177,6 +178,7 @@ def _auth_tables(index: SourceIndex) -> Iterator[Node]:
 
 
 def analyse_startup(project: Project, request: AnalysisRequest) -> StartupFacts:
+    """Detect whether starting an app migrates, alters or erases its tables."""
     index, start = index_of(project), request.start or StartScript()
     line = start_command(project, start.interpreter, start.script)
     steps = _commands(project)
@@ -231,7 +233,10 @@ def _migrates(project: Project, line: str, steps: Sequence[SchemaStep]) -> bool:
 
 
 def _has_reshaping_orm(index: SourceIndex) -> bool:
-    """Its options aren't examined, because variables may change them."""
+    """Whether the project uses an ORM that can alter tables to match its models.
+
+    Its options aren't examined, because variables may change them.
+    """
     manifests = map(index.project.settings, index.named(r"(?:^|/)package\.json\Z"))
     tables = (
         string_entries(one.get(key))

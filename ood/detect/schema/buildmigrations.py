@@ -47,7 +47,7 @@ _HARMLESS = re.compile(
 def migrating_builds(
     app: Project, request: AnalysisRequest, build: BuildFacts
 ) -> Iterator[tuple[str, CommandSources]]:
-    """Yield the commands of a build that may do so, each after its evidence."""
+    """Yield ``(evidence, command)`` for install and build scripts that may change a database."""
     recipe = build.recipe
     scripts = [*LIFECYCLE, *(word for one in recipe.builds for word in one.arguments)]
     places = (build.base, app.directory, *recipe.members, *(one.directory for one in recipe.builds))
@@ -71,7 +71,10 @@ def migrating_builds(
 
 
 def migrator_checksum(programs: Sequence[CommandSources]) -> str:
-    """Identify commands that only apply migrations and make files; empty for any others."""
+    """Return a checksum of build commands and their code; empty if they do more than migrate.
+
+    Commands that only produce files are allowed, too.
+    """
     texts = []
     for program in programs:
         commands = map(str.strip, _SEPARATOR.split(program.line))

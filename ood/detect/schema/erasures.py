@@ -1,5 +1,7 @@
-"""Finds code that drops or empties tables. This causes snapshots and warnings, and keeps ood
-from repeating a script that it has only guessed.
+"""Finds code that drops or empties tables.
+
+Such code causes snapshots and warnings, and keeps ood from repeating a script that it has only
+guessed.
 """
 
 from __future__ import annotations

@@ -11,9 +11,9 @@ from ood.model.plan import DECLARED, INFERRED
 MIGRATES = "migrates"
 """The kind of a step that is meant to apply only new migrations."""
 ADAPTS = "adapts"
-"""That of one that makes the tables match a schema, and refuses to drop data."""
+"""The kind of a step that makes the tables match a schema, and refuses to drop data."""
 SETS_UP = "unknown"
-"""That of one that is only safe on an empty database. Releases store these three values."""
+"""The kind of a step that is only safe on an empty database. Releases store these three values."""
 
 RELEASE_COMMAND = "releaseCommand"
 APPLIED = ".ood-applied-"
@@ -21,7 +21,7 @@ APPLIED = ".ood-applied-"
 
 
 class SchemaStep(msgspec.Struct, frozen=True, kw_only=True):
-    """A way to create or change tables.
+    """A command or SQL script that creates or changes an app's tables.
 
     :ivar command: for a shell in ``directory``; empty if the step is ``sql``.
     :ivar engine: the one that ``sql`` is written for.
@@ -63,12 +63,12 @@ class SchemaStep(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """For messages, which readers without access to settings see, too."""
+        """The step's name in messages, which users without access to settings see, too."""
         return RELEASE_COMMAND if self.evidence == RELEASE_COMMAND else self.title or self.command
 
     @property
     def origin(self) -> str:
-        """Identifies it across releases, in which its command may change."""
+        """A key that identifies the step across releases, even if its command changes."""
         return self.orm or self.script or self.evidence
 
     @property
@@ -81,13 +81,15 @@ class SchemaStep(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar release: the setting ``releaseCommand``, or else the commands of app.json and Procfile.
+    """The findings of the source analysis on how an app creates and migrates its tables.
+
+    :ivar release: the setting ``releaseCommand``, or else the commands of app.json and Procfile.
     :ivar steps: the other ways to set up tables, the best first.
     :ivar namespaces: creates the schemas in PostgreSQL that an ORM expects.
     :ivar sessions: creates the table of connect-pg-simple.
     :ivar seed: adds example or initial data.
     :ivar migrations: their files.
-    :ivar numbered_migrations: the least number of rows that those add to a journal.
+    :ivar numbered_migrations: the least number of rows that those add to a migrations table.
     :ivar models_digest: changes with the schema of its ORM.
     :ivar needs_tables: whether the code uses tables that the server doesn't seem to create.
     :ivar server_creates: where the server may create or migrate tables by itself.
@@ -127,7 +129,9 @@ class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StartupFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """What an app's start does to its data. The defaults are for code that wasn't read.
+    """The effects that starting an app may have on its database.
+
+    The defaults are for code that wasn't read.
 
     :ivar migrates: whether its start command applies its migrations.
     :ivar is_wrapped: whether ood has put a step before that command.

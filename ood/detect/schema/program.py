@@ -39,7 +39,10 @@ _LISTS = ("readdir", "readdirSync", "glob", "globSync")
 
 
 class CommandSources:
-    """:ivar line: the command with the package scripts and shell scripts that it calls."""
+    """The scripts, code and SQL files that a shell command runs.
+
+    :ivar line: the command with the package scripts and shell scripts that it calls.
+    """
 
     def __init__(self, project: Project, command: str) -> None:
         self.project, self.index = project, index_of(project)
@@ -49,7 +52,7 @@ class CommandSources:
 
     @cached_property
     def entries(self) -> list[str]:
-        """The code files that it names; for a compiled one, its source."""
+        """The code files that the command names; for a compiled one, its source."""
 
         def source(compiled: re.Match[str]) -> str:
             paths = (f"src/{compiled[1]}.ts", f"{compiled[1]}.ts")
@@ -66,7 +69,7 @@ class CommandSources:
 
     @cached_property
     def applied(self) -> list[str]:
-        """The SQL files that it names, and the files in the directories that it goes through."""
+        """The SQL files that the command names, and the files in directories that it lists."""
         texts = [text.template() for file in self.code for text in file.strings(SQL_FILE)]
         listing = (file for file in self.code if any(file.calls(*_LISTS)))
         places = [text.name for file in listing for text in file.root.find("string")]
@@ -91,7 +94,7 @@ class CommandSources:
 
 
 def sql_files_named_in(index: SourceIndex, text: str) -> Iterator[str]:
-    """Yield the SQL files whose names a text has."""
+    """Yield the project's SQL files whose names occur in ``text``."""
     names = {*_WORD.findall(text)}
     return (path for path in index.named(r"\.sql\Z") if posixpath.basename(path) in names)
 

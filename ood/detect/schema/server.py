@@ -53,7 +53,7 @@ def find_migration_calls(index: SourceIndex) -> Iterator[Node]:
 
 
 def find_table_creation(index: SourceIndex) -> Iterator[Node]:
-    """Like :func:`find_migration_calls`, with all other ways to create tables."""
+    """Yield the places where a server may create or migrate tables in production."""
     nodes = chain(
         index.strings(CREATES_TABLE),
         index.strings(r"\.sql\b"),
@@ -87,7 +87,7 @@ def _in_production(test: Node) -> bool | None:
 
 
 def runs_at_start(index: SourceIndex, statement: Node) -> bool:
-    """Whether a server reaches code at each start. Functions are matched by their names."""
+    """Whether a statement runs whenever the server starts; functions are matched by name."""
     waiting = [statement]
     for node, _ in zip(waiting, range(CALLERS_MAX), strict=False):  # it grows meanwhile
         if is_conditional(node) or not is_server_code(index, node.path):
@@ -105,7 +105,10 @@ def runs_at_start(index: SourceIndex, statement: Node) -> bool:
 
 
 def is_conditional(node: Node) -> bool:
-    """Whether code depends on anything but a constant, or the absence of an error."""
+    """Whether a syntax node only runs under some condition, or in a ``catch`` clause.
+
+    Tests of a true constant, or for the absence of an error, don't count.
+    """
     return any(ancestor.type == "catch_clause" for ancestor in node.ancestors()) or any(
         not (definition_of(test).type == "true" if holds else test.name.startswith("err"))
         for test, holds in node.conditions()

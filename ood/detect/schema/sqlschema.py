@@ -45,7 +45,9 @@ _CREATES_NAMESPACE = re.compile(r"(?i)\bCREATE\s+SCHEMA\b")
 
 
 def sql_step(index: SourceIndex, engine: str, app: SourceIndex) -> SchemaStep | None:
-    """Return the SQL of a project's files, else of its set-up scripts, else of its README.
+    """Return a step that creates a project's tables from its own SQL; None if it has none.
+
+    The SQL comes from its ``.sql`` files, else its setup scripts, else its README.
 
     :param app: the code that would use the tables.
     """
@@ -135,7 +137,7 @@ def _sql_files(index: SourceIndex) -> list[str]:
     if any(find_migration_calls(index)) or any(
         is_server_code(index, one.path) for one in index.strings(SQL_FILE)
     ):
-        return []  # the server applies them, and keeps a journal
+        return []  # the server applies them, and keeps a migrations table
     numbers = {
         path: int(number[1])
         for path in usable
@@ -159,7 +161,10 @@ def _with_siblings(index: SourceIndex, first: str, others: Sequence[str]) -> lis
 
 
 def _has_other_purpose(index: SourceIndex, path: str) -> bool:
-    """A numbered file that drops a column is one of the steps forward."""
+    """Whether an SQL file's name shows that it is for tests or for undoing changes.
+
+    A numbered file that drops a column is one of the steps forward.
+    """
     is_step = _NUMBERED.search(path) and re.search(r"(?i)ALTER\s+TABLE", index.project.text(path))
     return _OTHER_PURPOSE.search(re.sub("(?i)drop", "", path) if is_step else path) is not None
 

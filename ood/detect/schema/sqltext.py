@@ -48,7 +48,7 @@ _HAS_ACCOUNTS = re.compile(r"(?i)CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?([^\s
 
 
 def split_statements(text: str, engine: str) -> Iterator[str]:
-    """Yield the statements of a script without comments; a ``COPY`` includes its rows."""
+    """Yield the statements of an SQL script without comments; a ``COPY`` includes its rows."""
     text, position, delimiter = text.removeprefix("\ufeff").replace("\r\n", "\n"), 0, ";"
     while position < len(text):
         pieces: list[str] = []
@@ -101,6 +101,7 @@ def _for_mariadb(statement: str) -> str:
 
 
 def client_script(kept: Iterable[str], engine: str) -> str:
+    """Join SQL statements into a script for the ``psql`` or ``mariadb`` client."""
     if engine == POSTGRES:
         return "".join(f"{each}\n" if each.endswith(END_OF_ROWS) else f"{each};\n" for each in kept)
     start = f"SET FOREIGN_KEY_CHECKS = 0;\nDELIMITER {END_IN_MARIADB}\n"
@@ -108,6 +109,8 @@ def client_script(kept: Iterable[str], engine: str) -> str:
 
 
 def adds_accounts(kept: Sequence[str]) -> bool:
+    """Whether SQL statements insert rows into a table that has a password column."""
+
     def tables(pattern: re.Pattern[str]) -> set[str]:
         found = (match[1] for match in map(pattern.match, kept) if match and match[1])
         return {name.rpartition(".")[2].strip('`"').lower() for name in found}

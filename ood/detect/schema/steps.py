@@ -95,7 +95,7 @@ _CHANGES_TABLE = re.compile(r"(?i)\b(?:CREATE|ALTER)\s+(?:TABLE|INDEX)")
 
 
 def describe_step(project: Project, command: str, evidence: str) -> SchemaStep:
-    """Return a command as a step, with what is known of its effects."""
+    """Analyse a database setup command: its inputs, and whether it erases or seeds data."""
     program, line = CommandSources(project, command), expand_command(project, command)
     unseeded = _without_seeds(project, command)
     repeated = CommandSources(project, unseeded) if unseeded else program
@@ -118,7 +118,10 @@ def describe_step(project: Project, command: str, evidence: str) -> SchemaStep:
 
 
 def demote_unknown_scripts(steps: Sequence[SchemaStep]) -> list[SchemaStep]:
-    """Demote the scripts that run unknown programs: any of those could replace the file."""
+    """Mark steps that run unknown programs as safe only on an empty database; put them last.
+
+    Any such program could replace the app's SQLite file.
+    """
 
     def is_known(step: SchemaStep) -> bool:
         parts = COMMAND.findall(step.expanded) if step.script else ()
@@ -129,7 +132,10 @@ def demote_unknown_scripts(steps: Sequence[SchemaStep]) -> list[SchemaStep]:
 
 
 def _inputs(program: CommandSources) -> dict[str, str]:
-    """Leave out modules that only connect or log: a change to those needs no migration."""
+    """Return checksums of the files that decide what a command does to the tables.
+
+    Modules that only connect or log are left out: a change to those needs no migration.
+    """
     project = program.project
     defining = (file.path for file in program.code if _defines_tables(file))
     paths = (*program.entries, *defining, *program.applied, *migration_files(project)[-FILES_MAX:])
@@ -167,7 +173,7 @@ def _call(script: str) -> str:
 
 
 class PackageSteps:
-    """The steps of one package; each method yields the best first."""
+    """Finds a package's migration, setup and seed commands; methods yield the best first."""
 
     def __init__(self, project: Project, orms: Sequence[Orm]) -> None:
         self._project = project
@@ -260,7 +266,10 @@ class PackageSteps:
         return f"env NODE_ENV=development {command}" if is_for_development else command
 
     def _migrating(self, scripts: Iterator[str], *, has_alternative: bool) -> Iterator[SchemaStep]:
-        """A script that only calls an ORM's declared command is as declared as that."""
+        """Yield the migration steps for package scripts.
+
+        A script that only calls an ORM's declared command counts as declared, too.
+        """
         project = self._project
         for name in scripts:
             step = replace(self._of_script(name), kind=MIGRATES)

@@ -35,7 +35,7 @@ _TESTS = frozenset({"!", "typeof", "==", "===", "!=", "!==", "<", ">", "<=", ">=
 
 @dataclass(frozen=True)
 class EnvRead:
-    """One read of an environment variable.
+    """A place where an app's code reads an environment variable.
 
     :ivar node: the expression, or the name that a destructuring or an import binds.
     :ivar fallback: what the code uses if it is unset; this may read another variable.
@@ -65,13 +65,14 @@ class EnvRead:
 def env_reads(
     index: SourceIndex, *names: str, roles: FileRole = FileRole.RUNNING
 ) -> Iterator[EnvRead]:
-    """Yield the reads of some variables; without names, of all."""
+    """Yield the places where code reads the named environment variables (by default, any)."""
     for file in index.files(*(names or ("env", "Env", "ENV", ".get")), roles=roles):
         yield from (read for read in reads_in(file) if not names or read.name in names)
 
 
 @lru_cache(TREES_MAX)
 def reads_in(file: SourceFile) -> tuple[EnvRead, ...]:
+    """Return a file's reads of environment variables, in source order."""
     found = {read.node: read for read in (*_of_getters(file), *_of_objects(file), *_imported(file))}
     return tuple(sorted(found.values(), key=lambda read: read.node.raw.start_byte))
 

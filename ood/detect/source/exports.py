@@ -14,7 +14,9 @@ DEFAULT, EVERYTHING = "default", "*"
 
 
 class Export(NamedTuple):
-    """:ivar value: an expression, or a statement that stands for the module that it names.
+    """A name that a JavaScript module exports, and its value.
+
+    :ivar value: an expression, or a statement that stands for the module that it names.
     :ivar keys: lead from that module to the exported value.
     """
 
@@ -25,6 +27,7 @@ class Export(NamedTuple):
 
 @lru_cache(TREES_MAX)
 def exports_of(file: SourceFile) -> tuple[Export, ...]:
+    """Return the exports of an ES module, a CommonJS module or a JSON file."""
     if file.path.endswith(".json"):
         return (Export(DEFAULT, next(file.root.find("object"), file.root)),)
     statements = (node for node in file.root.children if node.type == "export_statement")

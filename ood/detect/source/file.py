@@ -29,7 +29,9 @@ _IMPORT_WORDS = [re.compile(rf"{word}\s*[(\"'/].*") for word in ("import", "from
 
 
 class Import(NamedTuple):
-    """:ivar specifier: empty if it is computed.
+    """One import of a module in JavaScript code.
+
+    :ivar specifier: the module's name or path; empty if it is computed.
     :ivar node: the statement, or the call of ``require`` or ``import``.
     """
 
@@ -42,14 +44,16 @@ class Import(NamedTuple):
 
 
 def package_of(specifier: str) -> str:
-    """Return the package that a specifier names; empty for a path or an alias."""
+    """Return the package that an import specifier names; empty for a path or an alias."""
     if specifier.startswith((".", "/", "#", "@/", "~", "$")):
         return ""
     return "/".join(specifier.split("/")[: 2 if specifier.startswith("@") else 1])
 
 
 class SourceFile:
-    """JavaScript, TypeScript or JSON. Queries never match comments.
+    """A JavaScript, TypeScript or JSON file that is parsed on demand for syntax queries.
+
+    Queries never match comments.
 
     :ivar path: relative to the project.
     :ivar place: relative to the root of the sources.
@@ -165,7 +169,7 @@ class SourceFile:
 
     @cached_property
     def specifiers(self) -> tuple[str, ...]:
-        """Those of :attr:`imports`. They are usually at the top, so the rest isn't parsed."""
+        """The imported modules' names. Imports are usually at the top, so the rest isn't parsed."""
         ends = (match.end() for word in _IMPORT_WORDS for match in word.finditer(self.text))
         head = SourceFile(self.path, self.text[: max(ends, default=0)])
         is_enough = len(head.text) < len(self.text) / 2 and not head.root.raw.has_error

@@ -42,7 +42,7 @@ def index_mode(*, code: bool) -> Iterator[None]:
 
 
 def index_of(project: Project, *, nested: bool = True) -> SourceIndex:
-    """Return the shared index of a project.
+    """Return the cached :class:`SourceIndex` of a project.
 
     :param nested: whether to include all directories that have their own package.json. The
         workspace's packages that the project depends on are always included.
@@ -56,7 +56,9 @@ def _index(files: Files, directory: str, nested: bool, reads_code: bool) -> Sour
 
 
 class SourceIndex:
-    """Paths are relative to the project, so those in other packages may begin with ``../``.
+    """A searchable index of a project's source files, their syntax and their imports.
+
+    Paths are relative to the project, so those in other packages may begin with ``../``.
 
     Queries are those of :class:`SourceFile`, over the files that have one of ``roles``.
     """

@@ -19,13 +19,18 @@ _Use = tuple[Node, PackageValue]
 
 
 class PackageCall(NamedTuple):
+    """A call of a function that comes from an imported package."""
+
     callee: PackageValue
     node: Node
     arguments: list[Node]
 
 
 def package_calls(file: SourceFile, specifiers: Collection[str]) -> list[PackageCall]:
-    """Return the calls in the order of the code; registering a plugin counts as calling it."""
+    """Return a file's calls into the packages ``specifiers``, in source order.
+
+    Registering a package as a plugin counts as calling it.
+    """
     found, seen = [], set[Node]()
     waiting = list(_origins(file, specifiers))
     for node, value in waiting:

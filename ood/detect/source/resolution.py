@@ -35,7 +35,10 @@ def manifest(project: Project) -> Mapping[str, Any]:
 
 
 class ImportResolver:
-    """All paths are relative to the project."""
+    """Resolves import specifiers to a project's files, following aliases and workspaces.
+
+    All paths are relative to the project.
+    """
 
     def __init__(self, project: Project) -> None:
         self._project = project
@@ -137,6 +140,7 @@ class ImportResolver:
 
 
 def compiler_options(project: Project) -> Mapping[str, Any]:
+    """Return the ``compilerOptions`` of a project's tsconfig.json or jsconfig.json."""
     settings = project.settings("tsconfig.json") or project.settings("jsconfig.json")
     options = settings.get("compilerOptions")
     return options if isinstance(options, dict) else {}

@@ -13,6 +13,8 @@ MINIFIED_CHARACTERS_MIN = 10_000
 
 
 class FileRole(Flag):
+    """The purpose of a file in a project: app code, configuration, script, test or vendored."""
+
     APP = auto()
     CONFIG = auto()
     """A tool's own configuration, such as ``knexfile.js``."""
@@ -51,7 +53,10 @@ _SCRIPT = re.compile(
 
 
 def directory_role(name: str, *, is_top: bool) -> FileRole:
-    """:param is_top: whether it is beside a package.json; deeper, ``docs`` may be a route."""
+    """Classify a directory by its name as app code, tests or vendored code.
+
+    :param is_top: whether it is beside a package.json; deeper, ``docs`` may be a route.
+    """
     if _VENDORED_DIRECTORY.fullmatch(name) or (is_top and _TOP_VENDORED_DIRECTORY.fullmatch(name)):
         return FileRole.VENDORED
     if _TEST_DIRECTORY.fullmatch(name) or (is_top and _TOP_TEST_DIRECTORY.fullmatch(name)):
@@ -60,6 +65,10 @@ def directory_role(name: str, *, is_top: bool) -> FileRole:
 
 
 def file_role(path: str, *, is_top: bool) -> FileRole:
+    """Classify a file by its path as app code, configuration, script, test or vendored.
+
+    :param is_top: whether it is beside a package.json.
+    """
     directory, name = posixpath.split(path)
     if _TEST_FILE.fullmatch(name):
         return FileRole.TEST

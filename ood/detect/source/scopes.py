@@ -21,7 +21,7 @@ _NAMED = FUNCTIONS | {"class_declaration", "abstract_class_declaration", "enum_d
 
 
 class Binding(NamedTuple):
-    """A declared name.
+    """A name that JavaScript code declares, with its declaration.
 
     :ivar declaration: a declarator, an import, a class, a loop, a ``catch`` or a function.
     :ivar keys: lead from the declaration's value to the name's: a, b for ``{a: {b: name}}``.
@@ -55,7 +55,7 @@ def definition_of(node: Node) -> Node:
 
 
 def uses_of(name: Node) -> list[Node]:
-    """Return the identifiers in a file that mean the same as ``name``, without its declaration."""
+    """Return the references to the same variable as ``name``, without its declaration."""
     binding = binding_of(name)
     uses = _uses(file_of(name), name.text).get(binding, ())
     return [use for use in uses if binding is None or use != binding.name]
@@ -84,6 +84,7 @@ def _assignments(file: SourceFile, key: str) -> list[tuple[Node, Node]]:
 
 
 def file_of(node: Node) -> SourceFile:
+    """Return the source file that contains a syntax node."""
     assert isinstance(node.file, SourceFile), "nothing else makes nodes"
     return node.file
 
@@ -99,6 +100,7 @@ def _uses(file: SourceFile, name: str) -> Mapping[Binding | None, list[Node]]:
 
 @lru_cache(SCOPES_MAX)
 def declared_in(scope: Node) -> Mapping[str, Binding]:
+    """Return the names that a JavaScript block or function declares, with their bindings."""
     return {binding.name.text: binding for binding in reversed([*_bindings(scope)])}
 
 
@@ -122,7 +124,10 @@ def _bindings(scope: Node) -> Iterator[Binding]:
 
 
 def declared_by(statement: Node, *, hoisted: bool = True) -> Iterator[Binding]:
-    """:param hoisted: whether to include ``var``, which belongs to the enclosing function."""
+    """Yield the bindings that a JavaScript declaration or import statement creates.
+
+    :param hoisted: whether to include ``var``, which belongs to the enclosing function.
+    """
     if statement.type in _VARIABLES and (hoisted or statement.type == "lexical_declaration"):
         for declarator in statement.children:
             yield from pattern_bindings(declarator.field("name"), declarator)

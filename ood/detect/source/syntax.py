@@ -33,20 +33,25 @@ _JUMPS = frozenset({"return_statement", "throw_statement", "continue_statement"}
 
 
 class FileLocation(Protocol):
-    """The file that a node is in."""
+    """The paths of the file that contains a syntax node."""
 
     path: str
     place: str
 
 
 class Condition(NamedTuple):
-    """:ivar holds: whether the code runs if ``test`` is true, rather than if it is false."""
+    """A test, such as that of an ``if``, that decides whether a piece of code runs.
+
+    :ivar holds: whether the code runs if ``test`` is true, rather than if it is false.
+    """
 
     test: Node
     holds: bool
 
 
 class Node:
+    """A node of a JavaScript or TypeScript syntax tree, which wraps tree-sitter's."""
+
     __slots__ = ("_parent", "file", "raw", "type")
 
     def __init__(
@@ -172,7 +177,7 @@ class Node:
 
     @property
     def receiver(self) -> Node | None:
-        """``a`` for ``a.b`` and ``a.b()``."""
+        """The object whose member is accessed: ``a`` for ``a.b`` and ``a.b()``."""
         return (self.callee or self).field("object")
 
     @property

@@ -67,7 +67,10 @@ _WRAPPERS = frozenset({"registerAs", "defineConfig"})
 
 
 class DataFlow:
-    """Once it has used up its steps, all further values are unknown."""
+    """Traces JavaScript expressions back to environment variables, literals and packages.
+
+    After :data:`STEPS_MAX` steps, all further values are unknown.
+    """
 
     def __init__(self, index: SourceIndex) -> None:
         self.index = index
@@ -264,7 +267,10 @@ class DataFlow:
         return self._result(call, first)
 
     def _result(self, call: Node, first: Values) -> Values:
-        """:param first: the values of the first argument."""
+        """Return the values that an ordinary call may return.
+
+        :param first: the values of the first argument.
+        """
         name, arguments, callee = call.name, call.arguments, self.values(call.callee)
         if name in PASSING_ON or PackageValue("convict") in callee:
             return first

@@ -1,4 +1,4 @@
-"""What an expression may evaluate to, as far as that is known without running it."""
+"""The possible values of an expression, as far as they are known without running it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ VALUES_MAX = 12
 
 @dataclass(frozen=True)
 class EnvValue:
-    """An environment variable.
+    """An expression's value that comes from an environment variable.
 
     :ivar is_converted: whether it has passed through a function, such as ``Number``.
     :ivar node: where it is read.
@@ -29,7 +29,7 @@ class EnvValue:
 
 @dataclass(frozen=True)
 class TextValue:
-    """A string or a number in the code."""
+    """An expression's value that is a string or number literal."""
 
     text: str
     node: Node
@@ -49,27 +49,35 @@ class TextValue:
 
 @dataclass(frozen=True, eq=False)
 class Concatenation:
-    """A concatenation or a template, with the alternatives for each of its parts."""
+    """A string concatenation or template, with the alternatives for each of its parts."""
 
     parts: tuple[Values, ...]
 
 
 @dataclass(frozen=True)
 class ObjectValue:
-    """:ivar node: an object literal, the body of a class, or for its exports the root of a file."""
+    """An expression's value that is an object, class or module defined in the project.
+
+    :ivar node: an object literal, the body of a class, or for its exports the root of a file.
+    """
 
     node: Node
 
 
 @dataclass(frozen=True)
 class PackageValue:
-    """A package or something derived from it; ``member`` is the last name on the way."""
+    """An expression's value that comes from an imported package.
+
+    :ivar member: the last property accessed, such as ``Pool`` in ``pg.Pool``.
+    """
 
     package: str
     member: str = ""
 
 
 class SpecialValue(Enum):
+    """An expression's value that is ``process.env`` itself, or can't be determined."""
+
     ENVIRONMENT = "process.env"
     UNKNOWN = "unknown"
 
@@ -81,10 +89,12 @@ UNKNOWN: Values = (SpecialValue.UNKNOWN,)
 
 
 def merge_values(alternatives: Iterable[Values]) -> Values:
+    """Combine lists of possible values, without duplicates, up to :data:`VALUES_MAX`."""
     return tuple(dict.fromkeys(value for values in alternatives for value in values))[:VALUES_MAX]
 
 
 def concatenate(pieces: Iterable[Values]) -> Values:
+    """Return the possible values of a string concatenation, given those of its pieces."""
     parts: list[Values] = []
     for piece in pieces:
         parts += (
@@ -96,6 +106,7 @@ def concatenate(pieces: Iterable[Values]) -> Values:
 
 
 def mark_converted(values: Values) -> Values:
+    """Flag the environment variables in ``values`` as passed through a call like ``Number``."""
     return tuple(
         replace(value, is_converted=True) if isinstance(value, EnvValue) else value
         for value in values
@@ -103,12 +114,15 @@ def mark_converted(values: Values) -> Values:
 
 
 def text_values(values: Values) -> tuple[TextValue, ...]:
+    """Return the string and number literals among an expression's possible values."""
     return tuple(value for value in values if isinstance(value, TextValue))
 
 
 def object_values(values: Values) -> tuple[ObjectValue, ...]:
+    """Return the objects among an expression's possible values."""
     return tuple(value for value in values if isinstance(value, ObjectValue))
 
 
 def env_values(values: Values) -> tuple[EnvValue, ...]:
+    """Return the environment variables among an expression's possible values."""
     return tuple(value for value in values if isinstance(value, EnvValue))

@@ -59,6 +59,7 @@ _OF_TYPEORM = re.compile(r"TYPEORM_(?:CONNECTION|ENTITIES|MIGRATIONS(?:_TABLE_NA
 def analyse_variables(
     project: Project, request: AnalysisRequest, databases: DatabaseFacts
 ) -> VariableFacts:
+    """Detect the environment variables that a project needs, and secrets in its code."""
     index = index_of(project)
     survey = _Survey(index, databases.names)
     return VariableFacts(
@@ -139,7 +140,7 @@ class _Survey:
         )
 
     def _may_adopt(self, usage: VariableUsage) -> bool:
-        """An example's value needs evidence that the app fails without it."""
+        """Whether to use an example's value, which takes evidence that the app fails without it."""
         if usage.is_transformed and not has_harmless_name(usage.name):
             return False
         is_needed = self._needs_all_examples or usage.name in self._signing.lifetimes

@@ -36,7 +36,10 @@ _ASSIGNMENT = re.compile(r"""\b(\w+)=(?:"([^"]*)"|'([^']*)'|([^\s;&]*))""")
 
 
 def declared_variables(project: Project, mentioned: Container[str]) -> Iterator[Variable]:
-    """:param mentioned: the variables in the app's code and examples."""
+    """Yield the environment variables called for by app.json, a Dockerfile or a library.
+
+    :param mentioned: the variables in the app's code and examples.
+    """
     yield from _of_app_json(project)
     yield from _of_volumes(project)
     manifest = project.path(PACKAGE)
@@ -89,7 +92,7 @@ def _is_below(path: str, directory: str) -> bool:
 
 
 def command_variables(project: Project) -> Iterator[tuple[str, str]]:
-    """Yield the names and values that the project sets for its own start."""
+    """Yield the environment variables set by start scripts, the Procfile or the Dockerfile."""
     starts = (line for name, line in project.scripts.items() if re.match("start|serve|prod", name))
     for line in (*starts, project.text("Procfile")):
         yield from ((name, "".join(value)) for name, *value in _ASSIGNMENT.findall(line))
@@ -97,7 +100,7 @@ def command_variables(project: Project) -> Iterator[tuple[str, str]]:
 
 
 def read_server_actions_key(project: Project) -> str:
-    """Return the key that Next.js has put into a project's build; empty if there is none."""
+    """Return the Server Actions encryption key of a Next.js build; empty if there is none."""
     if not project.uses("next") and not project.has_directory(".next"):
         return ""
     manifest = string_entries(project.settings(f"{nextjs.out.of(project)}/{ACTIONS_MANIFEST}"))

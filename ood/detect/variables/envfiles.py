@@ -22,6 +22,8 @@ _NAMED = re.compile(r"(?:[\w-][\w./-]{0,100})?\.env(?:\.(?!dev|test|example|samp
 
 
 class EnvFileValue(NamedTuple):
+    """A variable's value in an env file, and its ``file:line``."""
+
     value: str
     place: str
 
@@ -58,6 +60,7 @@ def file_variables(project: Project, files: tuple[str, ...] = ENV_FILES) -> dict
 
 
 def example_files(project: Project) -> tuple[str, ...]:
+    """Return the names of a project's example env files, such as ``.env.example``."""
     return tuple(filter(_EXAMPLE.fullmatch, project.names()))
 
 

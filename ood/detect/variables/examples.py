@@ -48,6 +48,8 @@ _LISTENING = re.compile(
 
 
 class ExampleValue(NamedTuple):
+    """An environment variable's value in an example env file or a README."""
+
     name: str
     value: str
     place: str
@@ -56,7 +58,7 @@ class ExampleValue(NamedTuple):
 
 
 def find_examples(project: Project) -> Iterator[ExampleValue]:
-    """Yield the assignments in the example files, or else in the README."""
+    """Yield the variable assignments in example env files, or else in the README."""
     files = example_files(project)
     readmes = (name for name in project.names() if name.lower() in {"readme.md", "readme"})
     for file in files or readmes:
@@ -76,7 +78,7 @@ def _is_shell(line: str, value: str) -> bool:
 
 
 def value_for_server(example: ExampleValue, usage: VariableUsage) -> str:
-    """Return the address, log level or stage that an example stands for; otherwise empty."""
+    """Return the production value for an example's address, log level or stage; else empty."""
     name, value = example.name, example.value
     if _OWN_URL.fullmatch(f"{name}={value}"):
         return URL
@@ -97,21 +99,23 @@ def _selects(usage: VariableUsage) -> bool:
 
 
 def reusable_value(example: ExampleValue, usage: VariableUsage) -> str:
-    """Return an example's value, unless it is a switch or belongs to one installation."""
+    """Return a variable's example value, or "" if it is a feature flag or host-specific."""
     is_data = is_plain_value(example.name, example.value) and not is_switch(example, usage)
     return example.value if is_data else ""
 
 
 def has_harmless_name(name: str) -> bool:
-    """Whether a variable is named as an amount or a matter of display, which grant no access."""
+    """Whether a variable's name suggests a limit or display option, which grants no access."""
     return bool(_AMOUNT_NAME.search(name) or _DISPLAY_NAME.search(name))
 
 
 def is_production(value: str) -> bool:
+    """Whether a variable's value names the production stage."""
     return value in _PRODUCTION.values()
 
 
 def is_switch(example: ExampleValue, usage: VariableUsage) -> bool:
+    """Whether a variable in an example is a feature flag or mode, rather than plain data."""
     name, value = example.name, example.value
     is_quantity = QUANTITY.fullmatch(value)
     if _SWITCH_NAME.search(name) or (example.is_command and " " in value):

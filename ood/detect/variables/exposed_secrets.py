@@ -32,11 +32,12 @@ _ADMIN_PASSWORDS = ("ADMIN_PASSWORD", "ADMIN_PASS", "adminPassword", "adminPass"
 
 
 def is_guessable(value: str) -> bool:
-    """Whether a person has made a value up; words have few digits and capitals."""
+    """Whether a secret is short or looks like words, rather than random characters."""
     return len(value) < RANDOM_LENGTH_MIN or len(_TURN.findall(value)) * 4 < len(value)
 
 
 def exposed_text(text: TextValue, *names: str) -> ExposedSecret:
+    """Describe a literal as a hard-coded secret, which the variables ``names`` can override."""
     return ExposedSecret(evidence=text.place, variables=names, guessable=is_guessable(text.text))
 
 
@@ -64,7 +65,7 @@ def _is_password(usage: VariableUsage) -> bool:
 
 
 def exposed_passwords(index: SourceIndex) -> Iterator[ExposedSecret]:
-    """Yield the texts that code hashes or takes for the administrator's password, also in seeds."""
+    """Yield hard-coded passwords that the code hashes or uses for an admin, also in seeds."""
     flow = DataFlow(index)
     for node in _password_nodes(index):
         values = flow.values(node)

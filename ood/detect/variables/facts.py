@@ -11,7 +11,7 @@ ENV_FILES = (".env", ".env.production", ".env.local", ".env.production.local")
 
 
 class Variable(msgspec.Struct, frozen=True, kw_only=True):
-    """A variable that the app reads, and that has no value in its env files.
+    """An environment variable that the app reads, and that has no value in its env files.
 
     :ivar evidence: the file and line that read or declare it.
     :ivar declared: by a manifest, or by the documentation of a library that the app depends on.
@@ -54,7 +54,9 @@ class ExposedSecret(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar variables: without those of databases.
+    """The findings of the source analysis on an app's environment variables and secrets.
+
+    :ivar variables: without those of databases.
     :ivar files: the values in the app's own env files. They may be secrets.
     :ivar files_override: whether the code lets these replace the variables that it is started with.
     :ivar switches: names and values in its examples that are switches or command lines.

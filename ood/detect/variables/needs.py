@@ -24,6 +24,7 @@ _OPTIONS = {"expiresIn": ("jsonwebtoken", "Jwt"), "expires": (".cookie(",), "max
 
 
 def fails_without(usage: VariableUsage) -> bool:
+    """Whether the code shows that the app fails if an environment variable is unset."""
     if usage.is_enforced or any(_demands(usage, word) for word in usage.index.words(usage.name)):
         return True
     uses = (*usage.uses, *(read.node for read in usage.reads))

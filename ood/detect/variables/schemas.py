@@ -20,7 +20,10 @@ _OPTIONAL = frozenset({"optional", "optionalWhen", "nullish", "catch"})
 
 
 class ValidationRule(NamedTuple):
-    """:ivar required: whether the library refuses to start the app without the variable."""
+    """An environment variable's entry in a validation schema, such as one of Zod or Joi.
+
+    :ivar required: whether the library refuses to start the app without the variable.
+    """
 
     name: str
     node: Node
@@ -29,6 +32,7 @@ class ValidationRule(NamedTuple):
 
 
 def schema_rules(index: SourceIndex) -> Iterator[ValidationRule]:
+    """Yield the environment variables that an app declares to Zod, Joi, convict and others."""
     for file in index.files(*_LIBRARIES):
         if file.mentions("env", "Env", "onfig") or re.search("env|config", file.path):
             tables = [
@@ -43,7 +47,10 @@ def schema_rules(index: SourceIndex) -> Iterator[ValidationRule]:
 
 
 def _of_validator(name: str, node: Node, tables: list[Node]) -> Iterator[ValidationRule]:
-    """:param tables: the objects that are passed to envalid."""
+    """Yield the rule for one property of a schema, if its value is a known validator.
+
+    :param tables: the objects that are passed to envalid.
+    """
     calls = {call.name: call for call in node.find(*CALLS, nested=False)}
     options = node.argument(0) or node
     default = calls["default"].argument(0) if "default" in calls else options.get("default")
@@ -58,7 +65,10 @@ def _of_validator(name: str, node: Node, tables: list[Node]) -> Iterator[Validat
 
 
 def _of_node_config(index: SourceIndex) -> Iterator[ValidationRule]:
-    """The package ``config`` has names and defaults in files of the same structure."""
+    """Yield the variables in ``config/custom-environment-variables.json``.
+
+    The package ``config`` has names and defaults in files of the same structure.
+    """
     files = [index.file(f"config/{stem}.json") for stem in ("production", "default")]
     for name in index.file("config/custom-environment-variables.json").strings(UPPER_CASE):
         values = (value for file in files for value in file.properties(*name.keys[-1:]))

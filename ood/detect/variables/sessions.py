@@ -56,7 +56,9 @@ _OF_COOKIES = frozenset({"httpOnly", "sameSite", "maxAge"})
 
 @dataclass
 class SigningSettings:
-    """:ivar secrets: variables that can be any random string, with the place that reads each.
+    """The secrets and lifetimes with which an app signs its tokens and sessions.
+
+    :ivar secrets: variables that can be any random string, with the place that reads each.
     :ivar lifetimes: values for the variables without which signing a token throws.
     :ivar written: secrets in the code, with the variables that take their place.
     """
@@ -67,6 +69,7 @@ class SigningSettings:
 
 
 def find_signing(index: SourceIndex) -> SigningSettings:
+    """Find the secrets and lifetimes with which an app signs its tokens and sessions."""
     flow, found = DataFlow(index), SigningSettings()
     for secret in _secrets(flow):
         parts = (

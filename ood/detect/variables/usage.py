@@ -38,7 +38,7 @@ _HOLDERS = frozenset({"variable_declarator", "pair", "assignment_expression"})
 
 @dataclass
 class VariableUsage:
-    """The code's use of one variable.
+    """The places where an app uses one environment variable, and what they imply about it.
 
     :ivar is_followed: whether to follow it into other files, which takes parsing them.
     """
@@ -84,7 +84,7 @@ class VariableUsage:
 
     @property
     def alternatives(self) -> tuple[str, ...]:
-        """The variables that it falls back to, and those that always come before it."""
+        """The variables that this one falls back to, and those that always come before it."""
         chains = [self._chain(read.node) for read in self.reads] or [set()]
         later = {value.name for value in env_values(self._fallbacks)}
         return tuple(sorted((set.intersection(*chains) | later) - {self.name}))
@@ -109,7 +109,7 @@ class VariableUsage:
 
     @property
     def is_tested(self) -> bool:
-        """Whether its value chooses what the app does."""
+        """Whether the variable's value chooses what the app does."""
         parsers = [rule.node.dotted for rule in self.rules]
         parsers += (_whole_chain(read.node).dotted for read in self.reads)
         tests = (use for use in self._tests if not _is_compared_with_data(use))
@@ -117,13 +117,16 @@ class VariableUsage:
 
     @property
     def is_compared(self) -> bool:
-        """Whether the app compares it with other data, as it would a password."""
+        """Whether the app compares the variable with other data, as it would a password."""
         tests = filter(_is_compared_with_data, self._tests)
         return any(not (use.parent or use).operator.startswith(("<", ">")) for use in tests)
 
     @property
     def may_decide(self) -> bool:
-        """Whether it is compared or tested, even in a function that gets it, except to validate."""
+        """Whether the variable is compared or tested, other than to validate it.
+
+        Tests in the functions that it is passed to count, too.
+        """
         words = (word for word in self.index.words(self.name) if not word.string)
         named = [use for word in words for use in _expressions(word)]  # as in a schema's result
         for call in (call for rule in self.rules for call in rule.node.find(*CALLS)):
@@ -173,7 +176,7 @@ class VariableUsage:
 
     @property
     def is_transformed(self) -> bool:
-        """Whether the code derives other values from it, which can't be followed."""
+        """Whether the code derives other values from the variable, which can't be followed."""
         uses = (*self.uses, *(read.node for read in self.reads))
         members = (use.parent for use in uses if use.parent and use.parent.receiver == use)
         return any(OF_STRINGS.fullmatch(member.name) for member in members)
@@ -214,7 +217,10 @@ class VariableUsage:
                 yield from filter(self._may_hold_value, _expressions(word))
 
     def _may_hold_value(self, node: Node) -> bool:
-        """An untraceable setting of the same name counts, except for a name such as ``secret``."""
+        """Whether an expression may hold the variable's value.
+
+        An untraceable setting of the same name counts, except for a name such as ``secret``.
+        """
         values = self._flow.values(node)
         if env_values(values) or text_values(values) or not node.receiver:
             return any(variable.name == self.name for variable in env_values(values))
@@ -225,7 +231,7 @@ class VariableUsage:
 
 
 def find_usages(index: SourceIndex) -> dict[str, VariableUsage]:
-    """Examine the app's code, and its migration scripts, which a deployment runs."""
+    """Return the usage of each environment variable in an app's code and migration scripts."""
     found: dict[str, VariableUsage] = {}
     scripts = index.files("env", roles=FileRole.SCRIPT)
     migrations = (reads_in(file) for file in scripts if "migrat" in file.path.lower())
@@ -237,7 +243,7 @@ def find_usages(index: SourceIndex) -> dict[str, VariableUsage]:
 
 
 def functions_called(index: SourceIndex, call: Node) -> Iterator[Node]:
-    """Yield the app's functions that have the name of a call."""
+    """Yield the app's functions that a call may invoke, matched by name."""
     for word in index.words(call.name) if call.name else ():
         holder = word.parent or word
         function = holder.field("value") or (holder.parent or holder).field("right") or holder
@@ -246,6 +252,7 @@ def functions_called(index: SourceIndex, call: Node) -> Iterator[Node]:
 
 
 def throws_or_exits(code: Node) -> bool:
+    """Whether a piece of code throws, responds with status 500, or exits the process."""
     return _fails(code) or _ends_process(code)
 
 
@@ -293,7 +300,7 @@ def _is_compared_with_data(use: Node) -> bool:
 
 
 def depends_on_feature(use: Node) -> bool:
-    """Whether a check only applies under a condition other than running in production."""
+    """Whether an expression only runs under a condition other than being in production."""
     tests = (test for test, holds in use.conditions() if holds)
     return any("prod" not in test.text.lower() and "NODE_ENV" not in test.text for test in tests)
 
