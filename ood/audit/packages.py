@@ -73,7 +73,7 @@ def installed_packages(order: ScanRequest) -> dict[Package, bool]:
 
 
 def locked_packages(order: ScanRequest) -> set[Package]:
-    """Return what a release's lock files name, including the tools removed after its build."""
+    """Return the packages in a release's lock files, including those pruned after its build."""
     directory, found = Path(order.directory), set[Package]()
     for place in (directory, *directory.parents):
         for file in LOCK_FILES if order.top and place.is_relative_to(order.top) else ():

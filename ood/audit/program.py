@@ -18,10 +18,11 @@ from ood.system.programs.protocol import HelperProgramError
 MEMORY_BYTES_MAX = 1 << 30
 """Memory limit: twice the largest answer of a registry, with room to spare."""
 VERSIONS_SECONDS_MAX = 60.0
-"""Time for looking up fixed versions; the gravest holes come first."""
+"""Time for looking up fixed versions; the gravest vulnerabilities come first."""
 
 
 def main(request: ScanRequest) -> ScanResult:
+    """Scan an app's packages for vulnerabilities, under a memory limit."""
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
     try:
         return scan(request)
@@ -30,7 +31,9 @@ def main(request: ScanRequest) -> ScanResult:
 
 
 def scan(order: ScanRequest) -> ScanResult:
-    """Check an app's packages; each registry learns only of those that come from it.
+    """Look up an app's packages in their registries' security advisories.
+
+    Each registry learns only of the packages that come from it.
 
     :raises ScanError: its packages or registries are unknown.
     """
@@ -86,9 +89,9 @@ def _check(
     published: dict[str, list[str]] = {}
     for name in dict.fromkeys(name for name, _ in hit):
         if time.monotonic() < deadline:
-            with suppress(ScanError):  # the hole is reported without its fix
+            with suppress(ScanError):  # the vulnerability is reported without its fix
                 published[name] = client.versions(registry, name)
-    try:  # an update may have holes of its own, of which the first answer says nothing
+    try:  # an update may have vulnerabilities of its own, which the first answer omits
         more = client.advisories(registry, published) if published else {}
     except ScanError as error:
         more, published, fault = {}, {}, str(error)

@@ -50,7 +50,7 @@ class _Versions(msgspec.Struct):
 
 
 def npm_settings(order: ScanRequest) -> dict[str, str]:
-    """Return the settings with which an app's packages are installed, as npm's.
+    """Return an app's merged package manager settings, under the keys that npm uses.
 
     :raises ScanError: a file can't be read.
     """
@@ -80,7 +80,10 @@ class _NoRedirects(urllib.request.HTTPRedirectHandler):
 
 
 class RegistryClient:
-    """Sends requests through the app's proxy, trusting its certificate authorities."""
+    """An HTTP client that asks npm registries for advisories and package versions.
+
+    It uses the app's proxy, and trusts the app's certificate authorities.
+    """
 
     def __init__(self, settings: Mapping[str, str], env: Mapping[str, str]) -> None:
         context = ssl.create_default_context()

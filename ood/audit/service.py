@@ -38,7 +38,7 @@ from ood.system.sandbox import outgoing
 from ood.system.sandbox.sandboxer import build_home
 
 CHECK_INTERVAL = timedelta(hours=4)
-"""Holes are exploited within a day of their publication."""
+"""Interval between scans: vulnerabilities are exploited within a day of their publication."""
 RETRY_INTERVAL = timedelta(minutes=20)
 """Pause after a failed check."""
 LOOK_SECONDS = 60.0
@@ -56,12 +56,14 @@ MANUAL = "OOD_AUDIT_ON_REQUEST"
 
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar subject: the files that were checked; see :func:`_subject`.
+    """The stored state of one app's vulnerability scans.
+
+    :ivar subject: the files that were checked; see :func:`_subject`.
     :ivar checked: time of the last complete check.
     :ivar tried: time of the check from which the wait for the next regular one counts.
     :ivar failing: time of the first of the checks that have failed since.
-    :ivar since: when holes were first found, by their key.
-    :ivar told: the keys of the holes of which the admin was notified.
+    :ivar since: when vulnerabilities were first found, by their key.
+    :ivar told: the keys of the vulnerabilities of which the admin was notified.
     :ivar attempts: the number of attempts at each update, oldest first.
     """
 
@@ -192,7 +194,7 @@ class VulnerabilityScanner(TaskService):
         return app
 
     def findings(self, name: str) -> tuple[SecurityFinding, ...]:
-        """Return an app's critical holes, and whether its check has failed."""
+        """Return an app's critical vulnerabilities, and whether its check has failed."""
         app = self._document.apps.get(name)
         if app is None or not self._covers(app):
             return ()
@@ -232,7 +234,7 @@ class VulnerabilityScanner(TaskService):
             self._sweeping = False
 
     async def _follow_up(self, name: str) -> None:
-        async with self._updating:  # one hole in ten apps must not start ten builds at once
+        async with self._updating:  # one vulnerability in ten apps must not start ten builds
             await self._checked(name)
 
     def _next_due(self) -> str | None:
@@ -318,7 +320,7 @@ class VulnerabilityScanner(TaskService):
         )
 
     def _store(self, name: str, app: App, scan: ScanResult, *, regular: bool) -> None:
-        """Record a result; a failed check closes no hole.
+        """Record a result; a failed check resolves no vulnerability.
 
         A command's check doesn't put off the regular one, which alone leads to automatic updates.
         """
@@ -345,7 +347,7 @@ class VulnerabilityScanner(TaskService):
         )
 
     def _notify(self, name: str) -> None:
-        """Publish one event for the critical holes of which the admin hasn't heard."""
+        """Publish one event for the critical vulnerabilities of which the admin hasn't heard."""
         file, report = self._file(name), self.report(name)
         new = [
             vulnerability

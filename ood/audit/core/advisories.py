@@ -33,7 +33,7 @@ class _Score(msgspec.Struct, rename="camel"):
 
 
 class AdvisoryRange(msgspec.Struct):
-    """One range of an advisory, as a registry sends it."""
+    """A security advisory for one range of a package's versions, as a registry sends it."""
 
     id: int | str
     vulnerable_versions: str | None = None
@@ -94,6 +94,7 @@ def printable(text: str) -> str:
 
 
 def matching_advisories(entries: Iterable[AdvisoryRange], version: str) -> frozenset[str]:
+    """Return the names of the advisories that apply to a version of a package."""
     return frozenset(entry.name for entry in entries if entry.applies_to(version))
 
 
@@ -105,7 +106,7 @@ def describe_affected(
     *,
     development: bool,
 ) -> AffectedPackage:
-    """Describe an installed package.
+    """Match a package's advisories against its installed and published versions.
 
     :param entries: the advisories for ``version`` and for all of ``published``.
     :param published: its stable versions; empty if they aren't known.
@@ -126,7 +127,10 @@ def describe_affected(
 
 
 def _before_malware(entries: Sequence[AdvisoryRange], versions: Sequence[str], version: str) -> str:
-    """A registry removes malware at once, but a newer version may take days."""
+    """Return the newest safe, compatible version before a malicious one; otherwise empty.
+
+    A registry removes malware at once, but a newer version may take days.
+    """
     if not any(entry.is_malware and entry.applies_to(version) for entry in entries):
         return ""
     critical = [entry for entry in entries if entry.advisory().severity == CRITICAL]

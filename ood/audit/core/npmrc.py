@@ -1,4 +1,4 @@
-"""Reads the package managers' settings as npm's, and finds a package's registry and its login."""
+"""Converts package managers' settings to npm's, and finds registries and credentials."""
 
 from __future__ import annotations
 
@@ -28,7 +28,9 @@ _OTHER_VARIABLES = ("YARN_REGISTRY", "YARN_NPM_REGISTRY_SERVER", "BUN_CONFIG_REG
 
 @dataclass(frozen=True)
 class Registry:
-    """:ivar url: without a login, and with a final slash.
+    """An npm registry's URL and credentials.
+
+    :ivar url: without credentials, and with a final slash.
     :ivar authorization: the header for this registry alone; may be empty.
     """
 
@@ -37,7 +39,7 @@ class Registry:
 
     @property
     def host(self) -> str:
-        """Its name in messages; the path may hold a token."""
+        """The registry's name in messages; the path may hold a token."""
         return urlsplit(self.url).netloc
 
 
@@ -68,7 +70,10 @@ def _place(url: str) -> str:
 
 
 def _authorization(settings: Mapping[str, str], place: str) -> str:
-    """Return the login for the longest prefix of a place. A login without a host is never used."""
+    """Return the Authorization header for the longest matching prefix of a registry's URL.
+
+    Credentials without a host are never used.
+    """
     while place.strip("/"):
         if token := settings.get(f"{place}:_authToken"):
             return f"Bearer {token}"
@@ -86,6 +91,7 @@ def _basic(login: str) -> str:
 
 
 def settings_from_env(env: Mapping[str, str]) -> dict[str, str]:
+    """Return the npm settings given by environment variables such as ``npm_config_*``."""
     other = next(filter(None, map(env.get, _OTHER_VARIABLES)), None)
     settings = {"registry": other} if other else {}
     for name, value in env.items():
@@ -96,7 +102,7 @@ def settings_from_env(env: Mapping[str, str]) -> dict[str, str]:
 
 
 def settings_from_file(name: str, text: str, env: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings in one of :data:`FILES`.
+    """Parse a package manager's settings file, one of :data:`FILES`, into npm's keys.
 
     :raises ScanError: it can't be read, so that the registry is unknown.
     """

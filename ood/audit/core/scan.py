@@ -1,4 +1,4 @@
-"""The input and the result of the checking program."""
+"""The request and the result of a vulnerability scan."""
 
 from __future__ import annotations
 
@@ -8,11 +8,13 @@ import msgspec
 
 
 class ScanError(Exception):
-    """The check can't be completed; the message says why, without secrets."""
+    """A vulnerability scan can't be completed; the message says why, without secrets."""
 
 
 class ScanRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar top: the release's directory; empty for an app in its own directory.
+    """A request to scan one app's packages for vulnerabilities.
+
+    :ivar top: the release's directory; empty for an app in its own directory.
     :ivar directory: the app's working directory.
     :ivar script: its file, or its script in package.json.
     :ivar arguments: the other words of its command.
@@ -35,6 +37,8 @@ class ScanRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Advisory(msgspec.Struct, frozen=True, kw_only=True):
+    """The description of a published vulnerability."""
+
     severity: str
     title: str
     effect: str = ""
@@ -43,14 +47,14 @@ class Advisory(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VersionSpan(msgspec.Struct, frozen=True, array_like=True):
-    """Consecutive compatible versions to which the same advisories apply."""
+    """A run of compatible package versions to which the same security advisories apply."""
 
     first: str
     advisories: frozenset[str]
 
 
 class AffectedPackage(msgspec.Struct, frozen=True, kw_only=True):
-    """An installed package with advisories.
+    """An installed package that has known vulnerabilities.
 
     :ivar advisories: those of any of its versions, by name.
     :ivar own: those of the installed version.
@@ -68,7 +72,9 @@ class AffectedPackage(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ScanResult(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar packages: the number of installed packages.
+    """The outcome of scanning one app's packages for vulnerabilities.
+
+    :ivar packages: the number of installed packages.
     :ivar unanswered: the packages, as ``NAME@VERSION``, for which a registry failed.
     :ivar skipped: scopes whose own registry has no advisories.
     :ivar fault: why the result is incomplete.

@@ -26,9 +26,9 @@ FINDINGS_MAX = 10
 def list_vulnerabilities(
     packages: Iterable[AffectedPackage], acknowledged: Collection[str], since: Mapping[str, str]
 ) -> tuple[Vulnerability, ...]:
-    """Return all holes, the gravest first.
+    """Return the vulnerabilities of affected packages, the most severe first.
 
-    :param since: when holes were first found, by their key.
+    :param since: when vulnerabilities were first found, by their key.
     """
     found = []
     for package in packages:
@@ -68,7 +68,7 @@ def _rank(vulnerability: Vulnerability) -> tuple[bool, int, str, str, str]:
 
 
 def _updates(package: AffectedPackage, version: str, closing: Collection[str]) -> Iterator[str]:
-    """Yield newer versions that close the given holes and bring no new critical one."""
+    """Yield newer versions that patch the given vulnerabilities and bring no new critical one."""
     new = package.advisories.keys() - package.own
     avoided = {*closing, *(name for name in new if package.advisories[name].severity == CRITICAL)}
     for span in package.stretches:
@@ -89,8 +89,8 @@ def _within_line(updates: Iterable[str], version: str) -> str:
 def _remedy(package: AffectedPackage, updates: Sequence[str]) -> str:
     if updates:
         return (
-            f"No {semver.release_line(package.version)}.x version has a patch: a developer has to upgrade "
-            f"to {updates[0]}"
+            f"No {semver.release_line(package.version)}.x version has a patch: a developer has to "
+            f"upgrade to {updates[0]}"
         )
     if package.stretches:
         return "No patch is available yet"
@@ -100,7 +100,7 @@ def _remedy(package: AffectedPackage, updates: Sequence[str]) -> str:
 def choose_fixes(
     packages: Iterable[AffectedPackage], found: Sequence[Vulnerability]
 ) -> tuple[PackageFix, ...]:
-    """Return the updates for the critical holes; if none has one, for the other open holes.
+    """Return updates that patch the critical vulnerabilities or, failing that, the others.
 
     An urgent update shouldn't fail because of a package that could have waited.
     """
@@ -125,7 +125,7 @@ def choose_fixes(
 def _fixes(package: AffectedPackage, wanted: Sequence[str]) -> Iterator[PackageFix]:
     """Yield a fix for each affected stretch of the line: a repository may move to any of them."""
     closing: set[str] = set()
-    for name in wanted:  # there may be no version that closes all
+    for name in wanted:  # there may be no version that patches all
         if _within_line(_updates(package, package.version, {*closing, name}), package.version):
             closing.add(name)
     left = (name for name in wanted if name not in closing and package.advisories[name].malware)
@@ -151,7 +151,7 @@ def _fixes(package: AffectedPackage, wanted: Sequence[str]) -> Iterator[PackageF
 def list_findings(
     report: AuditReport, failing_since: str, *, running: bool
 ) -> tuple[SecurityFinding, ...]:
-    """Return a finding for each package with critical holes, and one if the check has failed."""
+    """Return a finding for each critically vulnerable package, and one for a failed scan."""
     urgent = (vulnerability for vulnerability in report.holes if vulnerability.is_urgent)
     packages = groupby(urgent, lambda vulnerability: (vulnerability.package, vulnerability.version))
     found = [package_finding(report, list(group), running=running) for _, group in packages][
@@ -173,7 +173,7 @@ def list_findings(
 def package_finding(
     report: AuditReport, group: Sequence[Vulnerability], *, running: bool = True
 ) -> SecurityFinding:
-    """Describe the critical holes of one version of a package."""
+    """Describe the critical vulnerabilities of one version of a package."""
     vulnerability = min(
         group,
         key=lambda vulnerability: (
