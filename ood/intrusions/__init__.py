@@ -1,1 +1,1 @@
-"""Signs that an app was broken into: blocked programs, new executables and busy processes."""
+"""Raises intrusion alerts for blocked programs, new executables and busy processes."""

@@ -1,4 +1,4 @@
-"""An app's intrusion alerts ("signs"), which stay until the administrator dismisses them."""
+"""An app's intrusion alerts, which stay until the administrator dismisses them."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from ood.model.security.findings import INTRUSION, SecurityFinding
 
 BLOCKED, BUSY, EXECUTABLE = "blocked", "busy", "executable"
 ALERTS_MAX = 200
-"""Signs of one kind to keep: by then the alarm has been raised, and the first say the most."""
+"""Alerts of one kind to keep: by then the alarm has been raised, and the first say the most."""
 SHOWN_MAX = 3
-"""Signs of one kind in the status; the app's log has all."""
+"""Alerts of one kind in the status; the app's log has all."""
 PATH_LENGTH_MAX = 300
 """Characters to show of a path, which an intruder chooses."""
 _MORE = {
@@ -24,7 +24,9 @@ _MORE = {
 
 
 class IntrusionAlert(msgspec.Struct, frozen=True):
-    """:ivar subject: the program, named so that it is recognized in a later release.
+    """A report that an app ran or wrote a program, as it might if it were compromised.
+
+    :ivar subject: the program, named so that it is recognized in a later release.
     :ivar since: RFC 3339 in UTC.
     :ivar cause: a sentence to follow the app's name.
     """
@@ -45,7 +47,7 @@ class IntrusionAlert(msgspec.Struct, frozen=True):
 
 
 class KnownFile(msgspec.Struct, frozen=True):
-    """An executable that isn't new any more.
+    """An executable that intrusion detection has already seen among an app's files.
 
     :ivar path: in bytes, because it needn't be UTF-8.
     :ivar built: whether it appeared during a build, as a tool's download does.
@@ -57,7 +59,9 @@ class KnownFile(msgspec.Struct, frozen=True):
 
 
 class AlertRecord(msgspec.Struct, frozen=True):
-    """:ivar watched_since_ns: the wall-clock time before which nothing counts as new.
+    """The stored state of one app's intrusion detection: its alerts and known executables.
+
+    :ivar watched_since_ns: the wall-clock time before which nothing counts as new.
     :ivar expected: subjects that the administrator has declared to be the app's own.
     """
 
@@ -67,7 +71,7 @@ class AlertRecord(msgspec.Struct, frozen=True):
     expected: tuple[str, ...] = ()
 
     def accepts(self, alert: IntrusionAlert) -> bool:
-        """Whether a sign tells something new."""
+        """Whether an alert is new, unexpected, and within the limit for its kind."""
         subjects = [other.subject for other in self.signs if other.kind == alert.kind]
         is_expected = alert.kind != BLOCKED and alert.subject in self.expected
         return not is_expected and alert.subject not in subjects and len(subjects) < ALERTS_MAX
@@ -82,7 +86,7 @@ class AlertRecord(msgspec.Struct, frozen=True):
 
 
 def printable(path: str) -> str:
-    """Escape what could mislead a terminal or a reader, and shorten the middle of a long path."""
+    """Escape a path's unprintable characters, and shorten it in the middle if it is long."""
     text = path if path.isprintable() else ascii(path)
     half = PATH_LENGTH_MAX // 2
     return text if len(text) <= PATH_LENGTH_MAX else f"{text[:half]}...{text[-half:]}"

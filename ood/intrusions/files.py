@@ -25,7 +25,7 @@ from ood.system.inotify import Inotify, InotifyEvent
 from ood.system.usertree import UserTree
 
 WATCHES_MAX = 4096
-"""Watched directories in one place, the outermost first; each takes 1 kB in the kernel."""
+"""Watched directories in one tree, the outermost first; each takes 1 kB in the kernel."""
 WATCHES_LIMIT = Path("/proc/sys/fs/inotify/max_user_watches")
 """The limit for all programs of ood's user, of which half is used here."""
 ENTRIES_PER_LOOK = 20_000
@@ -37,11 +37,11 @@ NAMES_PER_ENTRY = 10
 DEPTH_MAX = 32
 """Nested directories to follow; a sweep keeps two descriptors open for each."""
 WALKS_MAX = 1000
-"""New directories to queue in one place; beyond that, the whole place is swept."""
+"""New directories to queue in one tree; beyond that, the whole tree is swept."""
 SWEEP_SECONDS = 3600.0
-"""Interval between sweeps of a place that isn't watched completely."""
+"""Interval between sweeps of a tree that isn't watched completely."""
 CANDIDATES_MAX = 1000
-"""Files to read in one place and look; the others wait for the next."""
+"""Files to read in one tree and look; the others wait for the next."""
 _EVENTS = inotify.APPEARED | inotify.CLOSE_WRITE | inotify.ATTRIB
 
 Walk = Generator[None, None, None]
@@ -49,7 +49,9 @@ Walk = Generator[None, None, None]
 
 
 class DirectoryWatch:
-    """:ivar directories: the watched directories by the number of their watch.
+    """Watches one of an app's writable directory trees for new executables.
+
+    :ivar directories: the watched directories by the number of their watch.
     :ivar changed: files that the kernel has reported.
     :ivar candidates: files that may be programs.
     :ivar is_complete: whether all its directories are watched.
@@ -70,7 +72,10 @@ class DirectoryWatch:
         self._identity: tuple[int, int] | None = None
 
     def tree(self) -> UserTree:
-        """:raises OSError: the directory is missing."""
+        """Open the watched directory tree.
+
+        :raises OSError: the directory is missing.
+        """
         return UserTree(self.place.path, self.account)
 
     def take_event(self, event: InotifyEvent) -> None:
@@ -179,7 +184,10 @@ def _subdirectory(directory: str, entry: os.DirEntry[str]) -> str:
 
 
 class FileWatcher:
-    """Watches all places with one instance of inotify, because a user may have only 128."""
+    """Drives every :class:`DirectoryWatch` from a single inotify instance.
+
+    A user may have only 128 instances.
+    """
 
     def __init__(self) -> None:
         self._inotify: Inotify | None = None
@@ -189,7 +197,7 @@ class FileWatcher:
         self._turns: deque[DirectoryWatch] = deque()
 
     def look(self, places: Collection[DirectoryWatch], now: float) -> None:
-        """Add to the ``candidates`` of places what has appeared since the last look."""
+        """Add the files that have appeared since the last call to each watch's ``candidates``."""
         if self._inotify is not None:
             self._inotify.read_all()
         for place in places:
@@ -205,7 +213,7 @@ class FileWatcher:
                 return
 
     def _in_turn(self) -> Iterator[DirectoryWatch]:
-        """Yield the places with work, again and again; one with a backlog has to wait."""
+        """Yield the watches with work, again and again; one with a backlog has to wait."""
         while self._turns:
             place = self._turns.popleft()
             if place.walks and len(place.candidates) < CANDIDATES_MAX:

@@ -1,4 +1,4 @@
-"""Finds processes that keep a processor busy, and tells whether an app usually runs them.
+"""Finds processes that keep a CPU busy, and tells whether an app usually runs them.
 
 Everything here blocks.
 """
@@ -20,9 +20,10 @@ from ood.system.processes import DEPTH_MAX, TICKS_PER_SECOND, Process
 from ood.system.processtree import SHELLS, signal_targets
 
 BUSY_SHARE = 0.1
-"""Share of a processor that counts as busy: a limit or a crowded machine leaves a miner little."""
+"""Share of a CPU that counts as busy: a limit or a crowded machine leaves a miner little."""
 BUSY_SECONDS = 25.0
-"""How long a process has to be busy; with the interval between looks, it is told in a minute."""
+"""How long a process has to be busy; with the interval between looks, it is reported in a minute.
+"""
 ARGUMENTS_BYTES_MAX = 8192
 SYSTEM = ("/usr/", "/opt/", "/snap/", "/nix/", "/bin/", "/sbin/", "/lib/", "/lib64/")
 """Directories of the programs that an administrator installs."""
@@ -47,7 +48,7 @@ _INLINE = re.compile(r"-[a-z]?[cep]|--(?:eval|print)(?:=.*)?|-", re.DOTALL)
 
 
 class BusyProcesses:
-    """Follows the processes' use of processors from look to look.
+    """Finds processes with sustained CPU usage, by comparing samples of the process table.
 
     :ivar table: all processes at the last look; empty if the machine was idle.
     """
@@ -82,19 +83,20 @@ def _is_busy(pid: int, used: float, least: float) -> bool:
 
 
 def _machine_seconds() -> float:
-    """Return the processor time that all processes have used."""
+    """Return the CPU time that all processes have used."""
     with open("/proc/stat", "rb") as file:
         return sum(map(int, file.readline().split()[1:4])) / TICKS_PER_SECOND
 
 
 def user_of(process: Process) -> int | None:
+    """Return the UID of a process; None if it has exited."""
     uid = processes.status_field(process.pid, "Uid")
     return int(uid) if uid else None
 
 
 @dataclass(frozen=True)
 class RunningProgram:
-    """What a process runs.
+    """The executable that a process runs, and its script if it is an interpreter.
 
     :ivar path: the executable; empty if the process hides it.
     :ivar script: the file that an interpreter runs, if its arguments name one.
@@ -111,7 +113,7 @@ class RunningProgram:
 
 
 class ProcessClassifier:
-    """Judges the processes of an app's user.
+    """Tells an app's usual processes from those that suggest an intrusion.
 
     :param workers: the ids of its workers' first processes.
     :param written: the executables that it has written.

@@ -38,7 +38,9 @@ NOTIFIED_MAX = 3
 
 
 class IntrusionMonitor(BackgroundService):
-    """:param directory: keeps each app's signs.
+    """The service that periodically checks all apps for intrusions, and reports alerts.
+
+    :param directory: keeps each app's intrusion alerts.
     :param describe: returns what to watch of an app; None if its user is missing. It may block.
     :param workers: returns the ids of an app's workers.
     :param remark: writes to an app's log.
@@ -100,7 +102,7 @@ class IntrusionMonitor(BackgroundService):
         return () if watch is None else watch.record.findings(name)
 
     async def dismiss(self, name: str, *, expected: bool) -> list[SecurityFinding]:
-        """Remove an app's signs, and return them.
+        """Remove an app's intrusion alerts, and return them.
 
         :param expected: whether their programs are the app's own, and never count again.
         """
@@ -113,7 +115,7 @@ class IntrusionMonitor(BackgroundService):
 
     @asynccontextmanager
     async def during_build(self, name: str, note: Callable[[str], None]) -> AsyncIterator[None]:
-        """Take the programs that appear during a block for a build's downloads.
+        """Treat executables that appear during the block as a build's downloads, not intrusions.
 
         :param note: is told of them, and of other executables that the next release will find.
         """
@@ -138,7 +140,7 @@ class IntrusionMonitor(BackgroundService):
                 await self.look()
 
     async def look(self, *, at_processes: bool = True) -> None:
-        """Look at all apps now."""
+        """Check all apps for intrusions now."""
         async with self._lock:
             try:
                 await run_shielded(self._look(at_processes=at_processes))

@@ -1,4 +1,4 @@
-"""What is watched of an app."""
+"""Describes an app to intrusion detection: its user, directories and allowed programs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ood.system.sandbox.policy import host_path
 from ood.system.users.usernames import PREFIX
 
 DATA, RELEASE, OWN_DIRECTORY = "data", "release", "cwd"
-"""Kinds of places. A temporary directory counts as data."""
+"""Kinds of writable directories. A temporary directory counts as data."""
 
 ShippedFilter = Callable[[str, Collection[str]], Collection[str]]
 """``shipped(release, paths)`` returns those that the release came with, and that are unchanged."""
@@ -31,7 +31,9 @@ class WritableDirectory:
 
 @dataclass(frozen=True)
 class WatchTarget:
-    """:ivar app: its settings, with its real working directory.
+    """An app as intrusion detection sees it: its user, directories and allowed programs.
+
+    :ivar app: its settings, with its real working directory.
     :ivar releases: the directory with all its releases.
     :ivar allowed: files and directories from which its settings let it start programs.
     :ivar blocked: the file in which its Node processes list the programs that were blocked.
@@ -54,7 +56,7 @@ class WatchTarget:
 
     @property
     def has_own_user(self) -> bool:
-        """Whether nobody else works as its user."""
+        """Whether the app has a system user of its own."""
         return self.account.name.startswith(PREFIX)
 
     def locate(self, path: str) -> str:
@@ -77,7 +79,10 @@ class WatchTarget:
 
 
 def is_skipped(path: str) -> bool:
-    """Whether ``path`` is in a package, where programs are usual, or in a restore's staging."""
+    """Whether intrusion detection ignores ``path``.
+
+    It ignores installed packages, where programs are usual, and a restore's staging directory.
+    """
     names = path.split("/")
     if STAGING in names:
         return True

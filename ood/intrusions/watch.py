@@ -31,13 +31,15 @@ from ood.system.processes import Process
 KNOWN_MAX = 500
 """Executables to remember for an app; each look checks that they still exist."""
 KNOWN_PATH_BYTES_MAX = 2048
-"""Longest path to remember: an app must not make the record of its signs too large to read."""
+"""Longest path to remember: an app must not make the record of its alerts too large to read."""
 BLOCKED_BYTES_MAX = 16 << 10
 """Size to read of the list of blocked programs, which its writer limits to less."""
 
 
 class IntrusionDetector:
-    """:param file: keeps its signs.
+    """Raises and stores intrusion alerts for one app, from its files and processes.
+
+    :param file: keeps its alerts.
     :param since_ns: when the app was first seen, if ``file`` doesn't say.
     :ivar build: the wall-clock times between which its last build ran, in ns.
     """
@@ -54,11 +56,11 @@ class IntrusionDetector:
 
     @property
     def record(self) -> AlertRecord:
-        """What was last saved; any thread may read it."""
+        """The last saved state; any thread may read it."""
         return self._file.record
 
     def follow(self, target: WatchTarget | None, watcher: FileWatcher) -> None:
-        """Watch the places of ``target``; None: none."""
+        """Watch the writable directories of ``target``; None stops watching."""
         kept = {(watched.place, watched.account): watched for watched in self.places}
         self.target, self.places = target, []
         if target is not None:
@@ -74,7 +76,7 @@ class IntrusionDetector:
     def look(
         self, busy: Collection[Process], table: Mapping[int, Process], workers: Collection[int]
     ) -> list[IntrusionAlert]:
-        """Return the new signs.
+        """Check the app's files and processes; return the new alerts.
 
         :param busy: the busy processes of the app's user.
         """
@@ -97,7 +99,7 @@ class IntrusionDetector:
         return self._fresh
 
     def dismiss(self, *, expected: bool) -> tuple[IntrusionAlert, ...]:
-        """Remove all signs, and return them.
+        """Remove all alerts, and return them.
 
         :param expected: whether their programs are the app's own, and never count again.
         """
@@ -109,7 +111,7 @@ class IntrusionDetector:
         return alerts
 
     def kept_executables(self, before: Collection[KnownFile]) -> Iterator[str]:
-        """Yield the executables among its data, except those that earlier builds have left."""
+        """Yield the executables in the app's data, except those left by earlier builds."""
         target = self.target
         for file in self.record.known:
             path = os.fsdecode(file.path)
