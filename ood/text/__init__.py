@@ -1,1 +1,1 @@
-"""Reads text, JSON and certificates as people and programs write them."""
+"""Reads text, JSON, YAML and env files as people and programs write them."""

@@ -30,7 +30,10 @@ _CONTROL = r"\x00-\x09\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069"
 
 
 class Assignment(NamedTuple):
-    """:ivar line: counted from 1; a quoted value goes on until ``last_line``."""
+    """One ``NAME=VALUE`` entry of a ``.env`` file.
+
+    :ivar line: counted from 1; a quoted value goes on until ``last_line``.
+    """
 
     name: str
     value: str
@@ -39,6 +42,8 @@ class Assignment(NamedTuple):
 
 
 class DotenvError(ValueError):
+    """A line of a ``.env`` file is malformed."""
+
     def __init__(self, line: int) -> None:
         super().__init__(f"line {line} is not of the form NAME=VALUE")
         self.line = line
@@ -49,7 +54,10 @@ def parse_dotenv(text: str, *, strict: bool = False) -> dict[str, str]:
 
 
 def assignments(text: str, *, strict: bool = False) -> Iterator[Assignment]:
-    """:raises DotenvError: if ``strict``, for an unclosed quote or a line that dotenv skips."""
+    """Yield the assignments in the text of a ``.env`` file, with references expanded.
+
+    :raises DotenvError: if ``strict``, for an unclosed quote or a line that dotenv skips.
+    """
     known: dict[str, str] = {}
     line = 1
     for match in _LINE.finditer(re.sub("\r\n?", "\n", text.removeprefix("\ufeff"))):
@@ -90,7 +98,7 @@ def _expanded(value: str, known: Mapping[str, str]) -> str:
 
 
 def format_dotenv(variables: Mapping[str, str]) -> str:
-    """Return a file that :func:`parse_dotenv` and Bash read alike, and a terminal can show."""
+    """Format variables as a printable ``.env`` file that ood and Bash read alike."""
     return "".join(f"{name}={_quoted(value)}\n" for name, value in variables.items())
 
 

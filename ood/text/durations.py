@@ -4,7 +4,7 @@ _UNITS = (("days", 86_400), ("hours", 3600), ("minutes", 60))
 
 
 def rough_duration(seconds: float) -> str:
-    """Round to the largest unit that fits at least twice, as in "90 minutes"."""
+    """Format a duration in the largest unit that fits at least twice, as in "90 minutes"."""
     for unit, size in _UNITS:
         if seconds >= 2 * size:
             return f"{round(seconds / size)} {unit}"

@@ -42,7 +42,7 @@ _CLOSED_BY = {"{": "}", "[": "]"}
 
 
 class DuplicateKeyError(TextError):
-    """An object has a key twice."""
+    """A JSON object has a key twice."""
 
 
 class _DuplicateError(Exception):
@@ -50,9 +50,9 @@ class _DuplicateError(Exception):
 
 
 def parse_json(source: bytes | str) -> Any:
-    """Parse JSON.
+    """Parse JSON, allowing comments and trailing commas.
 
-    :raises DoubledKeyError: an object has a key twice.
+    :raises DuplicateKeyError: an object has a key twice.
     :raises TextError: the text is invalid; with position and reason.
     """
     text = _text_of(source)

@@ -1,4 +1,4 @@
-"""Shortens what an app has written."""
+"""Shortens an app's output."""
 
 from __future__ import annotations
 

@@ -18,7 +18,9 @@ ITEM = "-"
 
 
 class YamlScalar(NamedTuple):
-    """:ivar document: its number, from 0.
+    """A scalar value in a YAML text, with its key path and position.
+
+    :ivar document: its number, from 0.
     :ivar path: the keys that lead to it.
     :ivar start: the offset of its key in the text.
     :ivar end: the offset after its value.
@@ -33,7 +35,10 @@ class YamlScalar(NamedTuple):
 
 @dataclass
 class _Collection:
-    """:ivar key: None while a mapping awaits its next key."""
+    """A YAML mapping or sequence that is being read.
+
+    :ivar key: None while a mapping awaits its next key.
+    """
 
     path: tuple[str, ...]
     is_mapping: bool
@@ -42,7 +47,7 @@ class _Collection:
 
 
 def yaml_scalars(text: str) -> Iterator[YamlScalar]:
-    """Yield the values in all documents, up to the first error."""
+    """Yield the scalar values in all documents of a YAML text, up to the first error."""
     import yaml  # noqa: PLC0415 - an idle service does without it
 
     loader = yaml.CBaseLoader if yaml.__with_libyaml__ else yaml.BaseLoader
