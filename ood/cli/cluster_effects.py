@@ -1,4 +1,4 @@
-"""Names the machines of a cluster on which a command has not taken effect."""
+"""Reports the machines of a cluster on which a command has not taken effect."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ ANSWER_SECONDS = 60.0
 
 
 async def report_unapplied_changes(client: ApiClient, output: Output) -> bool:
-    """Write a line for each such machine to stderr; return whether there is one."""
+    """Print the cluster members that haven't applied the client's changes to stderr.
+
+    Return whether there are any.
+    """
     paths = sorted(client.effects)
     if len(paths) > EFFECT_APPS_MAX:
         paths = [paths[0].partition("?")[0]]

@@ -75,6 +75,7 @@ ALTERNATIVES: Mapping[str, str] = {
 
 
 def all_commands() -> OodGroup:
+    """Return the top-level ``ood`` group, set up with its commands, aliases and help topics."""
     assert isinstance(ood, OodGroup)
     ood.sections = SECTIONS
     ood.aliases = ALIASES

@@ -99,6 +99,8 @@ class _Documented(click.Command):
 
 
 class OodCommand(_Documented):
+    """A click command with examples in its help, and its own name in usage errors."""
+
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments; errors name this command."""
         try:
@@ -109,7 +111,7 @@ class OodCommand(_Documented):
 
 
 class OodGroup(_Documented, click.Group):
-    """All commands, in a fixed order, with suggestions for mistyped ones.
+    """A click group with lazily imported commands, aliases and suggestions for typos.
 
     :ivar sections: by heading of the help: names of commands, each with its module below
         ``ood.cli`` and its description; empty if all are loaded.

@@ -27,7 +27,7 @@ from ood.model.apps.types import NODE, PROGRAMS
 from ood.model.project_config import OWN_FILE
 
 HTTP_OPTIONS = ("domains", "port", "default")
-"""Options that only apply to apps."""
+"""Options that only apply to web apps."""
 PROGRAM_OPTIONS = (
     *("script", "interpreter", "node", "instances", "user", "env", "worker", "schedule"),
     "database",
@@ -109,6 +109,7 @@ def init_command(invocation: Invocation, /, app: str, **options: Any) -> None:
 
 
 def add_app(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
+    """Create the kind of app that the options of ``ood init`` describe."""
     options = _with_deciding_settings(options)
     values = _given(options)
     _check_one_kind(options)
@@ -174,7 +175,7 @@ def _with_deciding_settings(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _warn_of_project_config(output: Output, app: str, directory: Path) -> None:
-    """Say that a directory's own settings, which may be guards, don't apply."""
+    """Warn that a project's settings file, including any access rules, is ignored."""
     if os.path.lexists(directory / OWN_FILE):
         output.remark(
             f"Warning: {OWN_FILE} is ignored, including any password in it, while the app runs in "

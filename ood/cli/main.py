@@ -29,6 +29,7 @@ ood = all_commands()
 
 
 def main() -> None:
+    """Run the ``ood`` command with this process's arguments, and exit with its status."""
     use_utf8()
     hide_credentials()
     home = os.environ.get("OOD_HOME") or None

@@ -18,7 +18,7 @@ COMPLETION_SECONDS = 1.0
 
 
 class NewAppName(StringParamType):
-    """The name of a new app."""
+    """A click parameter type that normalizes the name of a new app."""
 
     name = "app"
 
@@ -32,7 +32,7 @@ class NewAppName(StringParamType):
 
 
 class AppName(NewAppName):
-    """The name of an existing app."""
+    """A click parameter type for the name of an existing app, with shell completion."""
 
     def shell_complete(
         self, ctx: click.Context, param: click.Parameter, incomplete: str
@@ -56,7 +56,10 @@ APP, NEW_APP = AppName(), NewAppName()
 
 
 class KeyName(StringParamType):
-    """A key of an app; for ``ood config`` without one, a key of the service's settings."""
+    """A click parameter type for the name of a setting, with shell completion.
+
+    It completes app settings, or the service's settings for ``ood config`` without ``--app``.
+    """
 
     name = "key"
 
@@ -77,7 +80,7 @@ KEY = KeyName()
 
 
 class KeyAndValue(click.Tuple):
-    """A key and its value; completes the key."""
+    """A click parameter type for a setting's ``KEY VALUE`` pair; completes the key."""
 
     def __init__(self) -> None:
         super().__init__((KEY, str))

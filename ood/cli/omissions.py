@@ -1,4 +1,4 @@
-"""Shows what commands leave out."""
+"""Reports the data that a backup, snapshot, restore or move has left out."""
 
 from __future__ import annotations
 
@@ -12,18 +12,22 @@ NOT_RESTORED = "Not restored"
 
 
 def gap_text(gap: responses.Gap, lead: str = NOT_SAVED) -> str:
+    """Describe an item that a backup or restore omitted, as ``lead: app: text``."""
     return f"{lead}: {gap['app'] or 'the settings'}: {gap['text'].rstrip('.')}"
 
 
 def gap_lines(gaps: Iterable[responses.Gap], lead: str = NOT_SAVED) -> list[str]:
-    """Return a line for each gap, with the command that helps."""
+    """Return a line for each item that a backup or restore omitted, with its remedy."""
     return [gap_text(gap, lead) + (f" ({gap['hint']})" if gap["hint"] else "") for gap in gaps]
 
 
 def report_gaps(
     invocation: Invocation, gaps: Iterable[responses.Gap], lead: str = NOT_SAVED
 ) -> None:
-    """Name what a command has left out, and make its exit status say so. JSON has them already."""
+    """Print the data that a command omitted, and mark its exit status as incomplete.
+
+    Nothing is printed with ``--json``, whose result already lists the omissions.
+    """
     for line in gap_lines(gaps, lead):
         invocation.is_incomplete = True
         if not invocation.output.json:

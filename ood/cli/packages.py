@@ -45,7 +45,9 @@ class PackageError(OodError):
 
 @dataclass(frozen=True)
 class DebianPackage:
-    """:ivar program: the program that ood needs; empty if the service locates it itself.
+    """A Debian package that ood installs on demand.
+
+    :ivar program: the program that ood needs; empty if the service locates it itself.
     :ivar service: the service that the package starts and that ood doesn't want; may be empty.
     """
 
@@ -125,7 +127,10 @@ async def install_package(output: Output, package: DebianPackage, missing: OodEr
 
 
 def _install(package: DebianPackage, run: Run, prefix: str) -> None:
-    """:param prefix: makes a command that the user types run as root on that machine."""
+    """Install a package with apt, first repairing an interrupted installation if necessary.
+
+    :param prefix: makes a command that the user types run as root on that machine.
+    """
     install = ("apt-get", "install", "-y", "--no-install-recommends", package.name)
     done = run(install)
     if done.returncode:  # the machine's lists of packages may be old, or missing

@@ -47,7 +47,7 @@ def _show_version(ctx: click.Context, _: click.Parameter, value: bool) -> None:
 
 
 def common_options(function: F) -> F:
-    """Add the common options to a command, before or after its name.
+    """Decorate a command or group with the ``--home``, ``--host`` and ``--json`` options.
 
     Their parameters have unique names, so that a command may have its own ``host``.
     """
@@ -115,7 +115,7 @@ def ood(ctx: click.Context) -> None:
 def command(
     name: str, *examples: str, parent: click.Group = ood, **options: Any
 ) -> Callable[[Callable[..., Any]], OodCommand]:
-    """Return a decorator that makes a function a command.
+    """Return a decorator that registers a function as an ``ood`` subcommand.
 
     A coroutine function is run with a :class:`CommandContext`, once the service is found. A plain
     one gets the :class:`Invocation`, so that it can check arguments or ask questions before that.
@@ -145,7 +145,7 @@ def group(
     default: str = "",
     options: Sequence[Callable[[Any], Any]] = (),
 ) -> OodGroup:
-    """Return a command with subcommands.
+    """Create and register an ``ood`` command that has subcommands, such as ``ood cert``.
 
     :param default: the default subcommand; without it, help is shown.
     :param options: options of the default subcommand, which may then be left out.

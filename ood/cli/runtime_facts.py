@@ -12,9 +12,11 @@ from ood.model.apps.types import NODE
 
 
 def runtime_facts(name: str, values: Mapping[str, Any]) -> RuntimeFacts:
-    """Return the facts of a server that Node runs; none for other apps, or if that fails.
+    """Analyse a Node app's source code for its runtime behaviour, such as whether it listens.
 
-    :param values: its settings.
+    The result is empty for other types of app, or if the analysis is off or fails.
+
+    :param values: the app's settings.
     """
     is_off = str(values.get("sourceAnalysis")).lower() in {"false", "no", "off", "0"}
     if is_off or values.get("interpreter", "node") != "node" or values.get("type", NODE) != NODE:

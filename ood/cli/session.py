@@ -50,7 +50,7 @@ class ExitStatus(Exception):
 
 
 class DegradedError(ExitStatus):
-    """The result isn't the requested state; reported to scripts through the exit status."""
+    """Exits with status 3: the command ran, but something is unhealthy or incomplete."""
 
     def __init__(self) -> None:
         super().__init__(DEGRADED)
@@ -58,7 +58,7 @@ class DegradedError(ExitStatus):
 
 @dataclass
 class CommandContext:
-    """Resources of a command.
+    """The context passed to each CLI command: its API client, global options and output.
 
     :ivar client: sends requests to the API.
     :ivar tunnel: the connection to the API, if it is on another machine.
@@ -89,7 +89,7 @@ class CommandContext:
 
     @contextmanager
     def unstoppable(self, what: str, app: str) -> Iterator[None]:
-        """Say, if the user interrupts the block, that the service goes on with an app's data."""
+        """Warn on Ctrl-C within the block that the service will still change the app's data."""
         self.invocation.if_interrupted = (
             f"{what} continues in the background. To see whether it has replaced the data, and "
             f"which snapshot undoes that: ood snapshots {quote(app)}"
@@ -112,14 +112,14 @@ BoundCommand: TypeAlias = Callable[[CommandContext], Coroutine[Any, Any, None]]
 
 @dataclass
 class Invocation:
-    """Global options, and how commands are run.
+    """One run of the ``ood`` command: its global options, output and completion state.
 
-    :ivar home: the specified home, if any.
+    :ivar home: the specified state directory, if any.
     :ivar output: writes the results.
     :ivar runner: runs a command; tests replace it to avoid the network.
     :ivar host: another machine, in ssh's notation or as the URL of its API.
     :ivar is_by_url: whether ``host`` is such a URL.
-    :ivar remote_home: its home, if specified.
+    :ivar remote_home: the remote state directory, if specified.
     :ivar is_incomplete: whether the command has left something out; its exit status then says so.
     :ivar if_interrupted: what the user has to know after pressing Ctrl-C at this moment.
     """
@@ -140,7 +140,7 @@ class Invocation:
     def require_local(self, command: str) -> None:
         """Check that no other machine was specified.
 
-        :raises HereOnlyError: a remote machine was specified.
+        :raises LocalOnlyError: a remote machine was specified.
         """
         if self.host is not None:
             hint = f"run it there: ssh {quote(self.host)} ood {command}"
@@ -157,7 +157,7 @@ class Invocation:
 
 
 async def _with_effects(work: BoundCommand, session: CommandContext) -> None:
-    """Run a command; then name the machines that its changes haven't reached."""
+    """Run a command; then report the machines that its changes haven't reached."""
     try:
         await work(session)
     except (OodError, ExitStatus):  # it may have changed something before
@@ -175,13 +175,14 @@ async def _report_effects(session: CommandContext) -> None:
 
 
 def invocation_of(ctx: click.Context) -> Invocation:
+    """Return the :class:`Invocation` stored in a click context."""
     invocation = ctx.find_object(Invocation)
     assert invocation is not None, "main passes it in"
     return invocation
 
 
 def run_on_reactor(invocation: Invocation, work: BoundCommand) -> None:
-    """Run ``work`` with the real service.
+    """Connect to the service, and run the command ``work`` on Twisted's reactor.
 
     :raises OodError: the command failed, or the service isn't running.
     """
@@ -251,7 +252,7 @@ def run_coroutine(
 
 @contextmanager
 def quick_imports() -> Iterator[None]:
-    """Import without modules that this command never uses.
+    """Speed up imports within the block by hiding OpenSSL and pausing garbage collection.
 
     The local API is plain HTTP, and importing OpenSSL would take a quarter of the command's time;
     Twisted works without it. The garbage collector would examine the same young objects repeatedly.

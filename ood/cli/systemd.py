@@ -26,7 +26,7 @@ SOCKETS_KEPT_MAX = 16
 """Maximum number of sockets that systemd stores for ood; two ports in two families need four."""
 
 # Needed to switch users, change owners, signal apps' processes, bind ports below 1024, read apps'
-# private files, raise limits, set up IPVS, claim and announce floating addresses, drop the
+# private files, raise limits, set up IPVS, claim and announce floating IPs, drop the
 # privileges of child processes, and mount apps' private /tmp (see: ood help sandbox).
 CAPABILITIES = (
     "CAP_SETUID",
@@ -56,10 +56,10 @@ AT_NEXT_START = ("CapabilityBoundingSet=", "Delegate=", "ReadWritePaths=", "Exec
 
 @dataclass(frozen=True)
 class Installation:
-    """Paths on this machine.
+    """The paths and version of an installed ood, from which its systemd unit is generated.
 
     :ivar twistd: the twistd with ood's plugin.
-    :ivar home: ood's home.
+    :ivar home: the state directory.
     :ivar node: the detected node, if any.
     :ivar code: identifies the installed ood: a change of it changes the unit, which restarts the
         service.
@@ -88,6 +88,7 @@ def quote_for_unit(text: str) -> str:
 
 
 def exec_start_line(installation: Installation) -> str:
+    """Return the ``ExecStart=`` line of ood's systemd unit."""
     # A dollar sign begins a variable here, and only here.
     command = (
         f"{quote_for_unit(str(installation.twistd))} -n --pidfile= ood"
@@ -97,6 +98,7 @@ def exec_start_line(installation: Installation) -> str:
 
 
 def unit_text(installation: Installation) -> str:
+    """Return the content of ood's systemd unit file."""
     return f"""\
 {PACKAGED if installation.packaged else WRITTEN}
 # To change something, use "systemctl edit {UNIT_NAME}".

@@ -45,6 +45,7 @@ def _root() -> Path:
 
 
 def topics(folder: str) -> list[str]:
+    """Return the sorted names of the manual's pages in a folder, such as ``guides``."""
     return sorted(path.stem for path in (_root() / folder).glob("*.md"))
 
 

@@ -1,4 +1,4 @@
-"""``ood user``: users of the web page."""
+"""``ood user``: users of the web interface."""
 
 from __future__ import annotations
 
@@ -53,6 +53,7 @@ async def list_users(session: CommandContext) -> None:
 
 
 def describe_access(user: responses.User | responses.Token) -> str:
+    """Describe the role and apps of a user or token, such as ``viewer of shop``."""
     if "apps" in user:
         role = "viewer" if user["readOnly"] else "developer"
         return f"{role} of {', '.join(user['apps']) or 'no app'}"
@@ -95,7 +96,8 @@ def add(
             session.output.value(saved)
         else:
             session.output.say(
-                f"{saved['name']} can log in to the web interface (access: {describe_access(saved)})."
+                f"{saved['name']} can log in to the web interface "
+                f"(access: {describe_access(saved)})."
             )
             port = session.client.port
             session.output.remark(

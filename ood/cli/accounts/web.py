@@ -1,4 +1,4 @@
-"""``ood web``: opens the web page with a login link."""
+"""``ood web``: opens the web interface with a login link."""
 
 from __future__ import annotations
 
@@ -56,7 +56,10 @@ async def web_command(session: CommandContext, no_open: bool) -> None:
 
 
 def ssh_command(port: int, env: Mapping[str, str]) -> str | None:
-    """Return the command that forwards the page to an ssh client; None without ssh."""
+    """Return the ssh command that forwards ``port`` to the user's own computer.
+
+    Return None if the user isn't logged in over SSH.
+    """
     words = env.get(SSH, "").split()
     if len(words) != SSH_WORDS:
         return None

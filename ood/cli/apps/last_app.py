@@ -1,4 +1,7 @@
-"""A server's only web app answers to any host name, so deleting the others can publish it."""
+"""Warns when deleting an app makes the remaining one public.
+
+A server's only web app answers to any host name, so deleting the others can publish it.
+"""
 
 from __future__ import annotations
 

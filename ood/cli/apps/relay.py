@@ -55,7 +55,7 @@ class ScreenFilter:
 
 @dataclass(eq=False)
 class RelayedStream:
-    """Data on its way from one descriptor to another.
+    """A one-way stream that :func:`relay` copies from one file descriptor to another.
 
     :ivar convert: returns what to write for a piece that was read.
     :ivar ended: called when the source has ended, or nobody reads the target.
@@ -76,7 +76,7 @@ def output_stream(source: int, target: int) -> RelayedStream:
 
 
 def relay(streams: Iterable[RelayedStream], *, outlasts_readers: bool = False) -> None:
-    """Copy data until the awaited streams have ended.
+    """Copy each stream's source to its target until all ``awaited`` streams have ended.
 
     :param outlasts_readers: whether a target that nobody reads just ends its stream.
     :raises OSError: writing failed.
@@ -121,7 +121,7 @@ def _write(stream: RelayedStream, outlasts_readers: bool) -> bool:
 
 @contextmanager
 def open_pty() -> Iterator[tuple[int, list[RelayedStream]]]:
-    """Open a terminal like the one on standard input, which passes on every key meanwhile.
+    """Open a pseudo-terminal for a child process, and put the user's terminal in raw mode.
 
     Yield the descriptor for the process, which the caller closes, and the streams to relay.
     """

@@ -31,7 +31,7 @@ ENDING_SIGNALS = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 
 
 class RunCommand(OodCommand):
-    """Takes everything from the second argument on as the command, also without ``--``."""
+    """The click command for ``ood run``, which makes ``--`` after the app's name optional."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         options = (param for param in self.params if isinstance(param, click.Option))
@@ -95,7 +95,10 @@ def _check_usable(invocation: Invocation, words: Sequence[str]) -> None:
 def _run(
     invocation: Invocation, app: str, arguments: tuple[str, ...], env: Mapping[str, str]
 ) -> None:
-    """:raises ExitStatus: the command has failed."""
+    """Have the service run a command in an app's environment, and relay its input and output.
+
+    :raises ExitStatus: the command has failed.
+    """
     home = invocation.home_path
     find_access(home)  # explains why this user can't use the service
     _open_closed_streams()

@@ -174,7 +174,7 @@ async def _remove(session: CommandContext, app: str, kind: str, name: str) -> No
 
 
 def _find(app: responses.AppStatus, kind: str, name: str) -> responses.TaskStatus | None:
-    """Return a task's status; empty if no machine has reported it yet."""
+    """Return a task's status; None if no machine has reported it yet."""
     return next(
         (task for task in tasks_of(app) if (task["kind"], task["name"]) == (kind, name)), None
     )

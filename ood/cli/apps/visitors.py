@@ -52,7 +52,7 @@ def maintenance_command(
 async def set_maintenance(
     session: CommandContext, app: str, *, on: bool, message: str, hold: str
 ) -> None:
-    """Start or end an app's maintenance."""
+    """Turn an app's maintenance mode on or off, and print the result."""
     body: dict[str, Any] = {"on": on}
     if on:
         body |= {"message": message, "hold": f"{hold}s" if hold.isdigit() else hold}
@@ -88,7 +88,7 @@ def password_command(invocation: Invocation, app: str, user: str, remove: bool) 
 
 
 async def set_password(session: CommandContext, app: str, user: str, secret: str | None) -> None:
-    """Set a user's password, or remove the user if ``secret`` is None."""
+    """Set a user's Basic auth password for an app; remove the user if ``secret`` is None."""
     import secrets
 
     from ood.model.http.passwords import SALT_BYTES, make_hash

@@ -23,7 +23,9 @@ SUFFIX = ".ood.pem"
 
 
 def decrypt_if_needed(certificate: str, key: str) -> tuple[str, str, tuple[str, ...]]:
-    """Return readable paths of certificate and key, and the created copies.
+    """Write decrypted copies of a password-protected certificate and key.
+
+    Return the paths of the certificate and key to use, and the paths of the new files.
 
     :raises InvalidError: the password is wrong.
     :raises NotFoundError: a copy can't be written.

@@ -1,4 +1,4 @@
-"""``ood cluster`` and its subcommands; membership changes are implemented in ``forming``."""
+"""``ood cluster`` and its subcommands; membership changes are implemented in ``membership``."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ LEAVE = "sudo ood cluster leave --force"
 
 
 ADD_SECONDS = 60.0
-"""Timeout for a machine to acquire a floating address."""
+"""Timeout for a machine to acquire a floating IP."""
 
 
 class BackupFileError(OodError):
-    """The file can't be written or read, or isn't a backup."""
+    """A cluster backup file can't be written or read, or is invalid."""
 
     code = "backup"
 
@@ -105,14 +105,15 @@ def _explain_status(status: responses.ClusterStatus) -> list[str]:
         ]
     if status.get("waiting") and not status["majority"]:
         return [
-            f"This server has had no quorum (a majority of the {pluralize(len(machines), 'server')}) "
-            "since it started. Apps with data here, jobs and floating IPs are waiting for quorum.",
+            f"This server has had no quorum (a majority of the "
+            f"{pluralize(len(machines), 'server')}) since it started. Apps with data here, jobs "
+            "and floating IPs are waiting for quorum.",
             f"If the other servers are gone for good, or this one was removed: {LEAVE}",
         ]
     if not status["majority"]:
         return [
-            f"This server has no quorum (a majority of the {pluralize(len(machines), 'server')}). Its "
-            "apps keep running, but changes, jobs and certificate renewals are blocked.",
+            f"This server has no quorum (a majority of the {pluralize(len(machines), 'server')}). "
+            "Its apps keep running, but changes, jobs and certificate renewals are blocked.",
             f"If this server was removed from the cluster: {LEAVE}",
         ]
     unreachable = [one["name"] for one in machines if not one["answering"]]

@@ -52,7 +52,7 @@ async def _show_local_apps(session: CommandContext) -> None:
 
 
 def _show_floating(session: CommandContext, addresses: Sequence[str], why: str) -> None:
-    """Explain how to add a previous cluster's floating addresses to the new cluster."""
+    """Explain how to add a previous cluster's floating IPs to the new cluster."""
     if addresses:
         session.output.sentence(
             f"{', '.join(addresses)}: not assigned to this server, because {why}. To assign it in "
@@ -61,6 +61,7 @@ def _show_floating(session: CommandContext, addresses: Sequence[str], why: str) 
 
 
 async def join_cluster(session: CommandContext, body: dict[str, Any]) -> None:
+    """Add this server to the cluster of ``body["host"]``, and print the other members."""
     with session.waiting(f"joining the cluster of {body['host']}"):
         status = await _become_member(session, routes.join_cluster(), body)
     if session.output.json:
@@ -87,6 +88,7 @@ async def show_invitation(session: CommandContext) -> None:
 
 
 async def leave_cluster(session: CommandContext, *, force: bool) -> None:
+    """Remove this server from its cluster, and report the effects on apps and databases."""
     places = await database_machines(session)
     hosted = sorted({app for app, machine in places if not machine})
     lacking = {app: machine for app, machine in places if machine}
@@ -137,7 +139,7 @@ async def _is_removed(session: CommandContext) -> bool:
 
 
 async def database_machines(session: CommandContext) -> list[tuple[str, str]]:
-    """Return app and machine of each database of ood's; an empty machine means this one."""
+    """Return ``(app, machine)`` for each database that ood manages; ``""`` is this machine."""
     with suppress(ApiError):
         found = (await session.client.ask(routes.list_databases()))["databases"]
         return [(one["app"], one["machine"]) for one in found if not one["external"]]
@@ -163,7 +165,7 @@ async def _apps_elsewhere(session: CommandContext, *, only: bool = True) -> set[
 
 
 async def _floating(session: CommandContext) -> list[str]:
-    """Return the cluster's floating addresses; none if this machine doesn't know them."""
+    """Return the cluster's floating IPs; none if this machine doesn't know them."""
     with suppress(ApiError):
         answer = await session.client.ask(routes.list_addresses())
         return [one["address"] for one in answer["addresses"]]
@@ -188,9 +190,7 @@ async def _become_member(
 async def _post_with_prompts(
     session: CommandContext, request: Request[responses.MembershipChange], body: dict[str, Any]
 ) -> responses.MembershipChange:
-    """Repeat the request until the user has answered all questions and missing packages are
-    installed.
-    """
+    """Send a request, retrying after the user answers a question or etcd is installed."""
     while True:
         try:
             return await session.client.ask(request, body)

@@ -53,17 +53,14 @@ class ApiError(OodError):
 
 
 class NoAccessError(OodError):
-    """This user may not use the service of this home."""
+    """The CLI can't authenticate to the service, or found another program at its address."""
 
     code = "no_access"
 
 
 @dataclass(frozen=True)
 class ApiAccess:
-    """:ivar home: the service's home.
-    :ivar port: the API's port.
-    :ivar token: the API's token.
-    """
+    """The state directory, API port and API token needed to connect to a service."""
 
     home: Path
     port: int
@@ -71,7 +68,7 @@ class ApiAccess:
 
 
 def resolve_home(named: str | None) -> Path:
-    """Return the home directory ``named``, or this user's default."""
+    """Return the absolute path of the state directory ``named``, or this user's default."""
     if named:
         return Path(named).expanduser().absolute()
     return default_home()
@@ -131,7 +128,7 @@ def listening_user(port: int, sockets: Path) -> int | None:
 
 
 def find_socket_owner(lines: Iterable[str], port: int) -> int | None:
-    """Find the owner of the listening socket in the kernel's list."""
+    """Return the uid that listens on a loopback port, given the lines of /proc/net/tcp."""
     local = f"0100007F:{port:04X}"
     for line in islice(lines, 1, None):
         fields = line.split()

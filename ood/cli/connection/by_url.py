@@ -28,7 +28,10 @@ _BROKEN = (ConnectionClosed, RequestTransmissionFailed, ResponseFailed)
 
 
 class UrlClient(ApiClient):
-    """:raises NoAccessError: URL or token can't be used."""
+    """An API client for a remote service's URL, with a token from the environment.
+
+    :raises NoAccessError: URL or token can't be used.
+    """
 
     def __init__(self, reactor: Any, url: str) -> None:
         url, token = url.rstrip("/"), os.environ.get(TOKEN_VARIABLE, "").strip()

@@ -112,7 +112,9 @@ class _EndpointFactory:
 
 
 def connect(reactor: Any, access: ApiAccess, tunnel: SshTunnel | None = None) -> ApiClient:
-    """:param reactor: an IReactorTCP, IReactorUNIX and IReactorTime.
+    """Create an API client for the local service, or for a remote one through an SSH tunnel.
+
+    :param reactor: an IReactorTCP, IReactorUNIX and IReactorTime.
     :param tunnel: the ssh tunnel, if the service is remote.
     """
     untyped: Any = Agent
@@ -142,7 +144,7 @@ class ProgressListener(Protocol[T_contra]):
 class ApiClient:
     """Sends requests to the API.
 
-    :param user: named in the history.
+    :param user: the name to record in the history of actions.
     :ivar clock: the clock of its connections.
     :ivar effects: in a cluster, the paths that tell where its changes have not taken effect.
     """

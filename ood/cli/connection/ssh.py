@@ -49,7 +49,7 @@ echo
 stat -c %u "$home/{TOKEN_FILE}"
 grep -e sl -e " 0A " {KERNEL_SOCKETS} || :
 """
-"""Prints the home, the token, the API's address, the token's owner and the sockets that listen.
+"""Prints the state directory, token, API address, token's owner and listening sockets.
 
 Run by sh on the remote machine.
 """
@@ -74,7 +74,7 @@ KNOWN_ERRORS = (
 
 
 class SshError(OodError):
-    """The other machine can't be reached, or refuses access."""
+    """A remote server can't be reached over SSH, or refuses access."""
 
     code = "ssh"
 
@@ -83,7 +83,10 @@ class UnreadableTokenError(SshError):
     """The SSH user can't read the token of the other server's ood."""
 
     def __init__(self, message: str, home_syntax: str = "with --home") -> None:
-        """:param home_syntax: how the command is given the other server's state directory."""
+        """Create the error with its remedies.
+
+        :param home_syntax: how the command is given the other server's state directory.
+        """
         login = "log in as the user who runs ood there, such as root"
         super().__init__(message, (login, f"specify its state directory {home_syntax}"))
 
@@ -98,7 +101,7 @@ def check_host(host: str) -> None:
 
 
 class SshTunnel:
-    """A login on another machine.
+    """An SSH connection that forwards a local Unix socket to a remote server's API.
 
     :ivar host: its name for ssh.
     :ivar socket: the unix socket that is forwarded to its API.
@@ -144,7 +147,10 @@ class SshTunnel:
         return "-T", "--", self.host, shlex.join(words)
 
     def check_owner(self, directory: str) -> None:
-        """:raises SshError: the remote directory isn't owned by the login user."""
+        """Check that the SSH user owns a directory on the remote server.
+
+        :raises SshError: the remote directory isn't owned by the login user.
+        """
         if self._run(*self._remote_arguments(("test", "-O", directory))).returncode != 0:
             raise SshError(
                 f"{directory} on {self.host} belongs to another user",
@@ -284,9 +290,9 @@ def _socket_parent() -> str:
 
 @contextmanager
 def open_tunnel(host: str, home: str) -> Iterator[tuple[SshTunnel, ApiAccess]]:
-    """Return a context manager with the connection to the API of ``host``.
+    """Open an SSH tunnel to the API of ``host``; yield it with the API's port and token.
 
-    :param home: the remote home; empty for the remote user's default.
+    :param home: the remote state directory; empty for the remote user's default.
     :raises OodError: the connection failed.
     """
     check_host(host)

@@ -21,7 +21,7 @@ _OPEN_FILES = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
 
 
 def read_file(path: str, bytes_max: int = -1) -> bytes:
-    """Return the beginning of a file that the user named.
+    """Read a file named on the command line, up to ``bytes_max`` bytes.
 
     In an app's directory, root reads only what a user who could have planted a symlink can read.
 
@@ -96,7 +96,7 @@ def absolute_source(source: str | None) -> str | None:
 def duration_callback(
     most: int,
 ) -> Callable[[click.Context, click.Parameter, str | None], int | None]:
-    """Return the callback of an option that is a time with a unit."""
+    """Return a click callback that parses a duration like ``2h`` to at most ``most`` seconds."""
 
     def parse(_context: click.Context, _parameter: click.Parameter, text: str | None) -> int | None:
         if text is None:

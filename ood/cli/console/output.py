@@ -27,14 +27,16 @@ def sentence_lines(stream: TextIO, text: str, hang: int = HANG) -> list[str]:
 
 
 def adapt_sudo(text: str) -> str:
-    """Adapt the commands suggested in ood's messages to the current user."""
+    """Add or remove ``sudo`` in the commands that ``text`` suggests, to suit the current user."""
     return with_sudo(text, os.environ, os.geteuid())
 
 
 @dataclass
 class Output:
-    """:ivar out: for results.
-    :ivar err: for remarks.
+    """Writes a command's results and messages, as text or as JSON.
+
+    :ivar out: the stream for results.
+    :ivar err: the stream for warnings, errors and progress.
     :ivar json: whether to write JSON.
     """
 

@@ -53,7 +53,10 @@ class ProgressLine:
         self._shown = 0
 
     def set_text(self, what: str, figures: str = "") -> None:
-        """:param figures: follow the text, which is cut first if the line is too long."""
+        """Change the text of the line.
+
+        :param figures: follow the text, which is cut first if the line is too long.
+        """
         self._what, self._figures = escape_controls(what), figures and f": {figures}"
 
     def __enter__(self) -> None:
@@ -125,7 +128,7 @@ def restart_progress(
 class StepDisplay(Generic[T]):
     """Shows the steps of a long-running operation in the service.
 
-    :ivar step: the current one.
+    :ivar step: the current step.
     :ivar result: the work's result.
     """
 

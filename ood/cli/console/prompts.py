@@ -35,7 +35,10 @@ def is_interactive(output: Output) -> bool:
 
 
 def is_attended() -> bool:
-    """Whether an optional question would neither stop a background job nor eat a pasted command."""
+    """Whether this process is in the foreground and has no pending input.
+
+    Otherwise an optional prompt would suspend a background job or consume a pasted command.
+    """
     with suppress(OSError):  # it isn't the controlling terminal
         if os.tcgetpgrp(sys.stdin.fileno()) != os.getpgrp():
             return False
@@ -82,7 +85,7 @@ def interruptible_prompt() -> Iterator[None]:
 
 
 def choose(question: str, choices: Sequence[responses.ErrorBodyChoice]) -> str:
-    """Return the answer to a question; a number selects one of ``choices``.
+    """Prompt the user with a question and numbered choices; return the chosen or typed value.
 
     The prompt blocks, because nothing else happens in this process.
     """
@@ -197,7 +200,7 @@ def confirm_root(output: Output) -> None:
 
 
 def choose_user(output: Output) -> str:
-    """Return the user of an app whose directory belongs to root: a new one, if possible."""
+    """Ask whether an app in a root-owned directory runs as root; return ``root`` or ``new``."""
     question = "Run it as root? Otherwise it gets its own user."
     return "root" if _warn_and_confirm(output, question) else NEW
 

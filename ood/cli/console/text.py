@@ -1,4 +1,4 @@
-"""Formats values for people, and escapes foreign text."""
+"""Formats values for people, and escapes untrusted text."""
 
 from __future__ import annotations
 
@@ -82,6 +82,7 @@ def wrap_sentence(text: str, columns: int, hang: int = HANG) -> list[str]:
 
 
 def restart_advice(name: str) -> str:
+    """Return the hint to restart an app whose settings have changed."""
     return f"restart it to apply changed settings: ood restart {quote(name)}"
 
 
@@ -125,6 +126,7 @@ def shorten_middle(text: str, most: int) -> str:
 
 
 def binary_size(count: int) -> str:
+    """Format a number of bytes in powers of 1024, such as ``1.5 MB``."""
     value = float(count)
     for unit in ("B", "KB", "MB"):
         if value < 1024:
@@ -153,8 +155,10 @@ def local_time(stamp: str) -> datetime:
 
 
 def format_time(stamp: str) -> str:
+    """Format an API timestamp as local date and time, to the minute."""
     return f"{local_time(stamp):%Y-%m-%d %H:%M}"
 
 
 def format_age(stamp: str, now: datetime) -> str:
+    """Format the time elapsed since an API timestamp, such as ``2h 5m``."""
     return format_duration(max(round((now - local_time(stamp)).total_seconds() * 1000), 0))

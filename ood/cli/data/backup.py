@@ -31,7 +31,7 @@ PROGRAMS = {
     "sftp:": ("openssh-client", "ssh"),
     "rclone:": ("rclone", "rclone"),
 }
-"""Package and program that a backup location requires, by location prefix."""
+"""Package and program that a backup repository requires, by the prefix of its address."""
 
 KEY_FILE = click.option(
     "--key-file",
@@ -271,13 +271,14 @@ def _read_key(session: CommandContext, repository: str) -> str:
 
 
 async def show_key(session: CommandContext) -> None:
+    """Print the recovery key of the configured backup repository."""
     repository = (await session.client.ask(routes.get_backups()))["place"]
     key = _read_key(session, repository)
     session.output.result({"place": repository, "key": key}, key)
 
 
 def read_key_file(path: str | None) -> str:
-    """Return the text with a recovery key, in which the service finds the key.
+    """Read the file given with ``--key-file``; the service extracts the recovery key from it.
 
     :raises InvalidError: the file is empty.
     """
@@ -307,7 +308,7 @@ async def _follow_with_gaps(
 
 
 async def install_restic(session: CommandContext, repository: str) -> None:
-    """Install any missing programs that a backup location requires."""
+    """Install any missing programs that a backup repository requires."""
     if session.is_remote:
         return  # the service reports what is missing
     for prefix, (name, program) in PROGRAMS.items():

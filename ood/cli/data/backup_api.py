@@ -15,7 +15,10 @@ KEY_NEEDED = "key_needed"
 
 
 async def ask_with_key(session: CommandContext, request: Request[T], body: dict[str, Any]) -> T:
-    """Read a location's backups; the user's answers, such as its key, are added to ``body``."""
+    """Send a request that reads a backup repository, prompting for its recovery key if needed.
+
+    The key and any other answers are added to ``body``.
+    """
     where = f" in {body['place']}" if body["place"] else ""
     while True:
         try:

@@ -93,7 +93,10 @@ async def list_databases(session: CommandContext) -> None:
 
 
 def _has_name(entry: responses.Database) -> bool:
-    """Redis has numbers instead, which its URLs may leave out."""
+    """Whether a database has a name.
+
+    Redis has numbers instead, which its URLs may leave out.
+    """
     return bool(entry["database"]) and not entry["database"].isdecimal()
 
 
@@ -175,8 +178,8 @@ async def provide_databases(
 ) -> None:
     """Give a new app the databases that it needs.
 
-    :param values: its configuration.
-    :param given: the user's decision; None: ask if there is a terminal.
+    :param values: the app's settings.
+    :param given: the engines given with ``--database``; None to ask if there is a terminal.
     """
     if given is None:
         given = _offer_databases(session, app, values)

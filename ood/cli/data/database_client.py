@@ -60,9 +60,9 @@ class DatabaseClientError(OodError):
 
 
 def run_shell(program: responses.ClientProgram) -> None:
-    """Run a client on this process's terminal, or on the statements in its standard input.
+    """Run a database client interactively, or on the statements in standard input.
 
-    :raises DatabaseClientError: it has failed, and has shown why.
+    :raises DatabaseClientError: the client failed, and has printed the reason.
     """
     try:
         status = _run_on_terminal(program) if os.isatty(0) else _run_script(program)
@@ -74,10 +74,12 @@ def run_shell(program: responses.ClientProgram) -> None:
 
 
 def write_dump(program: responses.ClientProgram, file: str | None) -> list[str]:
-    """Write a dump to a file, which is only replaced by a complete one; None is standard output.
+    """Dump a database to ``file``, or to standard output if ``file`` is None.
 
-    :return: sentences on what it may lack.
-    :raises DatabaseClientError: that failed.
+    An existing file is replaced only once the dump is complete.
+
+    :return: warnings about data that the dump may lack.
+    :raises DatabaseClientError: the dump failed or couldn't be written.
     """
     try:
         if file is None:
@@ -168,7 +170,7 @@ def _run(
     stderr: int,
     watch: OutputObserver = lambda _, data: data,
 ) -> int:
-    """Run a client without a terminal; return its status. One for SQL can't start programs.
+    """Run a client without a terminal; return its status. SQL clients can't start programs.
 
     This process writes the output, because clients overlook errors such as a full disk.
     """

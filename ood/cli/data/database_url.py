@@ -15,7 +15,7 @@ _DATABASE = re.compile(r"(?:postgres|mysql|mariadb|mongodb|redis|valkey)[\w+]*:/
 
 
 def read_url(path: str) -> str:
-    """Return the URL that a file has on a line of its own, or as the value of a variable.
+    """Read a database URL from a file that contains a bare URL or ``NAME=URL`` lines.
 
     :param path: the file; ``-`` is standard input.
     :raises InvalidError: it has none, or several. The message has no part of the file's values.

@@ -23,7 +23,10 @@ from ood.errors import DataLossRiskError, OodError
 
 
 class RestoreRunner:
-    """:param order: the request for the API."""
+    """Runs ``ood restore``: plans the restore, asks for confirmation and reports the result.
+
+    :param order: the body of the API request.
+    """
 
     def __init__(self, session: CommandContext, order: Mapping[str, Any]) -> None:
         self._session = session
@@ -60,7 +63,10 @@ class RestoreRunner:
         _raise_problems(result)
 
     async def run(self, *, yes: bool, overwrite: bool) -> None:
-        """:raises OodError: something wasn't restored, or doesn't answer."""
+        """Restore the requested apps, installing missing database servers first.
+
+        :raises OodError: something wasn't restored, or doesn't answer.
+        """
         plan = await self._plan()
         if not yes:
             await self._confirm(plan)
@@ -102,7 +108,7 @@ class RestoreRunner:
             raise click.Abort
 
     async def _attempt(self) -> responses.Restored:
-        """Run the restore; if it is of one app, again once its obstacle is removed."""
+        """Run the restore, retrying after installing a package or confirming an overwrite."""
         while True:
             try:
                 return await run_with_progress(self._session, routes.restore_backup(), self._order)

@@ -105,7 +105,7 @@ async def _rollback(session: CommandContext, app: str, body: Mapping[str, object
 async def retry_with_overwrite(
     session: CommandContext, overwrite: bool, attempt: Callable[[bool], Awaitable[T]]
 ) -> T:
-    """Make an attempt; if the service finds it unsafe, ask the user, and repeat it.
+    """Call ``attempt``; if it is refused as risking data loss, ask the user and force it.
 
     :param attempt: called with whether to overwrite.
     """
@@ -123,7 +123,7 @@ async def retry_with_overwrite(
 def show_replacement_notes(
     session: CommandContext, replaced: responses.Replaced, lead: str = NOT_RESTORED
 ) -> None:
-    """Show the remarks on a replacement of data, what it has left out, and how to undo it."""
+    """Print the notes, omissions and undo command after an app's data has been replaced."""
     report_gaps(session.invocation, replaced["gaps"], lead)
     if session.output.json:
         return
@@ -155,9 +155,9 @@ def _confirmed(
     )
     reason = f", {snapshot_reason(snapshot)}" if snapshot.get("reason") else ""
     output.remark(
-        f"{apps} will be rolled back to {what} from {snapshot_time(snapshot)}{reason}. Data written in "
-        f"the {format_age(snapshot['time'], wall_time())} since then will be replaced; ood keeps a "
-        "snapshot of it. Visitors wait during the switch."
+        f"{apps} will be rolled back to {what} from {snapshot_time(snapshot)}{reason}. Data "
+        f"written in the {format_age(snapshot['time'], wall_time())} since then will be "
+        "replaced; ood keeps a snapshot of it. Visitors wait during the switch."
     )
     for gap in snapshot.get("gaps", ()):
         output.remark(f"Not in that snapshot: {gap['text']}")
@@ -176,20 +176,21 @@ def _confirmed(
         )
     if failed := _failed_before(app, snapshots, snapshot, until={UPDATE, REPLACED}):
         output.remark(
-            f"The failed update at {snapshot_time(failed)} may have changed that data. For the data "
-            f"from before it: {command_for(app, failed['name'])}"
+            f"The failed update at {snapshot_time(failed)} may have changed that data. For the "
+            f"data from before it: {command_for(app, failed['name'])}"
         )
     elif snapshot.get("kind") == FAILED and (
         failed := _failed_before(app, snapshots, snapshot, until={UPDATE})
     ):
         output.remark(
-            f"The update at {snapshot_time(failed)} also failed. Unless the data was repaired since, "
-            f"restore the snapshot from before that update: {command_for(app, failed['name'])}"
+            f"The update at {snapshot_time(failed)} also failed. Unless the data was repaired "
+            "since, restore the snapshot from before that update: "
+            f"{command_for(app, failed['name'])}"
         )
     if snapshot["previous"] and (failed := _failed_since(snapshots, snapshot)):
         output.remark(
-            f"A later update failed at {snapshot_time(failed)}; its workers may have changed data. For "
-            f"the data from before it: {command_for(app, failed['name'])}"
+            f"A later update failed at {snapshot_time(failed)}; its workers may have changed data. "
+            f"For the data from before it: {command_for(app, failed['name'])}"
         )
     if snapshot is not snapshots[0]:
         output.remark(f"There are newer snapshots, too: ood snapshots {quote(app)}")
@@ -238,7 +239,7 @@ def _failed_since(
 def _chosen(
     app: str, snapshots: Sequence[responses.Snapshot], release: str | None, name: str | None
 ) -> responses.Snapshot:
-    """Return the snapshot with a name, or the one of a release, or the default.
+    """Select the snapshot to restore: by name, by release, or from before the last update.
 
     :raises NotFoundError: there is none.
     """

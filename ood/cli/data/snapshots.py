@@ -95,6 +95,7 @@ async def remove(session: CommandContext, app: str, name: str, *, yes: bool) -> 
 
 
 async def ask_snapshots(session: CommandContext, app: str) -> Sequence[responses.Snapshot]:
+    """Fetch an app's snapshots from the service, newest first."""
     answer = await session.client.ask(routes.list_copies(app))
     return answer["copies"]
 
@@ -131,18 +132,23 @@ def _content(app: str, snapshot: responses.Snapshot) -> str:
 
 
 def app_and_components(app: str, snapshot: responses.Snapshot) -> tuple[str, str]:
-    """Return the app's name if the snapshot contains it, and the parts that it contains."""
+    """Return the names of the apps in a snapshot as ``(app, comma-separated components)``.
+
+    The first item is empty if the snapshot doesn't contain ``app`` itself.
+    """
     apps = snapshot.get("apps") or [app]
     return app if app in apps else "", ", ".join(other for other in apps if other != app)
 
 
 def snapshot_reason(snapshot: responses.Snapshot) -> str:
+    """Describe why a snapshot was taken, such as ``taken manually``."""
     if snapshot.get("kind") == MANUAL:
         return "taken manually"
     return f"before {snapshot.get('reason') or 'an update or a restore'}"
 
 
 def snapshot_time(snapshot: responses.Snapshot) -> str:
+    """Format the time at which a snapshot was taken, in the local time zone."""
     return f"{local_time(snapshot['time']):%Y-%m-%d %H:%M:%S}"
 
 

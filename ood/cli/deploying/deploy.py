@@ -40,12 +40,11 @@ T = TypeVar("T")
 
 
 class DeployProgress(StepDisplay[T]):
-    """Shows the steps of a deployment, whose result is the app's state.
+    """Shows the steps, plan and notes of a running deployment, and collects its result.
 
     :param path: the request's path.
     :param seen: entries of the plan that aren't printed again.
     :ivar order: the request's body.
-    :ivar changed: whether anything has changed.
     :ivar notes: what was detected and done.
     :ivar migrated: whether a release command has begun.
     """
@@ -101,7 +100,10 @@ class DeployProgress(StepDisplay[T]):
 
 
 async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
-    """:param order: parameters for the API, with the source as it was typed."""
+    """Deploy a new release of an app, uploading the source if necessary, and print the result.
+
+    :param order: parameters for the API, with the source as it was typed.
+    """
     request, body = routes.deploy_app(app), with_resolved_source(session, order)
     async with AsyncExitStack() as stack:
         if session.invocation.is_by_url and (body["source"] or "").startswith("/"):
@@ -115,7 +117,7 @@ async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) ->
 
 
 def with_resolved_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, Any]:
-    """Return ``order`` with a source that the service can find."""
+    """Return the request body ``order`` with a local ``source`` path made absolute."""
     source = order.get("source")
     return {
         **order,
@@ -217,6 +219,7 @@ def show_release(
     status: responses.AppStatus,
     json_fields: Mapping[str, object] | None = None,
 ) -> None:
+    """Print an app's status, current release and problems after a deployment or rollback."""
     degrade_if_unready(session, status)
     if session.output.json:
         session.output.value({**status, **(json_fields or {})})
@@ -308,6 +311,7 @@ async def deploy_on_push(session: CommandContext, app: str) -> None:
 
 
 def show_webhook(session: CommandContext, hook: responses.PushHook, events: str) -> None:
+    """Print instructions for adding an app's webhook to its git repository."""
     output = session.output
     output.say("Add this webhook to the repository (GitHub, GitLab, Bitbucket, Gitea, Forgejo):")
     output.say(f"  URL     {hook['url']}")

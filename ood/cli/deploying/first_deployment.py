@@ -21,7 +21,10 @@ from ood.model.logins import ASK, DATABASE
 def init_from_source(
     invocation: Invocation, app: str, options: Mapping[str, Any], config: Mapping[str, Any]
 ) -> None:
-    """:param config: configuration from the options."""
+    """Create an app from a git URL, directory, archive or npm package, and build it.
+
+    :param config: configuration from the options.
+    """
     if config.get("cwd"):
         raise click.UsageError(
             "SOURCE and --cwd can't be combined: a release has its own directory"
@@ -80,7 +83,7 @@ async def _init(
 
 
 async def show_readiness(session: CommandContext, status: responses.AppStatus) -> None:
-    """Say whether a stopped app can be started, or what its database lacks.
+    """Print whether a deployed app is ready to start, or still needs a database or tables.
 
     A missing database leaves the exit status at 0: scripts go on with ``&& ood database add``.
     """

@@ -44,8 +44,10 @@ Order = dict[str, Any]
 
 
 class ReviewResult(NamedTuple):
-    """:ivar order: with the user's answers and corrections.
-    :ivar entries: those that the user has seen.
+    """The outcome of the user's review of a new app's plan.
+
+    :ivar order: the request body, with the user's answers and corrections.
+    :ivar entries: the plan entries that the user has seen.
     """
 
     order: Order

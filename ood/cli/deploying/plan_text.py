@@ -36,11 +36,13 @@ def dry_run_plans(result: responses.Plans) -> dict[str, Plan]:
 
 
 def entry_summary(entry: PlanEntry) -> str:
+    """Format a plan entry's name and value as one string."""
     text = _SEPARATORS.get(entry.kind, ": ").join(filter(None, (entry.name, entry.value)))
     return f"{text} {PENDING}".lstrip() if entry.pending else text
 
 
 def entry_cells(entry: PlanEntry) -> tuple[str, ...]:
+    """Return a plan entry's table row: kind, summary and evidence."""
     return entry.kind.ljust(_KIND_WIDTH), entry_summary(entry), entry.evidence
 
 
@@ -55,11 +57,13 @@ def align_rows(rows: Sequence[Sequence[str]]) -> list[str]:
 
 
 def show_entries(output: Output, entries: Sequence[PlanEntry], indent: str = "") -> None:
+    """Print plan entries as an aligned table."""
     for line in align_rows([entry_cells(entry) for entry in entries]):
         output.say(indent + line)
 
 
 def show_suggestions(output: Output, suggestions: Sequence[Suggestion]) -> None:
+    """Print a plan's suggestions, each with the command that applies it."""
     for suggestion in suggestions:
         text = f"Warning: {suggestion.text}" if suggestion.warning else suggestion.text
         if suggestion.evidence not in text:
@@ -71,7 +75,7 @@ def show_suggestions(output: Output, suggestions: Sequence[Suggestion]) -> None:
 
 
 def show_changes(output: Output, app: str, changes: PlanChanges, *, is_first: bool) -> None:
-    """Print what a deployment reports.
+    """Print the entries added to and removed from an app's plan, and any suggestions.
 
     :param is_first: whether there was no plan before.
     """

@@ -12,7 +12,7 @@ from ood.cli.root import F
 from ood.cli.settings.env_file import read_env_file
 
 ANSWERS = ("directory", "script")
-"""Settings that guide detection, so an order has them among its answers."""
+"""Settings that guide detection, so a request has them among its answers."""
 
 _OPTIONS = (
     click.option("--ref", metavar="R", help="Branch, tag or commit of a git repository."),
@@ -43,12 +43,14 @@ _OPTIONS = (
 
 
 def source_options(function: F) -> F:
+    """Decorate a command with the options that ``ood init`` and ``ood plan`` share."""
     for option in reversed(_OPTIONS):
         function = option(function)
     return function
 
 
 def variables_from_options(options: Mapping[str, Any]) -> dict[str, str]:
+    """Return the environment variables given with ``--env-file`` and ``--env``."""
     env = {} if options["env_file"] is None else read_env_file(options["env_file"])
     return env | dict(_variable(text) for text in options["env"])
 

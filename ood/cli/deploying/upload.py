@@ -23,7 +23,7 @@ _LIST_IGNORED = ("ls-files", "-z", "--others", "--ignored", "--exclude-standard"
 
 @asynccontextmanager
 async def temporary_upload(session: CommandContext, path: str) -> AsyncIterator[str]:
-    """Provide the source by which the service finds a copy of ``path``.
+    """Upload a directory or archive, yield its path on the server, and then remove the upload.
 
     :raises OodError: it can't be read or uploaded.
     """
@@ -76,7 +76,10 @@ def _pack(directory: str, file: IO[bytes]) -> None:
 
 
 def _ignored(directory: str) -> set[str]:
-    """Return nothing outside a repository, and for a directory that is ignored as a whole."""
+    """Return the paths that git ignores in a directory.
+
+    None are listed outside a repository, or if the directory is ignored as a whole.
+    """
     try:
         done = run_program(("git", *_LIST_IGNORED), env=os.environ, cwd=directory)
     except FileNotFoundError:

@@ -69,7 +69,7 @@ def check_machines(facts: MachineFacts) -> Iterator[CheckResult]:
 
 
 def check_floating_ips(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that each floating address is held by exactly one machine."""
+    """Check that each floating IP is held by exactly one machine."""
     for one in facts.floating:
         address, machines = one["address"], one["machines"]
         if len(machines) == 1:

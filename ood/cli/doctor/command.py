@@ -57,6 +57,7 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[CheckResult]], ...] = (
 
 
 def run_checks(facts: MachineFacts) -> list[CheckResult]:
+    """Run all checks of ``ood doctor``, and return their results."""
     return [finding for check in CHECKS for finding in check(facts)]
 
 
@@ -85,7 +86,7 @@ class UnhealthyError(OodError):
 
 
 def query_service(invocation: Invocation) -> tuple[ServiceAnswers, OodError | None]:
-    """Query the service; return its answers, and the error if the query failed."""
+    """Fetch the service's state for ``ood doctor``; return the responses and any error."""
     answers: ServiceAnswers = {}
 
     async def work(session: CommandContext) -> None:
@@ -122,7 +123,7 @@ def query_service(invocation: Invocation) -> tuple[ServiceAnswers, OodError | No
 
 
 def report_findings(output: Output, facts: MachineFacts) -> None:
-    """Show the findings.
+    """Run the checks of ``ood doctor``, and print their results and a summary.
 
     :raises UnhealthyError: a check failed.
     """

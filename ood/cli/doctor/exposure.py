@@ -1,4 +1,4 @@
-"""Checks for ways to an app that go round ood."""
+"""Checks whether visitors can bypass ood and reach an app directly."""
 
 from __future__ import annotations
 

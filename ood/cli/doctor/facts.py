@@ -18,7 +18,9 @@ OK, WARN, FAIL = "ok", "warn", "fail"
 
 @dataclass(frozen=True)
 class CheckResult:
-    """:ivar level: :data:`OK`, :data:`WARN` or :data:`FAIL`.
+    """One finding of an ``ood doctor`` check, with its severity and suggested fix.
+
+    :ivar level: :data:`OK`, :data:`WARN` or :data:`FAIL`.
     :ivar check: what was checked, in a word.
     :ivar text: one sentence.
     :ivar fix: what to do, if possible as a command.
@@ -69,7 +71,7 @@ class Ownership:
 
 @dataclass(frozen=True)
 class AppFacts:
-    """Facts about an app on this machine.
+    """Facts about an app for ``ood doctor``: its dependencies, and whether it can start.
 
     :ivar obstacle: why the app can't start as configured; empty if it can.
     :ivar fix: what to do about that.
@@ -117,7 +119,7 @@ class ServiceAnswers(TypedDict, total=False):
 
 @dataclass(frozen=True)
 class MachineFacts:
-    """All facts about a machine.
+    """The facts about this server and its ood service that ``ood doctor`` checks.
 
     :ivar version: the installed version of ood.
     :ivar document: the configuration; None if it couldn't be read.
@@ -130,14 +132,14 @@ class MachineFacts:
     :ivar statuses: the apps' states, from the service.
     :ivar problems: its list of problems.
     :ivar cluster: its machines, from the service; empty if there are no others.
-    :ivar floating: the cluster's floating addresses, from the service.
+    :ivar floating: the cluster's floating IPs, from the service.
     :ivar certificates: the certificates, from the service.
     :ivar backups: the state of the backups, from the service; may be empty.
-    :ivar gaps: what they lack.
+    :ivar gaps: the data that the backups omit.
     :ivar connections: the apps' connections to shared database servers.
-    :ivar sandbox: what of it is in force, from the service.
+    :ivar sandbox: the active sandbox protections, from the service.
     :ivar forwarder: the mail server that obeys ``.forward`` in users' homes; may be empty.
-    :ivar ssh_users: the users who aren't closed to log-ins, if there is an SSH server.
+    :ivar ssh_users: the users whose accounts allow logins, if there is an SSH server.
     :ivar notify_programs: why each notification program can't be run; empty if it can.
     :ivar node: the path of node, and its version.
     :ivar npm: the path of npm; empty if there is none.
@@ -149,7 +151,7 @@ class MachineFacts:
     :ivar names: the addresses of each public name; a string says why there are none.
     :ivar disks: free space by its use.
     :ivar open_files: limit of open files of the service, or of this shell.
-    :ivar owned: the home's private files, by name.
+    :ivar owned: the state directory's private files, by name.
     :ivar ktls: whether the kernel supports TLS.
     :ivar ktls_at_boot: whether it will after the next boot.
     :ivar ip_vs: whether it supports IPVS.

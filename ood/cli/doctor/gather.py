@@ -76,9 +76,10 @@ TIMEX_BYTES = 512
 
 
 def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) -> MachineFacts:
-    """:param answers: the service's answers: ``version``, ``settings``, ``apps``, ``certificates``,
-        ``cluster``, ``addresses``, ``backups``, ``gaps``, ``connections``, ``confinement``.
-    :param fault: why there are none.
+    """Collect the facts about this server that ``ood doctor`` checks.
+
+    :param answers: the service's responses.
+    :param fault: the error, if the service couldn't be queried.
     """
     document, document_fault = try_read_document(home / DOCUMENT_FILE)
     names = public_names(document.apps if document else {})
@@ -153,6 +154,7 @@ def _is_hidden(path: Path) -> bool:
 
 
 def try_read_document(path: Path) -> tuple[Document | None, str]:
+    """Read and validate config.json; return ``(document, "")`` or ``(None, error message)``."""
     try:
         document = read_document(path.read_bytes())
         check_listeners(document.settings, root=os.geteuid() == 0)
@@ -279,6 +281,7 @@ def _obstacle(program: str) -> str:
 
 
 def listening_ports() -> dict[int, ListeningPort]:
+    """Return the process that listens on each TCP port of this machine."""
     found: dict[int, ListeningPort] = {}
     try:
         connections = psutil.net_connections("tcp")
@@ -393,7 +396,7 @@ def _open_files(pid: int) -> int:
 
 
 def file_ownerships(home: Path, names: Iterable[str]) -> dict[str, Ownership]:
-    """Return the owner and mode of existing files in the home."""
+    """Return the owner and mode of existing files in the state directory."""
     found = {}
     for name in names:
         try:
@@ -438,6 +441,7 @@ def _synchronised() -> bool | None:
 
 
 def service_unit() -> UnitState | None:
+    """Return the state of ood's systemd unit, or None if systemd isn't running."""
     if not Path("/run/systemd/system").exists():
         return None
     properties = "LoadState,ActiveState,UnitFileState,MainPID,NFileDescriptorStore"

@@ -118,7 +118,7 @@ def _temporary(status: SandboxStatus, *, has_unit: bool) -> Iterator[CheckResult
 
 
 def _apps_with_same_user(name: str, apps: Mapping[str, App]) -> list[str]:
-    """Return the apps of other apps that run as the user of the app ``name``."""
+    """Return the apps that share the user of ``name``, other than those deployed with it."""
     own = apps.get(name)
     return [
         other
@@ -128,7 +128,10 @@ def _apps_with_same_user(name: str, apps: Mapping[str, App]) -> list[str]:
 
 
 def _app(app: AppSandboxStatus, facts: MachineFacts, *, is_whole: bool) -> CheckResult:
-    """:param is_whole: whether the machine leaves no gap."""
+    """Check how completely one app is sandboxed.
+
+    :param is_whole: whether the machine supports the full sandbox.
+    """
     name = app.name
     if app.state == OFF:
         text = f"{name} is not sandboxed"

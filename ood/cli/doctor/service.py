@@ -59,7 +59,7 @@ def check_service(facts: MachineFacts) -> Iterator[CheckResult]:
 
 
 def _install(facts: MachineFacts) -> str:
-    """Return the command for a unit that is off, which unlike systemctl checks the ports first."""
+    """Return ``sudo ood install`` for a disabled unit; unlike systemctl, it checks the ports."""
     unit = facts.unit
     is_off = unit is not None and unit.enabled == "disabled" and unit.active != "active"
     return "sudo ood install" if is_off and facts.home == str(SYSTEM_HOME) else ""

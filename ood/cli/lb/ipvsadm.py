@@ -47,6 +47,7 @@ def is_ipvsadm(text: str) -> bool:
 
 
 def read_ipvsadm(text: str) -> ImportedServices:
+    """Parse the output of ``ipvsadm-save`` into balancer services, noting skipped lines."""
     imported = ImportedServices()
     services: dict[tuple[str, str], tuple[int, Fields]] = {}
     for number, line in enumerate(text.splitlines(), 1):

@@ -25,7 +25,9 @@ _DEFINITIONS_MAX = 20
 
 @dataclass
 class Statement:
-    """:ivar line: its line number.
+    """One statement of keepalived.conf, with its nested block.
+
+    :ivar line: its line number.
     :ivar words: its name and arguments.
     :ivar block: the statements in its braces.
     """
@@ -45,7 +47,7 @@ class Statement:
 
 
 def read_statements(text: str, imported: ImportedServices) -> list[Statement]:
-    """Parse a file; directives of the preprocessor are reported, not executed."""
+    """Parse keepalived.conf into statements; note unsupported directives in ``imported``."""
     blocks: list[list[Statement]] = [[]]
     for number, line in _lines(text, imported):
         fresh = True
@@ -111,7 +113,7 @@ _QUERY_TYPES = {"A": 1, "NS": 2, "CNAME": 5, "SOA": 6, "MX": 15, "TXT": 16, "AAA
 
 
 def parse_number(text: str | int) -> float | int:
-    """Parse a number; return 0 for anything else, which is refused with its service."""
+    """Parse a number; return 0 for invalid text, leaving errors to the service's validation."""
     try:
         value = float(text)
     except ValueError:
@@ -120,12 +122,12 @@ def parse_number(text: str | int) -> float | int:
 
 
 def check_field_value(statement: Statement) -> str | float:
-    """Return the value of one of :data:`CHECK_FIELDS`."""
+    """Return the value of a keepalived health check setting: a host name or a number."""
     return statement.value if statement.name == "virtualhost" else parse_number(statement.value)
 
 
 def read_check(checker: Statement, inherited: Fields, imported: ImportedServices) -> Fields | None:
-    """Return the check of a real server; None if ood doesn't support it."""
+    """Convert a keepalived checker, such as HTTP_GET, to a health check; None if unsupported."""
     read = CHECKERS[checker.name]
     if read is None:
         imported.note(checker.line, f"{checker.name} ignored: not supported")
@@ -163,7 +165,7 @@ def _pop(rest: list[Statement], name: str) -> Statement | None:
 
 
 def _http(checker: Statement, rest: list[Statement], imported: ImportedServices) -> Fields:
-    """HTTP_GET and SSL_GET: only the first URL is supported."""
+    """Convert HTTP_GET or SSL_GET; only the first URL is supported."""
     _pop(rest, "enable_sni")
     check: Fields = {"type": "https" if checker.name == "SSL_GET" else "http", "status": [200, 299]}
     url = _pop(rest, "url")
@@ -188,13 +190,13 @@ def _tcp(_checker: Statement, _rest: list[Statement], _imported: ImportedService
 
 
 def _smtp(_checker: Statement, rest: list[Statement], _imported: ImportedServices) -> Fields:
-    """SMTP_CHECK: wait for the server's greeting, which is as good as its answer to HELO."""
+    """Convert SMTP_CHECK to a wait for the greeting, which is as good as an answer to HELO."""
     _pop(rest, "helo_name")
     return {"type": "tcp", "expect": "220 "}
 
 
 def _dns(_checker: Statement, rest: list[Statement], _imported: ImportedServices) -> Fields:
-    """DNS_CHECK: a query, and an answer that repeats it."""
+    """Convert DNS_CHECK to a UDP query whose answer must repeat the question."""
     kind, name = _pop(rest, "type"), _pop(rest, "name")
     labels = name.value.split(".") if name else []
     question = b"".join(bytes([len(label)]) + label.encode() for label in labels if label)
@@ -232,7 +234,7 @@ def _escaped(data: bytes) -> str:
 
 
 def _script(_checker: Statement, rest: list[Statement], _imported: ImportedServices) -> Fields:
-    """MISC_CHECK: exit status 0 means alive, as in ood."""
+    """Convert MISC_CHECK; exit status 0 means alive, as in ood."""
     path, timeout = _pop(rest, "misc_path"), _pop(rest, "misc_timeout")
     check: Fields = {"type": "script", "script": shlex.split(path.value) if path else []}
     if timeout is not None:
@@ -279,7 +281,7 @@ _IGNORED_BLOCKS = {
 
 
 def read_keepalived(text: str) -> ImportedServices:
-    """Parse a configuration into services, noting each line that couldn't be imported."""
+    """Parse keepalived.conf into balancer services, noting lines that can't be imported."""
     imported = ImportedServices()
     statements = read_statements(text, imported)
     groups = {one.value: one.block for one in statements if one.name == "virtual_server_group"}
@@ -333,7 +335,10 @@ def _addresses(words: list[str]) -> Iterator[Fields]:
 
 
 class VirtualServerParser:
-    """A virtual server; its settings are the defaults of its real servers."""
+    """Converts a ``virtual_server`` block of keepalived.conf to a balancer service.
+
+    The block's settings are the defaults of its real servers.
+    """
 
     def __init__(self, imported: ImportedServices) -> None:
         self._imported = imported

@@ -22,6 +22,8 @@ ADDRESS_AND_PORT = re.compile(r"([^:]+|\[.+\]):(\d+)")
 
 
 def combine_options(*decorators: Callable[[F], F]) -> Callable[[F], F]:
+    """Combine several click option decorators into one."""
+
     def decorate(function: F) -> F:
         for decorator in reversed(decorators):
             function = decorator(function)
@@ -195,6 +197,7 @@ SERVER_FIELDS = combine_options(
 
 
 def service_id(given: Options) -> str:
+    """Pop the options that select a balancer service from ``given``; return the service's ID."""
     from ood.model.services import Service, normalize_ip
 
     host, port = given.pop("host", None), given.pop("port", None)
@@ -209,7 +212,7 @@ def service_id(given: Options) -> str:
 
 
 def server_name(given: Options) -> str:
-    """Return the id of the selected server."""
+    """Pop the options that select a backend server from ``given``; return the server's ID."""
     from ood.model.services import Server, normalize_ip
 
     host, port = given.pop("server_host", None), given.pop("server_port", None)
@@ -222,7 +225,7 @@ def server_name(given: Options) -> str:
 
 
 def given_fields(given: Options) -> Options:
-    """Return the given fields; options override those of ``-j``."""
+    """Merge the JSON object from ``-j`` with the other options, which take precedence."""
     value = given.pop("value", None)
     if value is None:
         value = {}
@@ -232,7 +235,7 @@ def given_fields(given: Options) -> Options:
 
 
 def service_fields(given: Options) -> Options:
-    """Return the given fields of a service; those of its check are below ``check``."""
+    """Convert command-line options to a balancer service's fields, with its health check."""
     check = {
         name.removeprefix(CHECK_PREFIX): given.pop(name)
         for name in [name for name in given if name.startswith(CHECK_PREFIX)]
@@ -275,7 +278,7 @@ COMMON_CHECK_FIELDS = frozenset({"interval", "timeout", "retries", "rise", "port
 
 
 def merge_health_check(current: responses.L4Check | None, check: Options) -> Options:
-    """Apply changes to a check."""
+    """Merge changes into a health check, dropping type-specific fields if its type changes."""
     before = dict(current or {})
     if check.get("type", before.get("type", "tcp")) != before.get("type", "tcp"):
         before = {key: value for key, value in before.items() if key in COMMON_CHECK_FIELDS}
@@ -283,6 +286,7 @@ def merge_health_check(current: responses.L4Check | None, check: Options) -> Opt
 
 
 def server_fields(given: Options) -> Options:
+    """Convert command-line options to the fields of a balancer's backend server."""
     given["host"], given["port"] = given.pop("server_host"), given.pop("server_port")
     found = given_fields(given)
     if "app" not in found and not {"host", "port"} <= set(found):

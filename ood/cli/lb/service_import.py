@@ -16,9 +16,9 @@ Fields = dict[str, Any]
 
 @dataclass
 class ImportedServices:
-    """Services in the API's format, and what couldn't be imported.
+    """Balancer services parsed from keepalived or ipvsadm, with notes on the skipped lines.
 
-    :ivar notes: line numbers with descriptions.
+    :ivar notes: line numbers, each with the reason why the line wasn't imported.
     """
 
     services: list[Fields] = field(default_factory=list)
@@ -38,7 +38,7 @@ class ImportedServices:
 
 
 class NothingToImportError(OodError):
-    """The file has no services."""
+    """The file given to ``ood lb import`` contains no usable service."""
 
     code = "nothing_to_import"
 

@@ -62,6 +62,7 @@ def draining_status(server: responses.L4Draining) -> str:
 
 
 def show_server_table(output: Output, servers: Sequence[responses.L4Server]) -> None:
+    """Print a balancer service's backend servers, with their counters and failed checks."""
     if servers:
         rows = [_row(_server_cells(server), SERVER_COLUMNS) for server in servers]
         output.table(SERVER_COLUMNS, rows, NUMBERS)

@@ -22,11 +22,13 @@ HEAD = """\
 
 
 def root_context() -> click.Context:
+    """Return a click context for the top-level ``ood`` command."""
     ood = all_commands()
     return click.Context(ood, info_name="ood", **ood.context_settings)
 
 
 def subcommands(ctx: click.Context) -> list[click.Context]:
+    """Return a click context for each visible subcommand of the command in ``ctx``."""
     group = ctx.command
     if not isinstance(group, click.Group):
         return []
@@ -39,6 +41,7 @@ def subcommands(ctx: click.Context) -> list[click.Context]:
 
 
 def walk_commands(ctx: click.Context) -> Iterator[click.Context]:
+    """Yield ``ctx``, then the contexts of all its subcommands, recursively."""
     yield ctx
     for child in subcommands(ctx):
         yield from walk_commands(child)
@@ -100,6 +103,7 @@ def _section(ctx: click.Context, common: Iterable[tuple[str, str]]) -> str:
 
 
 def generate_page() -> str:
+    """Return the manual's command reference as Markdown."""
     root = root_context()
     options = [option for option in root.command.params if option.name != "version"]
     common = [record for option in options if (record := option.get_help_record(root))]

@@ -48,6 +48,7 @@ class _Page(Markdown):
 
 
 def render_page(markdown: str, folder: str) -> str:
+    """Render a Markdown page from the manual's ``folder`` as styled text for a terminal."""
     # No background colour: it would clash with many terminal themes.
     theme = Theme({"markdown.code": "bold", "markdown.code_block": "none"})
     console = Console(width=min(Console().width, WIDTH_MAX), theme=theme)

@@ -117,10 +117,14 @@ def _tables(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str
             yield "|---|---|---|---|"
         for name, key in listed.items():
             default = _default(defaults[name], key)
-            yield f"| `{name}` | {escape_markdown(key.doc)} | {escape_markdown(key.kind.allowed)} | {default} |"
+            yield (
+                f"| `{name}` | {escape_markdown(key.doc)} | "
+                f"{escape_markdown(key.kind.allowed)} | {default} |"
+            )
 
 
 def generate_page() -> str:
+    """Return the manual's settings reference as Markdown."""
     lines = [
         (HEAD + LIMITS + APP_HEAD).rstrip(),
         *_tables(APP_KEYS, App),

@@ -14,7 +14,7 @@ _HOME = re.compile(r"(?!ssh://)(.+?):(/.*)")
 
 
 def parse_destination(text: str) -> tuple[str, str]:
-    """Split an scp-style ``SERVER[:PATH]`` into the ssh destination and the remote ood's home."""
+    """Split an scp-style ``SERVER[:PATH]`` into the SSH host and the remote state directory."""
     home = _HOME.fullmatch(text)
     return (home[1], home[2]) if home else (text, "")
 

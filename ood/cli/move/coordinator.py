@@ -57,7 +57,7 @@ SETTINGS: Final = ("acmeAgreeTos", "acmeEmail")
 
 
 class UnreachableError(OodError):
-    """Visitors can't be sent to the other machine."""
+    """This server can't connect to a move's destination to forward visitors there."""
 
     code = "unreachable"
 
@@ -70,7 +70,7 @@ class UncertainCutoverError(OodError):
 
 @dataclass(frozen=True)
 class MoveDestination:
-    """The other machine.
+    """The server to which an app is being moved.
 
     :ivar access: port and token of its API.
     :ivar address: where visitors reach its apps.
@@ -82,7 +82,7 @@ class MoveDestination:
 
 
 async def move_app(session: CommandContext, peer: MoveDestination, app: str) -> None:
-    """Move an app.
+    """Move an app with its data to another server, showing the progress and the result.
 
     :raises OodError: the move failed, and the app stays where it was.
     """
@@ -97,7 +97,9 @@ async def move_app(session: CommandContext, peer: MoveDestination, app: str) -> 
 
 
 class MoveParticipant:
-    """One machine's side of a move, which lasts while the response to its first request is open.
+    """Drives the source or the destination server of an app's move through its API.
+
+    The move lasts on that server for as long as the response to the first request stays open.
 
     :param steps: shows progress.
     :param host: the machine's name for ssh; empty for the local machine.
@@ -188,6 +190,8 @@ class MoveParticipant:
 
 
 class _MoveCoordinator:
+    """Runs the steps of a move on both servers, and rolls back if one fails before cutover."""
+
     def __init__(
         self,
         session: CommandContext,
@@ -208,7 +212,7 @@ class _MoveCoordinator:
         self._heartbeat = PeriodicCall(session.client.clock, ALIVE_SECONDS, self._send_heartbeat)
 
     async def run(self) -> responses.MoveState:
-        """Run all steps, unless either machine drops out; return the final copy, with notes."""
+        """Run all steps, unless either machine drops out; return the final state, with notes."""
         errors: list[OodError] = []
         work: list[Deferred[responses.MoveState]] = []
 
@@ -341,7 +345,7 @@ class _MoveCoordinator:
 
 
 def _access_rule_notes(config: responses.App, untrusted: str) -> Iterator[str]:
-    """Describe how the app's guards treat forwarded visitors differently.
+    """Describe how the app's access rules treat forwarded visitors differently.
 
     :param untrusted: the address from which they are forwarded, unless it is trusted there.
     """
@@ -364,7 +368,7 @@ def _name(status: responses.AppStatus) -> str:
 
 
 def check_reachable(address: str, target: responses.MoveState) -> str:
-    """Connect to the other machine as visitors do; return this machine's address for that.
+    """Connect to the web port of a move's destination; return the local IP address used.
 
     :raises UnreachableError: the machine can't be reached from here.
     """

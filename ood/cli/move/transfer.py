@@ -35,7 +35,7 @@ ACTIVITY_SECONDS = 1.0
 
 
 class TransferError(OodError):
-    """Files didn't reach the other machine."""
+    """An app's files couldn't be transferred to the destination of a move."""
 
     code = "transfer"
 
@@ -53,7 +53,7 @@ def incremental_copy_arguments(state: responses.MoveState) -> tuple[str, ...]:
 
 
 async def send_files(tunnel: SshTunnel, what: tuple[str, ...], directory: str) -> None:
-    """Write files into a directory of the other machine.
+    """Copy files into a directory on a remote server, with tar over SSH.
 
     :param what: arguments of tar.
     :raises TransferError: the transfer failed.

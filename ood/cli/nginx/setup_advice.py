@@ -29,7 +29,9 @@ _DOMAIN = re.compile(r"\w[\w-]*(?:\.[\w-]+)+")
 def port_conflict_advice(
     settings: Settings, home: Path, taken: Container[int], dump: str
 ) -> Iterator[str]:
-    """Yield the lines that offer both arrangements; commands are indented.
+    """Yield instructions for running ood behind or in front of an existing web server.
+
+    Lines with commands are indented.
 
     :param dump: the output of ``nginx -T``; empty if another program has the ports.
     """

@@ -85,7 +85,7 @@ _DUMP_STATE = re.compile(
 
 @dataclass
 class ImportedApp:
-    """A converted entry.
+    """An app converted from an entry of a PM2 ecosystem file or dump.
 
     :ivar name: the app's name, adapted to host names.
     :ivar values: arguments of ``ood init``.
@@ -137,7 +137,7 @@ def convert_entry(
     cpus: int = 1,
     find: FindProgram = _no_program,
 ) -> ImportedApp:
-    """Convert a PM2 entry.
+    """Convert an entry of a PM2 file to an ood app, with notes on unsupported settings.
 
     :param base: the directory of relative paths.
     :param choice: the ``env_<choice>`` to merge into the environment.
@@ -364,7 +364,7 @@ def is_pm2_file_server(entry: Mapping[str, Any]) -> bool:
 def static_site_settings(
     name: str, entry: Mapping[str, Any], env: Mapping[str, str], base: Path
 ) -> tuple[dict[str, Any], list[str]]:
-    """Return the app's settings, and what was lost.
+    """Convert a ``pm2 serve`` entry to a static site's settings and notes on differences.
 
     :param env: the entry's variables, as strings.
     :param base: the directory of relative paths.

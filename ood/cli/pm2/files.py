@@ -64,7 +64,7 @@ _ERROR = re.compile(r"\w*Error\b")
 
 
 def load_pm2_file(path: Path, node: str | None) -> Any:
-    """Load an ecosystem file or a dump.
+    """Return the parsed content of a PM2 ecosystem file or dump.
 
     :raises InvalidError: the file can't be read.
     """
@@ -104,7 +104,7 @@ def _yaml(path: Path, text: str) -> Any:
 
 
 def app_entries(path: Path, plain: Any) -> list[Mapping[str, Any]]:
-    """Return the entries in the content of ``path``.
+    """Return the app entries in ``plain``, the parsed content of the PM2 file ``path``.
 
     :raises InvalidError: there are none.
     """
@@ -147,7 +147,7 @@ def _entry(server: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def non_app_notes(plain: Any) -> list[str]:
-    """Return notes about the parts of a file that aren't apps."""
+    """Return a note for each top-level key of a PM2 file that isn't imported."""
     if not isinstance(plain, dict) or "apps" not in plain:
         return []
     others = {"deploy": "not imported; use: ood deploy APP GIT-URL --ref REF"}
@@ -216,13 +216,16 @@ Pm2Entry = Mapping[str, Any]
 
 
 def is_dump(entries: Sequence[Pm2Entry]) -> bool:
+    """Whether PM2 entries come from ``dump.pm2`` rather than from an ecosystem file."""
     return any("pm_exec_path" in one for one in entries)
 
 
 def merge_dump_entries(
     entries: Sequence[Pm2Entry], shell: Mapping[str, str]
 ) -> list[dict[str, Any]]:
-    """Return one entry per app, with ``env`` reduced to the variables that are probably its own.
+    """Merge the per-process entries of a PM2 dump into one entry per app.
+
+    ``env`` is reduced to the variables that are probably the app's own.
 
     :param shell: the current environment; matching variables are assumed to be inherited.
     """

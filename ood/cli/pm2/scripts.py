@@ -67,7 +67,7 @@ def split_arguments(args: Any) -> list[str]:
 
 
 def normalize_entry(entry: Mapping[str, Any]) -> dict[str, Any]:
-    """Return an entry with canonical key names and a single-word ``script``."""
+    """Return a PM2 entry with canonical key names and a single-word ``script``."""
     plain: dict[str, Any] = {}
     for key, value in entry.items():
         known = key in _AS_IT_IS or not key[:1].islower() or key.startswith("env_")
@@ -117,9 +117,7 @@ def _split_node_command(entry: dict[str, Any], words: Sequence[str]) -> None:
 
 
 def package_script(entry: Mapping[str, Any]) -> PackageScript | None:
-    """Return the script that an entry such as ``npm`` with ``run start -- --port 1`` runs, or
-    None.
-    """
+    """Return the package.json script that a PM2 entry runs with npm, pnpm or yarn, or None."""
     runner = PurePath(str(entry.get("script") or entry.get("pm_exec_path") or "")).name
     if runner not in _RUNNERS:
         return None
@@ -142,9 +140,9 @@ def package_script(entry: Mapping[str, Any]) -> PackageScript | None:
 
 
 def interpreter_of(entry: Mapping[str, Any]) -> tuple[str | None, str]:
-    """Return the interpreter, None for node, and the version of Node if it is specified.
+    """Return a PM2 entry's interpreter (None for Node) and its Node version, if specified.
 
-    ``node@18`` specifies one, and so does a version manager's path:
+    The version comes from ``node@18``, or from a version manager's path such as
     ``/home/dev/.nvm/versions/node/v18.20.4/bin/node``.
     """
     given = entry.get("interpreter") or entry.get("exec_interpreter")

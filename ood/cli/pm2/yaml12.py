@@ -50,5 +50,8 @@ _Loader.add_constructor("tag:yaml.org,2002:int", _whole)
 
 
 def read_yaml(text: str) -> Any:
-    """:raises yaml.YAMLError: the text is invalid."""
+    """Parse text as YAML 1.2, as PM2 does.
+
+    :raises yaml.YAMLError: the text is invalid.
+    """
     return yaml.load(text, _Loader)  # noqa: S506 - a safe loader with other words

@@ -102,7 +102,7 @@ def _find_node() -> Path | None:
 
 
 def installation_stamp(package: Path) -> str:
-    """Identify the ood in a directory by its version and installation time."""
+    """Return a string that identifies an installed ood by version and installation time."""
     files = (path for path in package.rglob("*") if path.suffix != ".pyc" and path.is_file())
     newest = max(path.stat().st_mtime for path in files)
     moment = datetime.fromtimestamp(newest, timezone.utc).isoformat(timespec="milliseconds")
@@ -111,7 +111,7 @@ def installation_stamp(package: Path) -> str:
 
 @dataclass
 class Machine:
-    """The machine, as far as installing a service is concerned.
+    """The system paths and operations that ``ood install`` uses, which tests can replace.
 
     :ivar units: directory of the administrator's unit files.
     :ivar packaged_units: directory of packaged unit files, which have lower precedence.
@@ -367,7 +367,7 @@ def _keep_node(unit: str, home: Path) -> None:
 
 
 def _recording_only(machine: Machine, home: Path) -> Machine:
-    """Return a machine that only records the unit in ood's home, for packaged installations.
+    """Return a Machine that only records the unit in the state directory, for a packaged ood.
 
     The record is the unit that the service was last started with. A unit left by an earlier
     ``ood install`` would override the package's, so it is moved to become the first record.

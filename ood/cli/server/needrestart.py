@@ -1,4 +1,7 @@
-"""Has ood and its apps load updated system libraries without downtime; needrestart runs this."""
+"""The needrestart hook that reloads ood and its apps after a system library update.
+
+The reload causes no downtime.
+"""
 
 from __future__ import annotations
 
@@ -64,6 +67,7 @@ async def _refresh(invocation: Invocation) -> None:
 
 
 def main(home: str) -> None:
+    """Reload the service in ``home`` and its apps if they still use replaced system libraries."""
     try:
         run_coroutine(lambda: _refresh(Invocation(Output(sys.stdout, sys.stderr), home)))
     except OodError as error:

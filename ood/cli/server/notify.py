@@ -1,4 +1,4 @@
-"""``ood notify``: who is told of problems."""
+"""``ood notify``: manages notification channels."""
 
 from __future__ import annotations
 
@@ -193,7 +193,7 @@ def _given_server(output: Output, options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _ask_server(values: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the target with the user's answers."""
+    """Prompt for an SMTP server and sender; return the channel's settings with the answers."""
     ask: Callable[..., Any] = partial(click.prompt, err=True)
     with interruptible_prompt():
         server = ask("SMTP server of your mail provider (HOST or HOST:PORT)", value_proc=_server)

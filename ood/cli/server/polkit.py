@@ -1,4 +1,4 @@
-"""Keeps apps' users from having systemd start programs for them, outside of their confinement.
+"""Keeps apps' users from having systemd start programs for them, outside their sandbox.
 
 By default polkit lets every user enable lingering for itself. That starts its own service manager,
 which runs the units in its home, and whatever ``systemd-run --user`` asks for.

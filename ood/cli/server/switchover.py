@@ -43,7 +43,9 @@ STATUS_SECONDS_MAX = 10.0
 
 
 def bring_up(invocation: Invocation, restart: Callable[[], None], in_place: bool) -> list[str]:
-    """Switch the service to this ood; return the apps that were online and no longer are.
+    """Start or upgrade the service to the installed version, and wait for its apps.
+
+    Return the apps that were online before and no longer are.
 
     :param restart: restarts the service.
     :param in_place: whether a running service may be upgraded in place, keeping its apps running.
@@ -63,7 +65,10 @@ def bring_up(invocation: Invocation, restart: Callable[[], None], in_place: bool
 
 
 class ServiceSwitcher:
-    """The service of a home, looked up for each request because it may have restarted."""
+    """Upgrades or restarts the running service, and waits until it and its apps respond.
+
+    The service's port and token are looked up for each request, because it may have restarted.
+    """
 
     def __init__(self, reactor: Any, invocation: Invocation) -> None:
         self._reactor = reactor
@@ -76,7 +81,7 @@ class ServiceSwitcher:
         return await client.ask(request, timeout=timeout)
 
     async def switch(self, restart: Callable[[], None], in_place: bool) -> list[str]:
-        """See :func:`bring_up`."""
+        """Upgrade or restart the service; see :func:`bring_up`."""
         before = await self.online_apps()
         if not (in_place and await self.upgrade_in_place()):
             restart()

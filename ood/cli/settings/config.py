@@ -51,7 +51,7 @@ def _keys() -> dict[str, dict[str, str]]:
 
 
 class ConfigCommand(OodCommand):
-    """Also accepts ``--set KEY=VALUE``, like many other programs."""
+    """The click command for ``ood config``, which also accepts ``--set KEY=VALUE``."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Split ``KEY=VALUE`` into two arguments."""
@@ -177,6 +177,7 @@ def config_command(
 
 
 async def get_config(session: CommandContext, app: str | None, key: str) -> None:
+    """Print one setting of an app or of the service, or all settings if ``key`` is empty."""
     request: Request[responses.App | responses.Settings] = (
         routes.get_app_config(app) if app else routes.get_settings()
     )
@@ -203,7 +204,7 @@ def _defaults(*, app: bool) -> Mapping[str, object]:
 
 
 def set_settings(invocation: Invocation, changes: Mapping[str, str | None]) -> None:
-    """Change settings atomically; if the service is down, edit its home directly."""
+    """Change the service's settings atomically; if it is down, edit config.json directly."""
     try:
         invocation.run(lambda session: set_config(session, None, changes))
     except NotRunningError as fault:
@@ -257,7 +258,7 @@ async def set_config(
     secret: Collection[str] = (),
     overwrite: bool = False,
 ) -> None:
-    """Change keys atomically.
+    """Change an app's or the service's settings atomically, and print the new values.
 
     :param secret: keys whose values must not be shown.
     """
@@ -324,7 +325,7 @@ async def _show_service_effects(session: CommandContext, changes: Mapping[str, s
 def show_warnings(
     output: Output, result: responses.App | responses.Settings | responses.Reloaded
 ) -> None:
-    """Print what a change has opened, or fails to guard."""
+    """Print the API's warnings about a change of settings, such as weakened access rules."""
     for warning in result.get("warnings", ()):
         output.remark(warning)
 
@@ -364,7 +365,7 @@ def _show_new_advice(
 
 
 def warn_of_unverified_upstreams(session: CommandContext, configuration: responses.App) -> None:
-    """Warn of servers whose certificates aren't verified."""
+    """Warn of upstream servers whose certificates aren't verified."""
     for one in configuration["upstreams"]:
         if not one.get("verify", True):
             session.output.sentence(
@@ -443,7 +444,7 @@ def _lookup(values: Mapping[str, object], key: str, default: object = _REQUIRED)
 
 
 def degrade_if_unready(session: CommandContext, status: responses.AppStatus) -> None:
-    """Let the exit status say if an app's database or home page fails."""
+    """Make the command exit with status 3 if an app's database or home page is failing."""
     if trouble_with(status, NOT_READY):
         session.invocation.is_incomplete = True
 

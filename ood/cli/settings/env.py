@@ -50,7 +50,10 @@ def env_command(
 
 
 async def _variables(session: CommandContext, app: str, *needed: str) -> Mapping[str, str]:
-    """:raises NotFoundError: one of the ``needed`` variables isn't set."""
+    """Fetch an app's environment variables.
+
+    :raises NotFoundError: one of the ``needed`` variables isn't set.
+    """
     env = (await session.client.ask(routes.get_app_config(app)))["env"]
     for name in needed:
         if name not in env:

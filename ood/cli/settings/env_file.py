@@ -18,7 +18,7 @@ def read_env_file(path: str) -> dict[str, str]:
 
 
 def parse_env_file(content: str, path: str) -> dict[str, str]:
-    """Like :func:`read_env_file`, for a file that has been read."""
+    """Parse the text of a ``.env`` file into variables; ``path`` is used in error messages."""
     try:
         found = parse_dotenv(content, strict=True)
     except DotenvError as error:

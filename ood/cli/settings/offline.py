@@ -26,17 +26,17 @@ LOCK_PAUSE_SECONDS = 0.1
 
 
 def change_settings(path: Path, changes: Mapping[str, Any], fault: OodError) -> dict[str, Any]:
-    """Change settings atomically, directly in the home; return the new settings.
+    """Change a stopped service's settings atomically in config.json; return the new settings.
 
-    :param fault: why the service couldn't be asked; raised if it runs after all, or if the home
-        belongs to another user, whose service couldn't read the file.
+    :param fault: why the service couldn't be asked; raised if it runs after all, or if the state
+        directory belongs to another user, whose service couldn't read the file.
     :raises OodError: a change is invalid, or can't be written.
     """
     try:
         if path.stat().st_uid != os.geteuid():
             raise fault
     except FileNotFoundError:
-        # The default home is created: a port may have to change before the first start.
+        # The default directory is created: a port may have to change before the first start.
         if path != default_home().expanduser().absolute():
             raise fault from None
     except OSError:

@@ -52,7 +52,7 @@ FAILING_STATES = frozenset({"failed", "late"})
 def show_status_table(
     output: Output, apps: Sequence[responses.AppStatus], problems: Sequence[responses.Problem] = ()
 ) -> None:
-    """Show all apps, then the remarks that ``problems`` lack."""
+    """Print the table of ``ood status``, then any warnings not already in ``problems``."""
     rows = [row for app in apps for row in app_rows(app, repeat=not output.terminal)]
     output.table(COLUMNS, rows, NUMBERS)
     for app in apps:
@@ -245,7 +245,7 @@ def backups_failing(
 
 
 def backup_sentence(status: responses.BackupStatus, now: datetime) -> str:
-    """Return one sentence about the backups."""
+    """Summarize the state and age of the backups in one sentence, for ``ood status``."""
     good, state = status["good"], status["state"]
     last = f"the last good one is {format_age(good, now)} old" if good else "there is none yet"
     if state == "off":

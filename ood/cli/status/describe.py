@@ -54,6 +54,7 @@ NO_CERTIFICATE = {
 
 
 def app_details(app: responses.AppStatus) -> list[tuple[str, str]]:
+    """Return the ``(label, text)`` rows that ``ood status APP`` shows about an app."""
     pairs = (
         ("version", app["version"]),
         ("release", app["release"]),
@@ -110,7 +111,7 @@ def _https(certificate: responses.AppCertificate | None) -> str:
 
 
 def name_with_components(app: responses.AppStatus) -> str:
-    """Return an app's name together with the names of its parts."""
+    """Return an app's name together with the names of its components."""
     components = app.get("parts")  # absent on a machine with an older ood
     return f"{app['name']} (with {', '.join(components)})" if components else str(app["name"])
 
@@ -160,7 +161,7 @@ def is_healthy(app: responses.AppStatus, problems: Sequence[responses.Problem] =
 def apps_without_problems(
     apps: Iterable[responses.AppStatus], problems: Sequence[responses.Problem]
 ) -> list[responses.AppStatus]:
-    """Return the apps that no problem names.
+    """Return the apps that aren't affected by any of ``problems``.
 
     Their state still counts for exit statuses: they may be starting, or the service may be older.
     """
@@ -219,7 +220,7 @@ def _named(worker: responses.WorkerStatus) -> str:
 
 
 def machine_summary(entry: responses.AppStatusMachine) -> str:
-    """Return the number of an app's workers on a machine, or its state if it has none to count."""
+    """Format an app's workers on one machine as ``online/wanted``, or its state if it has none."""
     if entry["state"] == UNKNOWN:
         return "?"
     return f"{entry['online']}/{entry['wanted']}" if entry["wanted"] else str(entry["state"])
@@ -232,7 +233,7 @@ def closed_port_advice(app: responses.AppStatus) -> Iterable[str]:
 
 
 def advice_line(name: str, advice: responses.Advice) -> str:
-    """Return a recommendation, with its command if there is one."""
+    """Format a recommendation for an app, with the ``ood config`` command that applies it."""
     if not advice["key"]:
         return str(advice["text"])
     quoted = shlex.join((advice["key"], advice["value"]))
@@ -299,6 +300,7 @@ def task_sentence(app: responses.AppStatus, task: responses.TaskStatus) -> str:
 
 
 def task_lines(apps: Iterable[responses.AppStatus]) -> Iterable[str]:
+    """Yield a status line for each cron job and background worker of the running apps."""
     for app in apps:
         for task in tasks_of(app) if app["running"] else ():
             yield f"{app['name']}, {task['kind']} {task['name']}: {task_sentence(app, task)}"

@@ -65,12 +65,12 @@ def _aged(worker: responses.WorkerStatus, seconds: float) -> responses.WorkerSta
 
 
 class LiveApps:
-    """The state of some apps, or of all.
+    """Keeps the status of apps up to date by following the service's events.
 
-    :param names: of the apps; all if empty.
-    :ivar warning: why the state may be outdated; normally empty.
-    :ivar cluster: data about its machines; empty if there are none.
+    :param names: the apps to follow; all if empty.
     :param changed: called after every change.
+    :ivar warning: why the status may be outdated; normally empty.
+    :ivar cluster: the cluster's members and quorum; empty on a standalone server.
     """
 
     def __init__(

@@ -10,7 +10,7 @@ from ood.common.paths import SYSTEM_HOME, default_backup_location
 
 
 def restore_advice(home: Path) -> list[str]:
-    """Return how to restore the backups in the default location; empty if none are readable."""
+    """Return a hint on restoring from the default backup repository, if it has backups."""
     location = default_backup_location(home)
     try:
         backups = os.listdir(location / "snapshots")

@@ -29,7 +29,7 @@ from ood.traffic import access
 
 @dataclass(frozen=True)
 class LogFilter:
-    """Conditions for lines; those that are empty or None don't apply.
+    """Conditions that select log lines; those that are empty or None don't apply.
 
     :ivar since: earliest time, in the format of log lines.
     :ivar until: latest time.
@@ -110,7 +110,7 @@ def _matching(raw: Iterable[bytes], wanted: LogFilter) -> Iterator[responses.Log
 def last_matching_lines(
     home: Path, app: str, wanted: LogFilter, count: int
 ) -> list[responses.LogLine]:
-    """Return the last ``count`` matching lines, however far back they are."""
+    """Return the last ``count`` matching log lines, however far back they are."""
     file = _file(home, app, wanted)
     found: list[responses.LogLine] = []
     for path in (file.path, *_recent(file, wanted.since)):
@@ -124,7 +124,7 @@ def last_matching_lines(
 def all_matching_lines(
     home: Path, apps: Sequence[str], wanted: LogFilter
 ) -> Iterator[tuple[str, responses.LogLine]]:
-    """Yield all matching lines with their apps, in order of time.
+    """Yield all matching log lines with their apps, in order of time.
 
     Only one line of each app is in memory at a time.
     """

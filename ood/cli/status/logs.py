@@ -41,7 +41,9 @@ LOG_COLOURS = {"err": "red", "ood": "yellow"}
 
 @dataclass(frozen=True)
 class LogOptions:
-    """:ivar app: only this app; None: all.
+    """The parsed options of ``ood log``.
+
+    :ivar app: only this app; None: all.
     :ivar lines: number of lines; None: all since a given time, otherwise a screenful.
     :ivar follow: whether to wait for new lines.
     :ivar conditions: conditions for lines.
@@ -59,7 +61,7 @@ class LogOptions:
 
 
 async def show_log(session: CommandContext, wanted: LogOptions) -> None:
-    """Show the last lines, and new ones if following."""
+    """Print the latest matching log lines, and keep printing new ones with ``--follow``."""
     if wanted.app:
         apps = [wanted.app]
         status = await session.client.ask(routes.get_app(wanted.app))  # check that the app exists
@@ -177,13 +179,13 @@ def _show(output: Output, app: str, line: responses.LogLine, wanted: LogOptions)
 
 
 def origin_of(line: responses.LogLine) -> str:
-    """Return the worker that wrote a line, with its machine if there are several."""
+    """Return the worker that wrote a log line, with its machine if there are several."""
     instance = "-" if line["instance"] < 0 else str(line["instance"])
     return f"{line['machine']} {instance}" if "machine" in line else instance
 
 
 def parse_moment(option: str, text: str, now: datetime) -> str:
-    """Convert a time to the format of log lines.
+    """Convert a ``--since`` or ``--until`` value, such as ``2h``, to an RFC 3339 timestamp.
 
     :param now: the current time, in the default time zone.
     :raises click.BadParameter: the time is invalid.
@@ -213,7 +215,10 @@ def _moment(text: str, now: datetime) -> datetime:
 
 
 def compile_pattern(text: str, *, ignore_case: bool) -> re.Pattern[str]:
-    """:raises click.BadParameter: the pattern is invalid."""
+    """Compile the regular expression given with ``--grep``.
+
+    :raises click.BadParameter: the pattern is invalid.
+    """
     try:
         return re.compile(text, re.IGNORECASE if ignore_case else 0)
     except (re.error, RecursionError, OverflowError) as error:
@@ -267,7 +272,7 @@ def log_command(
 
 
 def filter_from_options(options: Mapping[str, Any]) -> LogFilter:
-    """Return the conditions in the options.
+    """Build a log filter from the options of ``ood log``.
 
     :raises click.UsageError: the options conflict.
     """

@@ -61,11 +61,11 @@ HELP = "↑ ↓ app    ← → log stream    q quit"
 
 @dataclass
 class MonitView:
-    """Content of the screen, without I/O.
+    """The state and rendering of the ``ood monit`` screen, without I/O.
 
     :ivar apps: all apps, by name.
     :ivar warning: why their state may be outdated.
-    :ivar cluster: data about its machines.
+    :ivar cluster: the cluster's members and quorum.
     :ivar selected: name of the app whose log is shown.
     :ivar log: its last lines.
     """

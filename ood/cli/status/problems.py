@@ -13,7 +13,7 @@ from ood.common.clock import wall_time
 
 
 async def ask_problems(session: CommandContext) -> list[responses.Problem]:
-    """Return the problems that last; an older service lists none."""
+    """Fetch the unresolved problems from the service; an older service reports none."""
     try:
         return (await session.client.ask(routes.list_problems()))["problems"]
     except ApiError as error:
@@ -25,6 +25,7 @@ async def ask_problems(session: CommandContext) -> list[responses.Problem]:
 def problems_of_apps(
     problems: Iterable[responses.Problem], apps: Collection[str]
 ) -> list[responses.Problem]:
+    """Return the problems that affect any of ``apps``."""
     return [problem for problem in problems if not {*problem["apps"]}.isdisjoint(apps)]
 
 
@@ -38,6 +39,7 @@ def is_reported(text: str, problems: Iterable[responses.Problem]) -> bool:
 
 
 def cause_of(problem: responses.Problem) -> str:
+    """Return a problem's cause, prefixed with its machine's name in a cluster."""
     where = f"On {problem['machine']}: " if problem["machine"] else ""
     return where + str(problem["cause"]).removeprefix(f"{problem['machine']}: ")
 

@@ -110,7 +110,7 @@ class KeyReader:
 
 
 class Screen:
-    """Shows the result of ``draw`` until the user quits.
+    """A full-screen terminal view that is redrawn with ``draw`` until the user quits.
 
     :param pressed: called with each key's action.
     :param every_second: called each second before drawing.

@@ -24,14 +24,14 @@ BACKUP_NOTES = {
 
 
 async def ask_storage(session: CommandContext, app: str) -> responses.AppStorage | None:
-    """Return None if the service can't tell, or is older than this command."""
+    """Fetch an app's disk usage and backup state; None if the service can't provide them."""
     with suppress(OodError):
         return await session.client.ask(routes.get_storage(app), timeout=ANSWER_SECONDS)
     return None
 
 
 def storage_details(storage: responses.AppStorage, now: datetime) -> Iterator[tuple[str, str]]:
-    """Yield labels and texts for an app's details."""
+    """Yield ``(label, text)`` rows about an app's last backup and disk usage."""
     if backup := storage["backup"]:
         good = backup["good"]
         text = (

@@ -61,7 +61,7 @@ class ClusterState(TypedDict, total=False):
 
 
 def app_rows(app: responses.AppStatus, *, repeat: bool) -> Iterable[list[str]]:
-    """Yield a row for each worker; without workers, one for the app.
+    """Yield an app's rows for ``ood status``: one per worker or upstream, or else just one.
 
     :param repeat: repeat the app's name in each row, for programs.
     """
@@ -87,6 +87,7 @@ def worker_rows(app: responses.AppStatus) -> tuple[list[str], list[list[str]]]:
 
 
 def worker_cells(worker: responses.WorkerStatus) -> dict[str, str]:
+    """Format a worker's status as table cells, keyed by column name."""
     return {
         "server": worker.get("machine", ""),
         "instance": str(worker["instance"]),
@@ -125,7 +126,7 @@ GAP = 3
 def show_cluster_table(
     output: Output, answer: responses.AppList, problems: Sequence[responses.Problem] = ()
 ) -> None:
-    """Show apps by machine, and remarks."""
+    """Print a cluster's status table of apps by machine, with any warnings."""
     for text in machine_problems(answer):
         if not is_reported(text, problems):
             output.sentence(text)
@@ -140,7 +141,7 @@ def show_cluster_table(
 def show_findings(
     output: Output, apps: Iterable[responses.AppStatus], problems: Sequence[responses.Problem]
 ) -> None:
-    """Show the security findings that no problem has, each with its command."""
+    """Print the apps' security findings with their remedies, except those in ``problems``."""
     for app in apps:
         own = problems_of_apps(problems, [app["name"]])
         for finding in app.get("findings", ()):  # an older ood has none
@@ -151,7 +152,7 @@ def show_findings(
 
 
 def machine_problems(cluster: ClusterState) -> Iterable[str]:
-    """Yield problems of the machines themselves; nothing without a cluster."""
+    """Yield messages about unreachable or unhealthy cluster members, and about lost quorum."""
     for one in cluster.get("machines", ()):
         if not one["answers"]:
             what = " (witness)" if one["witness"] else ""
@@ -174,6 +175,7 @@ def unreachable_servers(cluster: ClusterState) -> list[str]:
 
 
 def warn_of_unreachable(output: Output, servers: Iterable[str], what: str) -> None:
+    """Warn that ``what``, such as log lines, is missing for each unreachable server."""
     for name in servers:
         output.remark(f"{name} doesn't respond, so its {what} are not shown")
 
@@ -183,7 +185,7 @@ def cluster_table(
     machines: Sequence[responses.ClusterMachine],
     width: int | None,
 ) -> tuple[list[str], list[list[str]], set[str]]:
-    """Return headers, rows, and the columns with numbers.
+    """Build the table of apps by cluster member; return headers, rows and numeric columns.
 
     :param width: terminal width; None without a terminal.
     """
