@@ -47,7 +47,7 @@ _CLAUSE_END = re.compile(r"[;,.:]")
 
 
 def with_action_log(log: ActionLog, operation: Operation, handler: Handler) -> Handler:
-    """Return a handler that also records its requests.
+    """Wrap an API handler so that its requests are recorded in the history of actions.
 
     A request that one machine of a cluster passes on to another is recorded by the first.
     """
@@ -136,7 +136,10 @@ def _outcome(template: ActionTemplate, answer: object) -> Outcome:
 
 
 class RecordedResource(LeafResource):
-    """Records the successful changes of a resource that has no operations."""
+    """Wraps a web resource, and records its successful changes in the history of actions.
+
+    Used for resources whose routes aren't declared as operations.
+    """
 
     def __init__(self, log: ActionLog, kind: str, text: str, inner: IResource) -> None:
         self._log = log

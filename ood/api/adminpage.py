@@ -1,4 +1,4 @@
-"""``/ui/``: the web page's files, login and logout.
+"""``/ui/``: the web interface's files, login and logout.
 
 The files are public; their data comes from the API, which requires a session.
 """
@@ -52,7 +52,9 @@ COMPRESSED_LESS = 0.9
 
 @dataclass(frozen=True)
 class Asset:
-    """:ivar media_type: the file's media type.
+    """A static file of the web interface, held in memory and ready to serve.
+
+    :ivar media_type: the file's media type.
     :ivar etag: changes with the content.
     :ivar compressed: its content as gzip; None if that saves little.
     """
@@ -64,6 +66,7 @@ class Asset:
 
 
 def make_asset(content: bytes, suffix: str) -> Asset:
+    """Build an :class:`Asset` from a file's content, with its ETag and gzipped form."""
     smaller = gzip.compress(content, 9, mtime=0)
     worth = len(smaller) <= COMPRESSED_LESS * len(content)
     etag = f'W/"{hashlib.sha256(content).hexdigest()[:20]}"'
@@ -71,7 +74,7 @@ def make_asset(content: bytes, suffix: str) -> Asset:
 
 
 class Assets:
-    """The files in a directory, by their relative path."""
+    """Loads the web interface's static files from a directory; caches them until they change."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -114,7 +117,7 @@ POLICY = "; ".join(
 
 
 class AdminPage(LeafResource):
-    """Everything below ``/ui``."""
+    """The resource at ``/ui``, which serves the web interface's files, login and logout."""
 
     def __init__(self, sessions: Sessions, users: UserStore) -> None:
         self._sessions = sessions
@@ -209,6 +212,7 @@ def _layout() -> Asset:
 
 
 def form_fields(request: WebRequest) -> dict[str, str]:
+    """Parse a request's URL-encoded form body."""
     return dict(parse_qsl(request.content.read().decode("ascii", "replace")))
 
 
@@ -249,7 +253,7 @@ def _serve(request: WebRequest, asset: Asset) -> bytes:
 
 
 class RedirectToPage(LeafResource):
-    """Redirects browsers from the root to the page."""
+    """Redirects browsers from ``/`` to the web interface."""
 
     def render(self, request: WebRequest) -> bytes:
         return _redirect(request, UI_PATH)

@@ -3,7 +3,7 @@
 Every program on this machine, and every page in a browser on it, can reach a loopback port. So each
 request must name the loopback interface as Host (which excludes DNS rebinding; a tunnel may change
 the port), must not come from a page with another host or port (Origin), and must have the token
-from the service's home, a named token, or a session of the web page.
+from the state directory, a named token, or a session of the web interface.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ header. They don't exist here, and the error "wrong token" would be misleading.
 
 @dataclass(frozen=True)
 class Mount:
-    """An additional resource at the API's root.
+    """A resource mounted next to the API's routes, such as ``/ui``, with its token policy.
 
     :ivar resource: handles everything below its path segment.
     :ivar token_header: alternative header for the token.
@@ -124,7 +124,10 @@ class Mount:
 
 @implementer(IResource)
 class BranchResource:
-    """A resource that always delegates to a child: even ``/`` has a path segment, the empty one."""
+    """Base class for web resources that only route requests to children.
+
+    It never renders anything itself: even ``/`` has a path segment, the empty one.
+    """
 
     isLeaf = False
 
@@ -139,7 +142,7 @@ class BranchResource:
 
 
 class AuthenticatingRoot(BranchResource):
-    """The API's root: checks each request, then passes it on.
+    """The API's root resource, which checks each request's origin, credentials and size.
 
     :ivar inner: handles everything outside of mounts.
     :ivar mounts: additional resources by first path segment.
@@ -238,7 +241,7 @@ class AuthenticatingRoot(BranchResource):
                 )
 
     def _has_session(self, request: WebRequest, mount: Mount | None) -> bool:
-        """Whether the request comes from a logged in web page.
+        """Whether the request comes from a logged in web interface.
 
         Resources that check tokens themselves then get the token.
 
@@ -287,6 +290,7 @@ class AuthenticatingRoot(BranchResource):
 
 
 def set_default_headers(request: WebRequest) -> None:
+    """Set the caching and security headers that every API response carries."""
     request.setHeader("Server", "ood")
     request.setHeader("Cache-Control", "no-store")
     request.setHeader("X-Content-Type-Options", "nosniff")
@@ -294,7 +298,10 @@ def set_default_headers(request: WebRequest) -> None:
 
 
 def check_body_size(request: WebRequest) -> None:
-    """:raises BodyTooLargeError: the body is too long."""
+    """Reject a request whose body exceeded its size limit.
+
+    :raises BodyTooLargeError: the body is too long.
+    """
     if isinstance(request, LimitedRequest) and request.too_large:
         raise BodyTooLargeError(
             f"the request's body is longer than {request.body_bytes_max} bytes",
@@ -303,7 +310,10 @@ def check_body_size(request: WebRequest) -> None:
 
 
 def check_encoding(request: WebRequest) -> None:
-    """:raises BadRequestError: path or headers aren't UTF-8."""
+    """Check that a request's path and headers are valid UTF-8.
+
+    :raises BadRequestError: path or headers aren't UTF-8.
+    """
     try:
         for part in (*request.prepath, *request.postpath, request.path):
             part.decode("utf-8")
@@ -328,6 +338,7 @@ def is_local(request: WebRequest) -> bool:
 
 
 def bearer_token(request: WebRequest) -> str:
+    """Return the token in a request's ``Authorization: Bearer`` header, or an empty string."""
     scheme, _, token = (request.getHeader("authorization") or "").partition(" ")
     return token.strip() if scheme.lower() == "bearer" else ""
 

@@ -1,4 +1,4 @@
-"""Authenticates requests from the web page by session rather than by token.
+"""Authenticates requests from the web interface by session rather than by token.
 
 Besides the two secrets of :mod:`ood.api.sessions`, a request has to show that it comes from the
 page's own scripts: by a header that no form and no foreign page can send, and by the browser's own
@@ -59,6 +59,7 @@ def session_cookie_of(request: WebRequest) -> str | None:
 
 
 def session_key_of(request: WebRequest) -> str:
+    """Return the session key in a request's headers, or an empty string."""
     return request.getHeader(KEY_HEADER) or request.getHeader(KEY_HEADER_ALIAS) or ""
 
 
@@ -104,7 +105,10 @@ def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
 
 
 def identify_token_holder(request: WebRequest) -> None:
-    """Record who is behind a request without a session."""
+    """Attribute a request without a session to the system user in its header, if any.
+
+    The name is recorded in the history of actions, and grants nothing.
+    """
     login = unquote(request.getHeader(USER_HEADER) or "")[:LOGIN_LENGTH_MAX]
     if login and login.isprintable():
         request.who, request.actor = SystemUser(login=login), Actor(COMMAND, login)
@@ -113,7 +117,7 @@ def identify_token_holder(request: WebRequest) -> None:
 
 
 def actor_of(request: WebRequest) -> Actor | None:
-    """Return who has sent a request; None for another machine of the cluster."""
+    """Return a request's sender for the history of actions; None if it is a cluster member."""
     actor: Actor | None = getattr(request, "actor", None)
     return actor
 

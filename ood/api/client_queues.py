@@ -11,7 +11,7 @@ from ood.api.responses import TooManyRequestsError
 
 
 class ClientQueues:
-    """One queue for each client.
+    """Runs each client's expensive requests one at a time, in a bounded queue per client.
 
     :param what: the work, in the plural, for the error.
     :param queued_max: maximum length of a queue, including the one whose turn it is.

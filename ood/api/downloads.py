@@ -44,7 +44,7 @@ DOWNLOADS_MAX = 4
 PIECE_BYTES = 1 << 18
 """Bytes to read at a time, and so about the most that a slow client keeps in memory."""
 ROOM_SECONDS = 0.5
-"""Interval between looks at the disk's free space while a file is written."""
+"""Interval between checks of the disk's free space while a file is written."""
 
 WriteDump = Callable[[Path], Awaitable[DumpFile]]
 """``write(path)`` creates the file."""
@@ -52,7 +52,9 @@ WriteDump = Callable[[Path], Awaitable[DumpFile]]
 
 @dataclass
 class _Download:
-    """:ivar file: has no name, so that nothing is left if ood is killed.
+    """A complete file that is waiting to be downloaded, or is being sent.
+
+    :ivar file: has no name, so that nothing is left if ood is killed.
     :ivar request: None until the link is used.
     """
 
@@ -94,7 +96,10 @@ class _Sender:
 
 
 class Downloads(LeafResource):
-    """:param directory: takes files while they are written; it is emptied when ood starts."""
+    """Serves generated files, such as database dumps, through short-lived, single-use links.
+
+    :param directory: holds files while they are written; it is emptied when ood starts.
+    """
 
     def __init__(self, directory: Path | None, clock: IReactorTime) -> None:
         self._directory = directory
@@ -103,7 +108,7 @@ class Downloads(LeafResource):
         self._ready: dict[str, _Download] = {}
 
     async def offer(self, write: WriteDump) -> dict[str, object]:
-        """Have a file written; return its link, name, size and gaps.
+        """Create a file with ``write``; return its link, name, size and omissions.
 
         :raises OodError: it failed, or it would take the disk space that apps need.
         """

@@ -44,13 +44,13 @@ _encode = msgspec.json.Encoder().encode
 
 @dataclass(frozen=True)
 class EventFilter:
-    """A client's conditions for events.
+    """Selects the events that one client of the event stream receives.
 
-    :ivar kinds: kinds of events, including ``wants_status``; empty means all.
+    :ivar kinds: kinds of events, including ``status``; empty means all.
     :ivar app: only events about this app.
     :ivar last: number of past events to start with.
     :ivar seconds: duration of the stream; None: endless.
-    :ivar view: that of a client who is limited to some apps.
+    :ivar view: the response filter of a client who is limited to some apps.
     """
 
     kinds: frozenset[str] = frozenset()
@@ -73,13 +73,14 @@ class EventFilter:
 def encode_event(
     kind: str, data: object, id_: str = "", view: RestrictedView | None = None
 ) -> bytes:
+    """Encode ``data`` as a server-sent event, filtered through ``view`` if one is given."""
     data = data if view is None else view(data)
     head = f"id: {id_}\n" if id_ else ""
     return f"{head}event: {kind}\ndata: ".encode() + _encode(data) + b"\n\n"
 
 
 class EventStreams:
-    """All clients of the event stream.
+    """Broadcasts events and changes of app status to API clients as server-sent events.
 
     :param read_states: returns the state of all apps; the controller's by default.
     :param extras: returns more data for the state, by name.

@@ -25,22 +25,29 @@ def string_schema(description: str, **more: Any) -> Schema:
 
 
 def reference(name: str) -> Schema:
+    """Return a ``$ref`` to the named schema of the OpenAPI document."""
     return {"$ref": f"#/components/schemas/{name}"}
 
 
 def schema_of(kind: str, description: str, **more: Any) -> Schema:
+    """Return a JSON schema with the type ``kind`` and a description."""
     return {"type": kind, "description": description, **more}
 
 
 def array_of(items: Schema, **more: Any) -> Schema:
+    """Return the JSON schema of an array of ``items``."""
     return {"type": "array", "items": items, **more}
 
 
 def object_of(properties: Schema, required: Iterable[str] | None = None, **more: Any) -> Schema:
-    """:param required: by default all ``properties``."""
+    """Return the JSON schema of an object with the given properties.
+
+    :param required: by default all ``properties``.
+    """
     names = list(properties if required is None else required)
     return {"type": "object", "properties": properties, "required": names, **more}
 
 
 def nullable(schema: Schema) -> Schema:
+    """Return a JSON schema that allows null as well as ``schema``."""
     return {"anyOf": [schema, {"type": "null"}]}

@@ -18,7 +18,7 @@ from ood.errors import OodError
 
 
 class MemberRoutes(BranchResource):
-    """Routes for members only: below ``/cluster/``, with a resource for each feature.
+    """The routes below ``/cluster/`` that only cluster members use, one resource per feature.
 
     On the server::
 
@@ -56,7 +56,7 @@ class MemberRoutes(BranchResource):
 
 
 class MembersRoot(BranchResource):
-    """The root of the port for members.
+    """The root resource of the port on which cluster members call each other's API.
 
     Certificates identify both sides, so there is no token, and Host is irrelevant.
 

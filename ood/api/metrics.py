@@ -59,7 +59,7 @@ def _cumulative(metric: Histogram) -> list[tuple[str, int]]:
 
 
 async def render_metrics(clock: IReactorTime, metrics: Iterable[Measurement]) -> tuple[str, bytes]:
-    """Return media type and body of the response."""
+    """Render metrics in Prometheus' text format; return the media type and the body."""
     from prometheus_client import CONTENT_TYPE_LATEST  # noqa: PLC0415 - see the module's docstring
 
     named: dict[str, list[Measurement]] = {}
@@ -86,7 +86,10 @@ def _text(metrics: Sequence[Measurement], *, with_head: bool) -> bytes:
 
 
 class MetricsResource(LeafResource):
-    """:param collect: returns all current metrics."""
+    """The ``/metrics`` endpoint that Prometheus scrapes.
+
+    :param collect: returns all current metrics.
+    """
 
     def __init__(self, collect: CollectMetrics, clock: IReactorTime) -> None:
         self._collects = [collect]

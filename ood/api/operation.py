@@ -38,32 +38,32 @@ class Scope(Enum):
     """Whether users and tokens that are limited to some apps may use an operation."""
 
     SERVER = auto()
-    """No: it concerns the server, or isn't known to keep apps apart."""
+    """Refused: the operation concerns the server, or isn't known to keep apps apart."""
     APP = auto()
-    """If the path's ``{app}`` is one of theirs."""
+    """Allowed if the caller has access to the path's ``{app}``."""
     CALLER = auto()
-    """Yes: it concerns the caller, or has lists that :mod:`ood.api.access.view` filters."""
+    """Allowed: it concerns the caller, or has lists that :mod:`ood.api.access.view` filters."""
 
 
 class RunsOn(Enum):
-    """The machine of a cluster that carries out an operation."""
+    """Specifies which member of a cluster carries out an API operation."""
 
     THIS = auto()
-    """The one that is asked: the operation concerns that machine's own state."""
+    """The receiving machine: the operation concerns that machine's own state."""
     ANY = auto()
-    """The one that is asked: the operation concerns only what the machines share."""
+    """The receiving machine: the operation concerns only what the machines share."""
     ALL = auto()
-    """The one that is asked, which involves the others."""
+    """The receiving machine, which involves the others."""
     NEW_APP = auto()
-    """One that the new app's setting ``machines`` names; by default the one that is asked."""
+    """A machine that the new app's setting ``machines`` names; by default the receiving machine."""
     APP = auto()
-    """One that runs the app."""
+    """A machine that runs the app."""
     DATA = auto()
-    """One that runs the app, and has its parts and databases, if there is such a machine."""
+    """A machine that runs the app, and has its components and databases, if there is one."""
     DATA_OR_ANY = auto()
-    """Like :attr:`DATA` while that responds, otherwise the one that is asked."""
+    """Like :attr:`DATA` while that responds, otherwise the receiving machine."""
     DATABASE = auto()
-    """The one with the app's database in the path's ``{engine}``."""
+    """The machine with the app's database in the path's ``{engine}``."""
 
 
 STEPS = QueryParameter(
@@ -80,11 +80,11 @@ SelectApps = Callable[[str, Mapping[str, Any]], Sequence[object]]
 
 @dataclass(frozen=True)
 class ActionTemplate:
-    """Describes an operation's line in the history.
+    """Describes how an API operation is recorded in the history of actions.
 
     :ivar text: a format string with parameters of the path and keys of the body, never a secret
         one. By default, the first clause of the operation's summary.
-    :ivar outcome: judges a response that is no error.
+    :ivar outcome: derives the action's outcome from a successful response.
     :ivar loads_data: whether errors may quote data, which read-only users must not see.
     :ivar app_key: the body's key with the app that the line belongs to, instead of the path's.
     """
@@ -169,7 +169,7 @@ class Operation:
 
 
 class Dispatcher(Protocol):
-    """Has requests carried out at their operation's :class:`RunsOn`."""
+    """Routes an API request to the cluster member that should carry it out."""
 
     async def dispatch(
         self,
@@ -185,11 +185,11 @@ class Dispatcher(Protocol):
 
 
 def operation(route: str, answer: str = "", *, place: RunsOn, **fields: Any) -> Callable[[F], F]:
-    """Declare a method of :class:`OperationGroup` an :class:`Operation`; its docstring is the
-    summary.
+    """Declare a method of an :class:`OperationGroup` as the handler of an API route.
 
-    The method takes the request and the parameters in the path. It returns the value to respond
-    with, or ``b""`` after it has streamed the response.
+    Its docstring becomes the :class:`Operation`'s summary. The method takes the request and the
+    parameters in the path. It returns the value to respond with, or ``b""`` after it has streamed
+    the response.
     """
 
     def declare(method: Any) -> Any:
@@ -201,18 +201,19 @@ def operation(route: str, answer: str = "", *, place: RunsOn, **fields: Any) -> 
 
 
 def require_subsystem(subsystem: T | None, reason: str) -> T:
-    """Return an optional part of the service, or raise UnavailableError if it is absent."""
+    """Return an optional subsystem, or raise UnavailableError if it is absent."""
     if subsystem is None:
         raise UnavailableError(f"this service {reason}")
     return subsystem
 
 
 def stopping_error() -> UnavailableError:
+    """Return the error for a request that can't be completed because ood is shutting down."""
     return UnavailableError("ood is stopping", "try again when it is running")
 
 
 class OperationGroup:
-    """A group of operations, with their open responses."""
+    """Base class for related API handlers; ends their open responses at shutdown."""
 
     def __init__(self) -> None:
         self._open_streams: set[ResponseStream] = set()

@@ -12,20 +12,23 @@ from ood.model.data.snapshots import DataGap
 from ood.model.monitoring.actions import DONE, FAILED
 
 Response = Mapping[str, Any]
-"""A response that is no error, as JSON values; for a stream, its last line."""
+"""A successful response, as JSON values; for a stream, its last line."""
 Outcome = tuple[str, str] | None
 """An action's outcome and detail; None if nothing was done."""
 
 
 def done(_response: Response) -> Outcome:
+    """Return the default outcome for the history of actions: done, with no detail."""
     return DONE, ""
 
 
 def done_if_changed(response: Response) -> Outcome:
+    """Return the outcome "done" for the history of actions, or None if nothing changed."""
     return None if response.get("changed") is False else (DONE, "")
 
 
 def of_deployment(response: Response) -> Outcome:
+    """Return a deployment's outcome for the history of actions; None if nothing changed."""
     match response:
         case {"changed": False}:
             return None
@@ -35,6 +38,7 @@ def of_deployment(response: Response) -> Outcome:
 
 
 def of_first_deployment(response: Response) -> Outcome:
+    """Return a first deployment's outcome for the history: failed if the app didn't start."""
     match response:
         case {"notStarted": {"error": {"message": message}}}:
             return FAILED, f"the app is installed, but doesn't work: {message}"
@@ -42,6 +46,7 @@ def of_first_deployment(response: Response) -> Outcome:
 
 
 def of_rollback(response: Response) -> Outcome:
+    """Return a rollback's outcome for the history: failed if some data wasn't restored."""
     match response:
         case {"replaced": {"gaps": gaps}} if gaps:
             return FAILED, _describe_gaps(gaps)
@@ -51,20 +56,24 @@ def of_rollback(response: Response) -> Outcome:
 
 
 def of_snapshot(response: Response) -> Outcome:
+    """Return a snapshot's outcome for the history of actions, with its name or omissions."""
     if lacking := _describe_gaps(response.get("gaps", ())):
         return FAILED if response.get("failures") else DONE, lacking
     return DONE, response.get("name", "")
 
 
 def of_dump(response: Response) -> Outcome:
+    """Return a database dump's outcome for the history of actions, with any omissions."""
     return DONE, describe_gaps([DataGap(app="", text=text) for text in response.get("gaps", ())])
 
 
 def of_loading_dump(response: Response) -> Outcome:
+    """Return the outcome of loading a database dump for the history: failed if incomplete."""
     return (FAILED, "the dump was only partly loaded") if response.get("gaps") else (DONE, "")
 
 
 def of_backup(response: Response) -> Outcome:
+    """Return a backup's outcome for the history of actions, with any omissions."""
     match response:
         case {"result": {"gaps": gaps}}:
             return DONE, _describe_gaps(gaps)
@@ -72,6 +81,7 @@ def of_backup(response: Response) -> Outcome:
 
 
 def of_restore(response: Response) -> Outcome:
+    """Return a restore's outcome for the history: failed if data is missing or an app is down."""
     faults: list[str] = []
     if restored := response.get("result"):
         faults += (f"{app} was not restored" for app in restored["failed"])
@@ -81,6 +91,7 @@ def of_restore(response: Response) -> Outcome:
 
 
 def of_test_message(response: Response) -> Outcome:
+    """Return a test notification's outcome for the history: failed if any delivery failed."""
     results = response.get("results", ())
     missed = sum(bool(result["error"]) for result in results)
     return (FAILED, f"not reached: {missed} of {len(results)}") if missed else (DONE, "")

@@ -1,4 +1,4 @@
-"""The socket on which proxy processes pass on requests for the public domain, and their app for it."""
+"""Serves the web interface's public domain on a Unix socket behind the proxy processes."""
 
 from __future__ import annotations
 
@@ -54,13 +54,16 @@ WEB_INTERFACE_APP = App(
 
 
 class PublicRequest(LimitedRequest):
-    """A request that arrived on the public socket."""
+    """A request to the web interface's public domain, forwarded by a proxy process.
+
+    Without credentials it gets a smaller body limit. Idle response streams get heartbeats.
+    """
 
     is_public = True
     _sent_at_last_tick = -1
 
     def isSecure(self) -> bool:
-        """The guard refuses requests that didn't reach the proxy over HTTPS."""
+        """Return True: PublicRoot refuses requests that didn't reach the proxy over HTTPS."""
         return True
 
     def gotLength(self, length: int | None) -> None:
@@ -89,13 +92,14 @@ class PublicRequest(LimitedRequest):
 
 
 def public_site(api: Api, clock: IReactorTime) -> ApiSite:
+    """Return the twisted.web site that serves the API on the public domain."""
     site = ApiSite(api, clock, root=api.public_root)
     site.requestFactory = PublicRequest  # type: ignore[assignment]
     return site
 
 
 class PublicListener(MultiService):
-    """Listens once ``webDomain`` is set.
+    """Serves the API to the proxy processes on a Unix socket, once ``webDomain`` is set.
 
     :param path: the socket. Its directory is private, so proxy processes connect through the
         opener.

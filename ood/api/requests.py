@@ -58,11 +58,12 @@ def json_type(
 
 
 def one_of(*words: str) -> ValueType:
+    """Return a value type that accepts only the given strings."""
     return json_type({**TEXT, "enum": list(words)}, ", ".join(words), valid=words.__contains__)
 
 
 def whole_number(least: int, most: int) -> ValueType:
-    """Return the type of numbers in a query string."""
+    """Return a value type for an integer query parameter from ``least`` to ``most``."""
 
     def parse(text: str) -> int:
         if not (
@@ -95,7 +96,7 @@ class QueryParameter:
 
 
 def read_query(request: WebRequest, parameters: Sequence[QueryParameter]) -> dict[str, Any]:
-    """Return the values of all ``parameters`` by name.
+    """Parse and validate a request's query string; return each parameter's value or default.
 
     :raises InvalidError: with all errors.
     """
@@ -114,7 +115,7 @@ def read_query(request: WebRequest, parameters: Sequence[QueryParameter]) -> dic
 
 @dataclass(frozen=True)
 class RequestBody:
-    """A JSON object in a request.
+    """Declares the keys of a request's JSON body, for validation and for OpenAPI.
 
     :ivar name: the name of its schema in the OpenAPI document.
     :ivar missing: the error for a ``required`` key that is absent.
@@ -133,7 +134,10 @@ class RequestBody:
         return self.parse(json_body(request))
 
     def parse(self, given: Mapping[str, Any], others: Iterable[Fault] = ()) -> dict[str, Any]:
-        """:raises InvalidError: with all errors, including the ``others`` that the caller found."""
+        """Validate a decoded body, and return its parsed values.
+
+        :raises InvalidError: with all errors, including the ``others`` that the caller found.
+        """
         absent = (key for key in self.required if key not in given)
         faults = _unknown(given, self.keys)
         faults += (Fault(key, self.missing, self.keys[key].allowed) for key in absent)
@@ -194,7 +198,10 @@ def parse_struct(body: Mapping[str, Any], kind: type[T]) -> T:
 
 
 def peek_body(request: WebRequest) -> Mapping[str, Any]:
-    """Return the body, and leave it for the handler, which also refuses a wrong one."""
+    """Return a request's JSON body without consuming it; empty if it is invalid.
+
+    The handler reads the body again, and reports any error.
+    """
     try:
         return json_body(request)
     except OodError:

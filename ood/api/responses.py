@@ -29,7 +29,7 @@ class UnauthorizedError(OodError):
 
 
 class ForbiddenError(OodError):
-    """The request comes from a forbidden origin, or its user lacks the rights."""
+    """The request comes from a forbidden origin, or its user lacks the required role."""
 
     code = "forbidden"
     http_status = 403
@@ -57,6 +57,8 @@ class MethodNotAllowedError(OodError):
 
 
 class BodyTooLargeError(OodError):
+    """The request's body exceeds the size limit."""
+
     code = "too_large"
     http_status = 413
 

@@ -58,7 +58,9 @@ class Route(NamedTuple):
 
 
 class Router(LeafResource):
-    """:param routes: operations or plain routes with their handlers; paths begin where the
+    """A web resource that checks the caller's role and routes requests by method and path.
+
+    :param routes: operations or plain routes with their handlers; paths begin where the
     router is mounted.
     """
 
@@ -114,7 +116,7 @@ class Router(LeafResource):
     async def _in_turn(
         self, path: str, request: WebRequest, work: Callable[[], Coroutine[Any, Any, bytes | None]]
     ) -> bytes | None:
-        """Run a costly operation for one read-only user at a time, going round among them.
+        """Run a costly operation for one read-only user at a time, in round-robin order.
 
         A stream gives up its turn once it has sent its first part.
         """
@@ -211,6 +213,7 @@ def _failed(failure: Failure, request: WebRequest) -> bytes | None:
 
 
 def report_bug(failure: Failure, request: WebRequest) -> bytes:
+    """Log an unexpected failure in a handler, and return the body of a 500 response."""
     _log.failure("{path} failed", failure=failure, path=request.path)
     return error_response(
         request, InternalError("ood failed", "its log has the details; please report it")

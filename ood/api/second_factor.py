@@ -29,7 +29,9 @@ RECOVERY_BYTES = 10
 
 
 class UserInvitation(msgspec.Struct, frozen=True):
-    """:ivar digest: of the secret in its link.
+    """A pending invitation for a user to set up a password and a second factor.
+
+    :ivar digest: hash of the secret in the invitation's link.
     :ivar expires: Unix time.
     """
 
@@ -38,7 +40,9 @@ class UserInvitation(msgspec.Struct, frozen=True):
 
 
 class SecondFactor(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """:ivar recovery: digests of the unused recovery codes.
+    """A user's two-factor authentication state: the TOTP key and recovery codes.
+
+    :ivar recovery: digests of the unused recovery codes.
     :ivar used_step: the time step of the last accepted code; only later ones are valid.
     :ivar wrong: wrong codes since the last login.
     """
@@ -71,7 +75,7 @@ class SecondFactor(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tr
 
 
 def new_factor(key: bytes) -> tuple[SecondFactor, list[str]]:
-    """Return a factor, and its recovery codes."""
+    """Create a second factor for a TOTP key; return it with its new recovery codes."""
     codes = [secrets.token_bytes(RECOVERY_BYTES).hex("-", 2) for _ in range(RECOVERY_CODES)]
     return SecondFactor(key, frozenset(digest_of(_normalize(code)) for code in codes)), codes
 
@@ -87,7 +91,10 @@ def new_totp_key(user: str, domain: str) -> dict[str, object]:
 
 
 def parse_totp_key(text: str) -> bytes:
-    """:raises ValueError: the text is not in the format of :func:`new_totp_key`."""
+    """Decode a base32 TOTP key.
+
+    :raises ValueError: the text is not in the format of :func:`new_totp_key`.
+    """
     key = base64.b32decode(text)
     if len(key) != KEY_BYTES:
         raise ValueError("the key has the wrong length")

@@ -140,7 +140,9 @@ class _Connections(WrappingFactory):
 
 
 class ApiService(Service):
-    """:param site: the API.
+    """The Twisted service that serves the API on a socket, optionally with TLS.
+
+    :param site: the API.
     :param sock: a bound stream socket, owned by the service.
     :param reactor: accepts its connections.
     :param clock: times out the final responses at shutdown.

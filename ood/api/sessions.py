@@ -1,4 +1,4 @@
-"""Sessions of the web page.
+"""Sessions of the web interface.
 
 A session needs two secrets in different places. The cookie is inaccessible to scripts, but a
 browser sends it to every port of this host, including apps. The key is inaccessible to other ports:
@@ -43,7 +43,7 @@ class SessionSecrets:
 
 
 class Caller(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A session's user.
+    """The authenticated user or token behind an API request.
 
     :ivar name: empty for a login with the token, or a link made with it.
     :ivar read_only: whether they may not change anything.
@@ -60,7 +60,7 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class LimitedCaller(Caller, frozen=True, kw_only=True):
-    """A user or token that is limited to some apps: their viewer, or else their developer.
+    """A user or token with the viewer or developer role for certain apps only.
 
     :ivar grants: see :mod:`ood.model.access.grants`.
     """
@@ -69,13 +69,13 @@ class LimitedCaller(Caller, frozen=True, kw_only=True):
 
 
 class SystemUser(Caller, frozen=True, kw_only=True):
-    """A user of the ``ood`` command, or of a login link that it has made."""
+    """An API caller identified by Unix login: a user of ``ood`` or of its login link."""
 
     login: str
 
 
 TOKEN_HOLDER = Caller()
-"""A client with the token, which has all rights."""
+"""A client with the token, which has full access."""
 
 
 @dataclass
@@ -97,7 +97,7 @@ def digest_of(secret: str) -> bytes:
 
 
 class Sessions:
-    """All sessions and login links of this run of the service.
+    """The web interface's login sessions and single-use login codes, kept in memory.
 
     :param token: the API's token, which also allows a login.
     """

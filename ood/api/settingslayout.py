@@ -1,4 +1,4 @@
-"""Tells the web page where each setting goes; its values are in the OpenAPI document."""
+"""Tells the web interface where each setting goes; its values are in the OpenAPI document."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ood.model.settings.key import Group
 
 
 def settings_layout() -> bytes:
-    """Return the order of the groups, and the layout of each key by its schema's name, as JSON."""
+    """Return the JSON that tells the web interface how to group and display each setting."""
     tables = {
         schema: {name: _layout(key) for name, key in table.items() if not key.internal}
         for schema, table in (("App", APP_KEYS), ("Settings", SETTINGS_KEYS))

@@ -73,7 +73,7 @@ NO_MOUNTS: Mapping[str, Mount] = MappingProxyType({})
 
 @dataclass(frozen=True)
 class WebInterfaceFiles:
-    """Files of the web page.
+    """The paths at which the API stores its users, tokens and uploaded files.
 
     :ivar users: the file of users.
     :ivar tokens: the file of named API tokens.
@@ -96,11 +96,13 @@ NO_FILES = WebInterfaceFiles()
 
 
 class Api:
-    """The API as a resource. Operations respond with 503 if the part that they need is absent.
+    """Assembles the HTTP API: its handlers, authentication and root resources.
 
-    :ivar root: the resource: guard, mounts and routes.
+    Operations respond with 503 if the subsystem that they need is absent.
+
+    :ivar root: the resource: authentication, mounts and routes.
     :ivar public_root: the same for the public domain.
-    :ivar sessions: the web page's sessions.
+    :ivar sessions: the web interface's sessions.
     :param token: the clients' token.
     :param mounts: additional resources at the root, by first path segment.
     :param actions: the history, which gets a line for each change.
@@ -112,7 +114,7 @@ class Api:
     :ivar streams: the clients of the event stream.
     :ivar extras: returns additional data for the event stream.
     :ivar dispatcher: in a cluster, decides which machine carries out a request.
-    :ivar address_handlers: get the floating addresses in a cluster.
+    :ivar address_handlers: get the floating IPs in a cluster.
     :ivar cluster_handlers: get a way to query the other machines in a cluster.
     """
 

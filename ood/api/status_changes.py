@@ -39,7 +39,7 @@ def _change(before: Plain, now: Plain) -> Plain:
 
 
 class StatusTracker:
-    """The state last sent to clients."""
+    """Remembers the app status last sent to clients, and computes the changes since then."""
 
     def __init__(self) -> None:
         self._apps: dict[str, Plain] = {}
@@ -75,7 +75,7 @@ class StatusTracker:
 
 
 def change_for_app(change: Plain, app: str) -> Plain | None:
-    """Return the part of ``change`` about ``app``, None if there is none."""
+    """Narrow a status update to one app; return None if nothing is left to send."""
     apps = {name: one for name, one in change["apps"].items() if name == app}
     removed = [name for name in change["removed"] if name == app]
     extras = change.keys() - {"full", "apps", "removed"}

@@ -23,7 +23,7 @@ LINGER_SECONDS = 2.0
 
 
 def with_transcript(operation: Operation, handler: Handler) -> Handler:
-    """Return a handler that responds with text if a deployment's client accepts only that."""
+    """Wrap the deploy handler to stream a plain-text log to clients that ask for text/plain."""
     if operation.name != "deploy_app":
         return handler
 

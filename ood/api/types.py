@@ -23,7 +23,7 @@ URL_VARIABLE, TOKEN_VARIABLE = "OOD_API_URL", "OOD_API_TOKEN"
 """Environment variables that lead commands to another machine's API."""
 
 UI_PATH = "/ui/"
-"""Path of the web page."""
+"""Path of the web interface."""
 PAGE_HEADER = "X-Requested-With"
 """A header with the value :data:`PAGE_NAME` that the page's scripts send."""
 PAGE_NAME = "ood"
@@ -71,11 +71,11 @@ TOKEN_SECONDS_MAX = 3650 * 86_400
 UPLOAD_PIECE_BYTES = 1 << 20
 """Size of the parts of an upload: the most that the API takes."""
 UPLOAD_BYTES_MAX = 2 << 30
-"""Largest upload of the web page: 2 GiB."""
+"""Largest upload of the web interface: 2 GiB."""
 
 
 def app_path(app: str, *rest: str) -> str:
-    """Return the path of an app, or of something below it, without the prefix.
+    """Return the URL path of an app, or of something below it, without the prefix.
 
     :raises NotFoundError: no app can have that name.
     """
@@ -85,7 +85,7 @@ def app_path(app: str, *rest: str) -> str:
 
 
 def certificate_path(name: str, *rest: str) -> str:
-    """Return the path of a certificate, or of something below it, without the prefix.
+    """Return the URL path of a certificate, or of something below it, without the prefix.
 
     :raises NotFoundError: no certificate can have that name.
     """

@@ -1,4 +1,4 @@
-"""Files that the web page uploads: archives of sources, dumps of databases, and certificates.
+"""Files that the web interface uploads: archives of sources, dumps of databases, and certificates.
 
 A file is sent in chunks, one per request. That way the usual checks and size limit apply to each
 chunk, and the browser can show progress.
@@ -44,7 +44,9 @@ class _Upload:
 
 
 class Uploads:
-    """:param directory: a directory that nothing else uses.
+    """Temporary storage for files that API clients upload in chunks.
+
+    :param directory: a directory that nothing else uses.
     :param kept: the directory of files that stay until they are discarded.
     """
 

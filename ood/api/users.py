@@ -1,4 +1,4 @@
-"""Users of the web page, in ``users.json`` of ood's home, with hashed passwords."""
+"""Users of the web interface, in ``users.json`` in the state directory, with hashed passwords."""
 
 from __future__ import annotations
 
@@ -37,7 +37,10 @@ PENDING_MAX = 64
 
 
 class _StoredUser(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """:ivar grants: None if the user isn't limited to some apps."""
+    """A user's record in ``users.json``.
+
+    :ivar grants: None if the user isn't limited to some apps.
+    """
 
     password: str
     read_only: bool = False
@@ -65,7 +68,9 @@ def _from_file(entry: _StoredUser) -> _StoredUser:
 
 
 class UserStore:
-    """:param path: the users file; None disables persistence.
+    """Stores the web interface's users, and verifies their passwords.
+
+    :param path: the users file; None disables persistence.
     :raises StartupError: the file can't be read.
     """
 
@@ -169,7 +174,10 @@ class UserStore:
         return made
 
     def remove(self, name: str) -> None:
-        """:raises NotFoundError: there is no such user."""
+        """Delete a user.
+
+        :raises NotFoundError: there is no such user.
+        """
         if name not in self._entries:
             raise NotFoundError(f"there is no user {name}", "see: ood user list")
         self._save({key: entry for key, entry in self._entries.items() if key != name})
@@ -181,7 +189,7 @@ class UserStore:
         self._entries = dict(entries)
 
     async def check(self, name: str, password: str, source: object) -> Caller | None:
-        """Return the user; None, after a delay, if name or password is wrong.
+        """Verify a login; return the user, or None after a delay if it is wrong.
 
         Each source gets one guess at a time for each name, so that guessing is slow, but delays no
         other user, nor the same user from another source.
@@ -215,8 +223,10 @@ class UserStore:
 
 
 def check_user(name: str, password: str | None, *, known: bool, full: bool) -> None:
-    """Validate a user's data.
+    """Validate the name and password of a user of the web interface.
 
+    :param known: whether the user exists, so that the password is optional.
+    :param full: whether the maximum number of users has been reached.
     :raises InvalidError: with all errors.
     """
     faults = []

@@ -28,11 +28,14 @@ ASK = "ask the server's administrator"
 
 
 def insufficient_role_error(who: LimitedCaller) -> ForbiddenError:
+    """Return the error for a request that a developer's or viewer's role doesn't allow."""
     role = "viewer" if who.read_only else "developer"
     return ForbiddenError(f"{who.name} has the role {role}, which doesn't allow this", ASK)
 
 
 class AppAuthorizer:
+    """Authorizes the API requests of users and tokens that are limited to certain apps."""
+
     def __init__(self, grants: AppGrants, uploads: Uploads) -> None:
         self._grants = grants
         self._uploads = uploads
@@ -42,7 +45,7 @@ class AppAuthorizer:
     ) -> None:
         """Check a request, and attach the :class:`RestrictedView` that filters its response.
 
-        :param app: the one in the path.
+        :param app: the app named in the path, if any.
         :raises OodError: the caller may not do this.
         """
         if isinstance(operation, Operation) and operation.role is Role.ANYBODY:
@@ -58,14 +61,17 @@ class AppAuthorizer:
         if app is not None and operation.method != "GET":
             affected = covered_apps(self._grants.store.document, [app])
             await self._grants.check_sandboxes(affected, own)
-            await self._grants.ensure_grants(affected)  # parts may be newer than the grant
+            await self._grants.ensure_grants(affected)  # components may be newer than the grant
             own = self._own_apps(who, operation, app)  # it may have been deleted meanwhile
         request.view = RestrictedView(own, self._grants.store, operation)
 
     def _own_apps(
         self, who: LimitedCaller, operation: Operation, app: str | None
     ) -> frozenset[str]:
-        """:raises NotFoundError: ``app`` isn't among them, whether or not it exists."""
+        """Return the apps that the caller may access.
+
+        :raises NotFoundError: ``app`` isn't among them, whether or not it exists.
+        """
         own = self._grants.accessible_apps(who.grants)
         if app not in own and (app is not None or operation.scope is Scope.APP):
             hint = f"{who.name} has access to: {', '.join(sorted(own)) or 'no app'}"
@@ -94,7 +100,9 @@ class AppAuthorizer:
     def _end_with_access(
         self, request: WebRequest, who: LimitedCaller, operation: Operation, app: str | None
     ) -> None:
-        """Cut a response off when its app is lost, and the events of all apps when they differ.
+        """Abort a response when its caller loses access to the app.
+
+        A stream of all apps' events is aborted whenever the set of accessible apps changes.
 
         Clients of the events then reconnect, and get the complete state.
         """

@@ -1,4 +1,4 @@
-"""Gives access to apps, and checks that they can hold a developer."""
+"""Grants access to apps, and checks that their sandboxes can contain a developer's code."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ GRANT_BYTES = 12
 
 
 class AppGrants:
-    """:ivar other_sandboxes: in a cluster, asks the other machines."""
+    """Issues and resolves grants: the random IDs that give users and tokens access to apps.
+
+    :ivar other_sandboxes: in a cluster, fetches the sandbox status of the other machines.
+    """
 
     def __init__(self, controller: IController, store: IStore | None) -> None:
         self._controller = controller
@@ -34,7 +37,7 @@ class AppGrants:
         return granted_apps(self.store.document, grants)
 
     def accessible_apps(self, grants: Collection[str]) -> frozenset[str]:
-        """Return the granted apps with their previews, and the parts of both."""
+        """Return the granted apps with their previews, and the components of both."""
         document, names = self.store.document, self.app_names(grants)
         previews = (name for name, app in document.apps.items() if app.preview_of in names)
         return covered_apps(document, [*names, *previews])
@@ -42,7 +45,7 @@ class AppGrants:
     async def issue(self, names: Sequence[str], *, read_only: bool) -> tuple[str, ...]:
         """Return the grants for some apps.
 
-        :raises OodError: one doesn't exist, or a developer could get out of it.
+        :raises OodError: an app doesn't exist, or a developer could escape its sandbox.
         """
         apps = covered_apps(self.store.document, names)
         if not read_only:

@@ -27,7 +27,10 @@ TOKENS_MAX = 1000
 
 
 class StoredToken(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar digest: SHA-256, which is enough for a random secret."""
+    """An API token's record in ``tokens.json``: its hash, access and lifetime.
+
+    :ivar digest: SHA-256, which is enough for a random secret.
+    """
 
     digest: bytes
     grants: tuple[str, ...]
@@ -37,8 +40,10 @@ class StoredToken(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class TokenStore:
-    """:param path: None disables persistence.
-    :ivar stored: by name, including those that have expired.
+    """Creates, stores, revokes and authenticates named API tokens.
+
+    :param path: None disables persistence.
+    :ivar stored: the tokens by name, including those that have expired.
     :raises StartupError: the file can't be read.
     """
 
@@ -79,7 +84,10 @@ class TokenStore:
         return secret
 
     def revoke(self, name: str) -> None:
-        """:raises NotFoundError: there is no such token."""
+        """Delete a token, and abort its open requests.
+
+        :raises NotFoundError: there is no such token.
+        """
         if name not in self.stored:
             raise NotFoundError(f"there is no token {name}", "see: ood token list")
         self._save({other: token for other, token in self.stored.items() if other != name})
@@ -103,7 +111,7 @@ class TokenStore:
         return None
 
     def track_request(self, name: str, request: WebRequest) -> None:
-        """Tie a request to its token, so that it doesn't outlast that."""
+        """Register a request to be aborted when its token expires or is revoked."""
         self._requests[request] = name
         _ = request.notifyFinish().addBoth(lambda _: self._requests.pop(request))
         if expires := self.stored[name].expires:

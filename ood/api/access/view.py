@@ -1,4 +1,4 @@
-"""Removes other apps from all that is sent to a caller who is limited to some."""
+"""Filters the responses for callers who are limited to certain apps."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ _WORD = re.compile(r"\w(?:[\w.-]*\w)?")
 
 @dataclass(frozen=True, eq=False)
 class RestrictedView:
-    """:ivar apps: the caller's."""
+    """A response filter that hides the apps and settings that a caller may not see.
+
+    :ivar apps: the apps that the caller may access.
+    """
 
     apps: frozenset[str]
     store: IStore
@@ -74,7 +77,7 @@ class RestrictedView:
         return entries
 
     def _masked(self, value: Any, key: str) -> object:
-        """Replace the names of other apps in ood's own sentences, and empty fields with one."""
+        """Mask other apps' names in ood's own messages, and blank fields that name such an app."""
         if isinstance(value, dict):
             if value.get("stream", "ood") != "ood":  # a line that the app has logged
                 return value
@@ -100,6 +103,6 @@ def _apps_of(entry: Any) -> list[str]:
 
 
 def view_of(request: WebRequest) -> RestrictedView | None:
-    """Return the view of a request's caller; None if the caller sees all apps."""
+    """Return the response filter for a request's caller; None if the caller sees all apps."""
     view: RestrictedView | None = getattr(request, "view", None)
     return view

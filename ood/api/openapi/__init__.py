@@ -95,6 +95,7 @@ def _metrics_paths() -> Schema:
 
 @lru_cache(maxsize=1)
 def openapi_document() -> dict[str, Any]:
+    """Return the OpenAPI 3.1 description of the whole API."""
     paths: dict[str, Schema] = {}
     for operation in (*OPERATIONS, *CLUSTER_OPERATIONS):
         paths.setdefault(operation.path, {})[operation.method.lower()] = _operation(operation)

@@ -89,7 +89,7 @@ def _parameters(method: str, path: str) -> list[Schema]:
 
 
 def layer4_paths() -> Schema:
-    """Return the balancer's part of ``paths``."""
+    """Return the OpenAPI ``paths`` of the L4 load balancer's routes."""
     paths: dict[str, Schema] = {}
     for name, method, path, summary, body, answer in ROUTES:
         described: Schema = {
@@ -107,7 +107,7 @@ def layer4_paths() -> Schema:
 
 
 def layer4_security() -> Schema:
-    """Return additional ways to send the token to these routes."""
+    """Return the extra OpenAPI security schemes that the L4 load balancer's routes accept."""
     names = {"auth": "X-AUTH-TOKEN", "nanobox": "X-NANOBOX-TOKEN"}
     locations = {"Header": "header", "Query": "query"}
     return {
@@ -129,7 +129,7 @@ def _statistics(*, of_server: bool) -> Schema:
 
 
 def layer4_schemas() -> Schema:
-    """Return the schemas to which the paths refer."""
+    """Return the OpenAPI schemas of the L4 load balancer's requests and responses."""
     template = "#/components/schemas/L4{name}"
     _, models = msgspec.json.schema_components([Service], ref_template=template)
     schemas = {f"L4{name}": schema for name, schema in models.items()}

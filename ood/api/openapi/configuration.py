@@ -19,6 +19,7 @@ TEXT_LIKE = ("string", "number")
 
 
 def settings_schemas() -> Schema:
+    """Return the OpenAPI schemas for reading and changing app and service settings."""
     return {
         "App": _configuration(APP_KEYS, App),
         "NewApp": _new_app(),

@@ -54,6 +54,7 @@ LISTS = {
 
 
 def response_schemas() -> Schema:
+    """Return the OpenAPI schemas that aren't generated from a class, by name."""
     restarts = "Whether this ood restarts itself in a moment; otherwise the user has to restart it."
     return {
         **{name: object_of({key: array_of(reference(of))}) for name, (key, of) in LISTS.items()},

@@ -1,4 +1,4 @@
-"""The released names of schemas, which generated clients use, where the class has another."""
+"""Maps class names to the released schema names, on which generated clients depend."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ SCHEMA_NAMES = {
 
 
 def with_released_names(schemas: Schema) -> Schema:
-    """Rename schemas that were generated from classes, and the references to them."""
+    """Rename OpenAPI schemas, and references to them, from class names to released names."""
     renamed = {SCHEMA_NAMES.get(name, name): schema for name, schema in schemas.items()}
     return {name: {**_rename_references(schema), "title": name} for name, schema in renamed.items()}
 

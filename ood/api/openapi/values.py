@@ -58,6 +58,7 @@ from ood.model.values.node_versions import NodeUpdate, NodeUse
 
 
 def struct_schemas() -> Schema:
+    """Return the OpenAPI schemas generated from the model's structs, by name."""
     _, models = msgspec.json.schema_components(
         [
             Action,

@@ -120,6 +120,8 @@ class AppChangeHandlers(OperationGroup):
 
 
 class AppHandlers(AppChangeHandlers):
+    """API handlers that create, configure, start, stop, scale and delete apps."""
+
     @operation(
         "POST /apps",
         "App",

@@ -37,6 +37,8 @@ def _replaced_apps(_app: str, order: Mapping[str, Any]) -> list[object]:
 
 
 class BackupHandlers(OperationGroup):
+    """API handlers that create, list, test and restore backups."""
+
     def __init__(self, backups: IBackups | None) -> None:
         super().__init__()
         self._subsystem = backups
@@ -159,7 +161,10 @@ class BackupHandlers(OperationGroup):
 
 
 def explain_cancellation(failure: Failure) -> Failure:
-    """Add the reason to a cancellation error: only service shutdown cancels this work."""
+    """Errback that turns a cancellation into the error "ood is stopping".
+
+    Only the service's shutdown cancels the work that it is used for.
+    """
     if isinstance(failure.value, CancelledError):
         raise stopping_error()
     return failure
@@ -176,7 +181,10 @@ def _restore_order(request: WebRequest) -> RestoreOrder:
 
 
 def _checked(repository: str) -> str:
-    """:raises InvalidError: the place is invalid; an empty one means the current place."""
+    """Validate a backup repository's address; an empty one means the current repository.
+
+    :raises InvalidError: the address is invalid.
+    """
     try:
         return str(REPOSITORY.parse(repository)) if repository else ""
     except ValueError as error:
@@ -184,6 +192,8 @@ def _checked(repository: str) -> str:
 
 
 class MoveHandlers(OperationGroup):
+    """API handlers that move an app to or from this server."""
+
     def __init__(self, moves: IMoves | None) -> None:
         super().__init__()
         self._subsystem = moves

@@ -53,6 +53,8 @@ NEW_CERTIFICATE = RequestBody(
 
 
 class CertificateHandlers(OperationGroup):
+    """API handlers that list, add, renew, revoke and remove TLS certificates."""
+
     def __init__(self, certificates: ICertificateAdmin | None, uploads: Uploads) -> None:
         super().__init__()
         self._certificates = certificates

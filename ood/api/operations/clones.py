@@ -41,6 +41,8 @@ _streamed = partial(
 
 
 class CloneHandlers(OperationGroup):
+    """API handlers that clone an app, or rehearse its update on a temporary clone."""
+
     def __init__(self, controller: IController, clones: IClones | None) -> None:
         super().__init__()
         self._controller, self._clones = controller, clones

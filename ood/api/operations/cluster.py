@@ -36,7 +36,9 @@ def _no_founder() -> IClusterFounder:
 
 @dataclass(frozen=True)
 class ClusterAccess:
-    """:ivar admin: the cluster of this machine, if any.
+    """The objects through which the API manages this server's cluster, or creates or joins one.
+
+    :ivar admin: the cluster of this machine, if any.
     :ivar founder: returns the object that creates or joins one; its import is expensive.
     """
 
@@ -49,7 +51,10 @@ async def _as_known(status: ClusterStatus) -> ClusterStatus:
 
 
 class ClusterHandlers(OperationGroup):
-    """:ivar refreshed: queries the other machines; returns the current state of the cluster."""
+    """API handlers that create, join, leave, inspect and back up a cluster.
+
+    :ivar refreshed: queries the other machines; returns the current state of the cluster.
+    """
 
     def __init__(self, access: ClusterAccess) -> None:
         super().__init__()
@@ -185,7 +190,10 @@ class ClusterHandlers(OperationGroup):
 
 
 class FloatingIpHandlers(OperationGroup):
-    """:ivar addresses: None outside a cluster."""
+    """API handlers that list, add and remove a cluster's floating IPs.
+
+    :ivar addresses: None outside a cluster.
+    """
 
     def __init__(self) -> None:
         super().__init__()

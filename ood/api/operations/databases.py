@@ -59,6 +59,8 @@ REMOVAL = RequestBody("DatabaseRemoval", {"overwrite": _OVERWRITE})
 
 
 class DatabaseHandlers(OperationGroup):
+    """API handlers that list, add, remove, dump and load apps' databases."""
+
     def __init__(
         self, controller: IController, admin: IDatabaseAdmin | None, downloads: Downloads
     ) -> None:

@@ -35,6 +35,8 @@ def _is_text(value: object) -> bool:
 
 
 class IncidentHandlers(OperationGroup):
+    """API handlers that dismiss an app's intrusion alerts and rotate its secrets."""
+
     def __init__(self, controller: IController, incidents: IIncidentCommands | None) -> None:
         super().__init__()
         self._controller = controller

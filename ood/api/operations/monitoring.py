@@ -149,10 +149,13 @@ SearchLog = Callable[[WebRequest, str], Awaitable[bytes]]
 
 
 def requested_hours(request: WebRequest) -> int:
+    """Return the ``hours`` query parameter of a request for an app's statistics."""
     return int(read_query(request, HISTORY_QUERY)["hours"])
 
 
 class MonitoringHandlers(OperationGroup):
+    """API handlers for apps' status, crashes, statistics, logs and events."""
+
     def __init__(
         self,
         controller: IController,

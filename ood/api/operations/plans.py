@@ -33,6 +33,8 @@ def _result(plans: Mapping[str, Plan]) -> object:
 
 
 class PlanHandlers(AppChangeHandlers):
+    """API handlers that return the plan of an app's current release or next deployment."""
+
     @operation(
         "GET /apps/{app}/plan",
         "Plan",

@@ -31,6 +31,8 @@ SILENCE = RequestBody("Silence", {"seconds": _SECONDS}, required=("seconds",))
 
 
 class ProblemHandlers(OperationGroup):
+    """API handlers that list and silence problems, and report the server's resource usage."""
+
     def __init__(
         self, problems: IProblems | None, usage: Callable[[], MachineUsage] | None = None
     ) -> None:

@@ -119,6 +119,7 @@ def _order(body: Mapping[str, Any]) -> DeployOrder:
 
 
 def parse_order_with_config(body: Mapping[str, Any]) -> tuple[DeployOrder, Mapping[str, Any]]:
+    """Parse a request body into deployment options and the app settings in its ``config``."""
     order = _order({key: value for key, value in body.items() if key != "config"})
     config = body.get("config", {})
     if not isinstance(config, dict):
@@ -127,7 +128,7 @@ def parse_order_with_config(body: Mapping[str, Any]) -> tuple[DeployOrder, Mappi
 
 
 def parse_init_order(body: Mapping[str, Any]) -> tuple[DeployOrder, Mapping[str, Any]]:
-    """Return the order and the settings of a new app."""
+    """Parse the request body for a new app into deployment options and app settings."""
     order, config = parse_order_with_config(body)
     if order.security:
         raise InvalidError([Fault("security", "needs an existing app", "false")])
@@ -135,6 +136,8 @@ def parse_init_order(body: Mapping[str, Any]) -> tuple[DeployOrder, Mapping[str,
 
 
 class ReleaseHandlers(AppChangeHandlers):
+    """API handlers that deploy apps, list their releases and scan them for vulnerabilities."""
+
     @operation("GET /apps/{app}/push-hook", "PushHook", errors=(409,), place=RunsOn.ANY)
     async def get_push_hook(self, _request: WebRequest, app: str) -> object:
         """Configuration for the push webhook of GitHub, GitLab or Gitea, which deploys the app if
@@ -233,7 +236,10 @@ class ReleaseHandlers(AppChangeHandlers):
     async def _deploy(
         self, request: WebRequest, app: str, begin: StartDeployment, more: Mapping[str, object]
     ) -> bytes:
-        """:param more: further keys of the last object, which are read at the end."""
+        """Run a deployment, and stream its progress to the client.
+
+        :param more: further keys of the last object, which are read at the end.
+        """
         if self._stopping:
             raise stopping_error()
         stream = ProgressStream[AppStatus](request, **read_query(request, DETACHED_QUERY))
@@ -263,9 +269,7 @@ class ReleaseHandlers(AppChangeHandlers):
 
 
 class BuildHandlers(OperationGroup):
-    """Operations for builds, which belong to the service rather than to the client that started
-    them.
-    """
+    """API handlers that list, follow and cancel builds, whichever client started them."""
 
     def __init__(self, controller: IController, builds: IBuilds | None) -> None:
         super().__init__()

@@ -17,6 +17,8 @@ RENAME = RequestBody(
 
 
 class RenameHandlers(OperationGroup):
+    """The API handler that renames an app."""
+
     def __init__(self, controller: IController, renames: IRenames | None) -> None:
         super().__init__()
         self._controller, self._renames = controller, renames

@@ -28,7 +28,10 @@ def _named_app(_app: str, body: Mapping[str, Any]) -> list[object]:
 
 
 class ServiceHandlers(OperationGroup):
-    """:param document: returns the OpenAPI document."""
+    """API handlers for the service itself: settings, notifications, upgrades and health.
+
+    :param document: returns the OpenAPI document.
+    """
 
     def __init__(self, controller: IController, document: Callable[[], Schema]) -> None:
         super().__init__()

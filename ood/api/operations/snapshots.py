@@ -62,6 +62,8 @@ def _rollback_action(body: Mapping[str, Any]) -> ActionTemplate:
 
 
 class SnapshotHandlers(AppChangeHandlers):
+    """API handlers for an app's snapshots, rollbacks and disk usage."""
+
     def __init__(
         self,
         controller: IController,

@@ -55,6 +55,8 @@ class Token(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class TokenHandlers(OperationGroup):
+    """API handlers that list, create and revoke named API tokens."""
+
     def __init__(self, tokens: TokenStore, grants: AppGrants) -> None:
         super().__init__()
         self._tokens = tokens

@@ -61,6 +61,8 @@ def _owner(request: WebRequest) -> LimitedCaller | None:
 
 
 class WebInterfaceHandlers(OperationGroup):
+    """API handlers for the web interface's logins, users and file uploads."""
+
     def __init__(
         self,
         sessions: Sessions,

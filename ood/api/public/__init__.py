@@ -1,1 +1,1 @@
-"""The web page and the API on ``webDomain``."""
+"""The web interface and the API on ``webDomain``."""

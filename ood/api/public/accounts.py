@@ -25,7 +25,10 @@ NEXT_CODE = "the next code of your authenticator app"
 
 
 class PublicAccounts:
-    """:ivar now: the wall clock, which authenticator apps use too."""
+    """Handles invitations and two-factor logins for the web interface's public domain.
+
+    :ivar now: the wall clock, which authenticator apps use too.
+    """
 
     log = Logger(namespace="ood.api")
 
@@ -74,7 +77,10 @@ class PublicAccounts:
         return self._users.who(name), recovery_codes
 
     async def log_in(self, name: str, password: str, code: str, client: str) -> Caller:
-        """:raises OodError: the login is refused."""
+        """Check a user's password and one-time or recovery code; return the user.
+
+        :raises OodError: the login is refused.
+        """
         factor = self._users.factor(name)
         # Only a recovery code skips the limit: a one-time code could then be guessed uncounted.
         if self._logins >= LOGINS_MAX and not (factor and factor.is_recovery_code(code)):

@@ -15,8 +15,10 @@ from ood.api.sessions import Sessions
 
 
 class PublicRoot(AuthenticatingRoot):
-    """:param local: has the routes and mounts, which a cluster replaces with its own.
-    :param page: takes the place of its ``/ui``.
+    """The API's root resource on the public domain, which refuses the root token.
+
+    :param local: the loopback root, whose routes and mounts are used; a cluster replaces them.
+    :param page: the resource to serve at ``/ui`` instead of the local one.
     :ivar domain: the setting ``webDomain``; without it, all requests are refused.
     """
 
@@ -54,7 +56,7 @@ class PublicRoot(AuthenticatingRoot):
         return hosts_with_port(request, (self.domain,))
 
     def _needs_no_token(self, request: WebRequest, mount: Mount | None) -> bool:
-        """Leave no check to a mount that would accept the root token."""
+        """Whether a request needs no token; false for mounts that would accept the root token."""
         return not (mount and mount.token_header) and super()._needs_no_token(request, mount)
 
     def _check_token(self, request: WebRequest, token_header: str) -> None:  # noqa: ARG002

@@ -28,6 +28,8 @@ LOGIN_PATH = f"{UI_PATH}login"
 
 
 class PublicPage(AdminPage):
+    """The web interface on the public domain, with invitations and two-factor login."""
+
     log = Logger(namespace="ood.api")
 
     def __init__(self, sessions: Sessions, users: UserStore, accounts: PublicAccounts) -> None:
