@@ -1,1 +1,1 @@
-"""Sends event notifications to programs and webhooks."""
+"""Sends notifications by email, and to chats, webhooks and programs."""

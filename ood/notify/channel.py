@@ -1,4 +1,4 @@
-"""The queue of a notification target: kept on disk, and sent in order with retries."""
+"""The queue of a notification channel: kept on disk, and sent in order with retries."""
 
 from __future__ import annotations
 
@@ -21,21 +21,23 @@ from ood.notify.core.coalesce import DISTINCT, Coalescer, Notification
 from ood.notify.senders import SendError
 
 QUEUE_MAX = 100
-"""Maximum number of messages that wait for a target; the oldest are dropped first."""
+"""Maximum number of messages that wait for a channel; the oldest are dropped first."""
 KEPT_FOR = timedelta(days=3)
 """Age at which an undelivered message is dropped: it outlasts a weekend."""
 RETRY_SECONDS = (2.0, 8.0, 30.0, 60.0, 120.0, 300.0)
 """Delays before retries; the last one repeats."""
 FAILURES_COUNTED = 2
-"""Failures in a row from which a target counts as failing."""
+"""Failures in a row from which a channel counts as failing."""
 LOG_AGAIN_SECONDS = 600.0
-"""Interval between log lines about failures of the same target."""
+"""Interval between log lines about failures of the same channel."""
 
 SendNotification = Callable[[NotifyTarget, Notification], Awaitable[None]]
 
 
 class Outbox(msgspec.Struct, frozen=True):
-    """:ivar waiting: the messages, oldest first.
+    """A notification channel's undelivered messages and last error, as stored on disk.
+
+    :ivar waiting: the messages, oldest first.
     :ivar error: why the last attempt failed; empty if it didn't.
     :ivar failures: attempts in a row that failed, up to :data:`FAILURES_COUNTED`.
     """
@@ -46,11 +48,13 @@ class Outbox(msgspec.Struct, frozen=True):
 
 
 class ChannelQueue:
-    """Sends nothing until :meth:`start`. Without space for its file, it works from memory.
+    """A persistent queue that delivers one notification channel's messages, with retries.
+
+    Sends nothing until :meth:`start`. Without space for its file, it works from memory.
 
     :param path: keeps the outbox between runs.
     :param send: sends a message once; raises SendError.
-    :param explain: adds what is known to a new message.
+    :param explain: adds diagnostics to a new message.
     :param now: returns the wall-clock time.
     """
 
@@ -154,7 +158,7 @@ class ChannelQueue:
             self._idle.release()
 
     async def _attempt(self, batch: Notification) -> bool:
-        """Return whether the message is dealt with: taken, or refused for good."""
+        """Send a message once; return whether it was accepted or permanently rejected."""
         try:
             await self._send(self.target, batch)
         except SendError as error:
@@ -169,9 +173,9 @@ class ChannelQueue:
         return True
 
     def record_attempt(self, error: str, *, is_final: bool = False) -> None:
-        """Record the result of an attempt to reach the target; after a success, retry at once.
+        """Record the result of an attempt to reach the channel; after a success, retry at once.
 
-        :param is_final: whether this error alone makes it a failing target.
+        :param is_final: whether this error alone makes it a failing channel.
         """
         failures = FAILURES_COUNTED if is_final else min(self.outbox.failures + 1, FAILURES_COUNTED)
         self._save(error=error, failures=failures if error else 0)

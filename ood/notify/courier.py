@@ -30,7 +30,7 @@ from typing import Any
 STEP_SECONDS = 20.0
 """Timeout of each step of a conversation with a server, and of each program."""
 QUEUE_LOOK_SECONDS = 0.5
-"""Interval between looks at Postfix's queue during a test."""
+"""Interval between checks of Postfix's queue during a test."""
 REASON_CHARACTERS_MAX = 400
 """Longest reason; servers' replies can take many lines."""
 SENDMAIL_PATH = "/usr/sbin:/usr/lib"
@@ -71,6 +71,7 @@ def compose_email(job: DeliveryJob, sender: str) -> bytes:
 
 
 def send_by_smtp(job: DeliveryJob) -> None:
+    """Send a notification email through the SMTP server that ``job`` specifies."""
     server = job["smtp"]
     name = f"{server['host']}:{server['port']}"
     user = server.get("user", "")
@@ -197,7 +198,10 @@ def _check(program: str, status: int | None, output: str) -> None:
 
 
 def send_by_sendmail(job: DeliveryJob) -> None:
-    """Hand the message over; a test also has to leave the mail server's queue."""
+    """Send a notification email through the local sendmail.
+
+    With Exim or Postfix, a test message succeeds only once it has left the queue.
+    """
     program = shutil.which("sendmail") or shutil.which("sendmail", path=SENDMAIL_PATH)
     if program is None:
         raise DeliveryError("this server has no sendmail")
@@ -281,7 +285,10 @@ def _stuck(server: str, reason: str) -> DeliveryError:
 
 
 def send_by_apprise(job: DeliveryJob) -> None:
-    """Give apprise its URL in a file in memory, which no list of processes shows."""
+    """Send a notification with the ``apprise`` program.
+
+    The secret URL is passed in an in-memory file, to keep it out of the process list.
+    """
     config = os.memfd_create("apprise")
     os.write(config, f"{job['apprise']}\n".encode())
     argv = ["apprise", "-v", f"--config=/proc/self/fd/{config}", f"--title={job['subject']}"]
@@ -293,6 +300,7 @@ def send_by_apprise(job: DeliveryJob) -> None:
 
 
 def main() -> int:
+    """Deliver the notification given as JSON on stdin; return the exit status."""
     job = json.load(sys.stdin.buffer)  # noqa: TID251 - the service's own
     try:
         if job["apprise"]:

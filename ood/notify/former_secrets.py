@@ -1,4 +1,4 @@
-"""Remembers the values that apps' variables no longer have, because their logs still do."""
+"""Remembers apps' old secrets, which may still appear in their logs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 class FormerSecrets:
-    """:param path: a file that only ood can read."""
+    """Remembers apps' replaced secrets, so that notifications can mask them in old log lines.
+
+    :param path: a file that only ood can read.
+    """
 
     def __init__(self, path: Path, document: Document) -> None:
         self._file = RecordFile(path, _Record, LIST_BYTES_MAX)

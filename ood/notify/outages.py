@@ -21,10 +21,12 @@ TOLD_PER_HOUR_MAX = 3
 
 
 class RunMarker(msgspec.Struct, frozen=True):
-    """Exists while the service runs. The file's time is its last sign of life.
+    """The content of a file that exists while the service runs, and so reveals a crash.
+
+    The file's modification time is when the service was last known to be running.
 
     :ivar boot: identifies the machine's boot.
-    :ivar told: when the latest outages were told.
+    :ivar told: when the latest outages were reported.
     """
 
     boot: str = ""
@@ -32,6 +34,8 @@ class RunMarker(msgspec.Struct, frozen=True):
 
 
 class OutageDetector:
+    """Publishes an outage event at startup if the service's previous run ended uncleanly."""
+
     def __init__(self, path: Path, events: EventBus) -> None:
         self._path = path
         self._events = events

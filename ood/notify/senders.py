@@ -1,4 +1,4 @@
-"""Sends a notification once, to any kind of target."""
+"""Sends a notification once, to any kind of channel."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ KINDS = {
 
 
 class SendError(Exception):
-    """A message was not accepted.
+    """A notification couldn't be delivered.
 
     :ivar retryable: whether a retry may succeed.
     """
@@ -65,7 +65,9 @@ SendRequest = Callable[[str, bytes | None], Deferred[int]]
 
 
 class NotificationSender:
-    """:param run: runs a program.
+    """Delivers a notification by email, webhook, Apprise or program, without retrying.
+
+    :param run: runs a program.
     :param host: this machine's name.
     :param request: makes an HTTP request; by default Twisted's client, loaded on first use.
     """
@@ -89,7 +91,10 @@ class NotificationSender:
         return self._given_request or _web_client(self._reactor)
 
     async def send(self, target: NotifyTarget, batch: Notification) -> None:
-        """:raises SendError: the message was not accepted."""
+        """Send a notification to a channel once.
+
+        :raises SendError: the message was not accepted.
+        """
         if target.command:
             await self._run_program(target, batch)
         elif target.webhook:
@@ -102,7 +107,10 @@ class NotificationSender:
     async def call(
         self, url: str, body: bytes | None = None, headers: Mapping[str, str] = {}
     ) -> None:
-        """:raises SendError: the request failed."""
+        """POST a JSON ``body`` to a URL, or GET the URL if there is no body.
+
+        :raises SendError: the request failed.
+        """
         try:
             request = _web_client(self._reactor, headers) if headers else self._request
             answer = with_plain_cancellation(request(url, body))

@@ -1,4 +1,4 @@
-"""The service that notifies the targets of the setting ``notify``."""
+"""The service that notifies the channels of the setting ``notify``."""
 
 from __future__ import annotations
 
@@ -34,18 +34,18 @@ FINISH_SECONDS = 5.0
 BEAT_SECONDS = 30.0
 """Interval between signs of life; Uptime Kuma expects one within 60 s by default."""
 FAILING_SECONDS = 60.0
-"""Time for which a target must fail to be a problem; a server's restart takes less."""
+"""Time for which a channel must fail to be a problem; a server's restart takes less."""
 UNDELIVERED = "notification"
-"""The kind of problem of a failing target."""
+"""The kind of problem of a failing channel."""
 
 
 @dataclass(frozen=True)
 class NotifierDependencies:
-    """What the notifier asks the other parts.
+    """Callbacks through which the notifier queries other subsystems about apps and problems.
 
-    :ivar evidence: returns what is known about an app.
-    :ivar problems: returns those that last.
-    :ivar announced: returns those of them that targets were told of.
+    :ivar evidence: returns an app's log, last crash and secrets.
+    :ivar problems: returns the unresolved problems.
+    :ivar announced: returns the unresolved problems that channels were notified of.
     :ivar is_explained: whether a problem says why an app fails.
     :ivar is_busy: whether an app is being deployed.
     :ivar is_temporary: whether an app is a clone that only its command reports on.
@@ -63,7 +63,9 @@ class NotifierDependencies:
 
 @implementer(INotifier)
 class Notifier(Service):
-    """Queues events from its creation, and sends them once it is started.
+    """The service that sends events and problems to the configured notification channels.
+
+    It queues events from its creation, and sends them once it is started.
 
     :param directory: keeps undelivered messages, and the last sign of life.
     :param pace: the clock for intervals, which tests speed up.
@@ -99,7 +101,7 @@ class Notifier(Service):
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
         for path in self._directory.glob("*.json"):
-            if path.stem not in self._queues:  # its target was removed while ood was stopped
+            if path.stem not in self._queues:  # its channel was removed while ood was stopped
                 with suppress(OSError):
                     path.unlink()
         self._outages.begin(self._now())
@@ -108,7 +110,7 @@ class Notifier(Service):
         self._beats.call_now()
 
     def converge(self, document: Document) -> None:
-        """Apply the targets in ``document``; messages to removed ones are dropped."""
+        """Apply the channels in ``document``; messages to removed ones are dropped."""
         if document.settings.notify == self._targets:
             return
         self._targets = document.settings.notify
@@ -127,7 +129,7 @@ class Notifier(Service):
                 queue.retry()
 
     def _catch_up(self, queue: ChannelQueue) -> None:
-        """Tell a new target of the problems that are already open."""
+        """Notify a new channel of the problems that are already open."""
         for problem in self._deps.announced():
             event = Event(
                 id=0,
@@ -204,10 +206,10 @@ class Notifier(Service):
             for problem in self._deps.problems()
         )
 
-    # -- the targets' state
+    # -- the channels' state
 
     def troubles(self) -> Iterator[Trouble]:
-        """A source for the list of problems."""
+        """Yield an entry for the list of problems for each failing channel."""
         for queue in self._queues.values():
             if queue.is_failing:
                 target, error = queue.target, queue.outbox.error.rstrip(".")

@@ -15,7 +15,7 @@ from ood.model.monitoring.notify import Event
 WINDOW_SECONDS = 300.0
 """Minimum interval between messages of the same app, kind and outcome, as in a crash loop."""
 MESSAGES_PER_HOUR_MAX = 60
-"""Maximum number of messages per hour to one target; nobody would read more."""
+"""Maximum number of messages per hour to one channel; nobody would read more."""
 HOUR_SECONDS = 3600.0
 KEYS_MAX = 1024
 """Maximum number of combinations of app, kind and outcome to track, which bounds memory use."""
@@ -69,7 +69,7 @@ def _topic(event: Event) -> tuple[str, str]:
 
 
 class Coalescer:
-    """Creates the messages for one target."""
+    """Merges repeated events into rate-limited notifications for one channel."""
 
     def __init__(self) -> None:
         self._pending: dict[tuple[str, ...], _Pending] = {}

@@ -39,11 +39,11 @@ _MENTION = re.compile(r"(?<![^\W_])@(?=\w)")
 
 @dataclass(frozen=True)
 class AppDiagnostics:
-    """What is known about an app.
+    """An app's recent log and last crash, for inclusion in a notification.
 
-    :ivar log: its last lines.
-    :ivar death: its latest death.
-    :ivar secrets: texts that must not be sent.
+    :ivar log: the app's last log lines.
+    :ivar death: the report of its latest crash.
+    :ivar secrets: strings that must be masked.
     """
 
     log: tuple[str, ...] = ()
@@ -56,7 +56,7 @@ def with_diagnostics(
 ) -> Notification:
     """Return a notification with its cause, command and logs, and without its apps' secrets.
 
-    :param only: the apps whose logs its target may get; empty means all.
+    :param only: the apps whose logs its channel may get; empty means all.
     """
     event = _encodable(batch.event)
     problem = problem_of(event)
@@ -146,13 +146,13 @@ def chat_text(batch: Notification, host: str) -> str:
 
 
 def email_subject(batch: Notification, host: str) -> str:
-    """Return what has happened and where: the first sentence."""
+    """Return a notification's email subject: the host and the first sentence."""
     first = (batch.summary or batch.event.text).partition("\n")[0].partition(". ")[0]
     return _shortened(f"[{host}] {_printable(first).removesuffix('.')}", SUBJECT_CHARACTERS_MAX)
 
 
 def email_body(batch: Notification, host: str) -> str:
-    """Return the text of an e-mail."""
+    """Format a notification as the text of an email, with its remedy and log lines."""
     problem = problem_of(batch.event)
     facts = {"Server": host, "Time": _readable(batch.event.time)}
     paragraphs = ["\n".join(map(_printable, _summary(batch).splitlines()))]
@@ -175,7 +175,7 @@ def _readable(time: str) -> str:
 
 
 def without_mentions(text: str) -> str:
-    """Put a zero-width space after each @ that would make a chat alert somebody."""
+    """Disable chat @mentions in ``text`` by putting a zero-width space after the @."""
     return _MENTION.sub("@\N{ZERO WIDTH SPACE}", text)
 
 
@@ -186,7 +186,7 @@ def event_fields(batch: Notification, host: str) -> dict[str, Any]:
 
 
 def webhook_body(batch: Notification, host: str) -> dict[str, Any]:
-    """Return the body for chats, including the fields for programs.
+    """Return a notification's JSON payload for a webhook: chat text and the event's fields.
 
     Slack and Mattermost read ``text`` (with & < > as control characters), Discord reads
     ``content``. An app's name or error can't trigger a mention.
@@ -202,7 +202,7 @@ def webhook_body(batch: Notification, host: str) -> dict[str, Any]:
 
 
 def program_environment(batch: Notification, host: str) -> Mapping[str, str]:
-    """Return the environment variables for a command."""
+    """Return the ``OOD_EVENT_*`` environment variables for a notification program."""
     plain = event_fields(batch, host)
     names = ("id", "time", "kind", "app", "text", "count", "host")
     return {f"OOD_EVENT_{name.upper()}": str(plain[name]).replace("\0", "") for name in names}

@@ -37,7 +37,9 @@ _CUT_LOGIN = re.compile(
 
 
 def secrets_to_mask(variables: Iterable[tuple[str, str]], public: Collection[str] = ()) -> set[str]:
-    """Return the texts to mask for an app's variables: all that aren't known to be harmless.
+    """Return the strings to mask in notifications, given an app's environment variables.
+
+    This covers every value that isn't known to be harmless, in its usual encodings.
 
     :param public: values that are no secret, such as the app's names.
     """
@@ -60,7 +62,7 @@ def _spellings(value: str) -> Iterator[str]:
 
 
 def mask(text: str, secrets: Iterable[str]) -> str:
-    """Hide secrets, including the beginning of one at which the text was cut.
+    """Replace secrets in ``text`` with ``***``, including any that truncation has cut short.
 
     A text may have been cut long before, even in the app's own process.
     """

@@ -1,8 +1,8 @@
-"""Decides which target gets an event.
+"""Decides which notification channels receive an event.
 
-Trouble is published twice: as the events of the part that met it, and as a problem. A person gets
-the problem, and only those events that no problem stands for. Programs and webhooks with the
-default events get the former, and only those problems that these haven't told.
+A failure is published twice: as events of the affected subsystem, and as a problem. People get the
+problem, and only the events that no problem covers. Programs and webhooks with the default
+selection get the events, and only the problems that those haven't reported.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ood.model.monitoring.notify import ALL, ATTENTION, DEFAULT_EVENTS, Event, N
 from ood.model.monitoring.problems import BEGAN, ENDED, Problem
 
 HOLD_SECONDS = 60.0
-"""Time for a problem to appear that explains a worker's death, before a person is told of it."""
+"""Time for a problem to appear that explains a worker's death, before a person is notified."""
 REPEAT_SECONDS = 86_400.0
 """A person hears once a day of an app's workers that die in the same way."""
 DUPLICATE_SECONDS = 900.0
@@ -34,29 +34,30 @@ EVENT_TOPICS = {"death": "errored", "recovered": "errored"}
 
 
 def problem_of(event: Event) -> Problem | None:
+    """Return the problem that an event reports, or None for other kinds of events."""
     return msgspec.convert(event.data["problem"], Problem) if event.kind == "problem" else None
 
 
 def shows_in_logs(problem: Problem) -> bool:
-    """Whether it may show in its apps' logs."""
+    """Whether the affected apps' logs may help to explain a problem."""
     return PROBLEM_TOPICS.get(problem.kind, "errored") == "errored"
 
 
 def covers_event(target: NotifyTarget, event: Event) -> bool:
-    """Whether an event is about the target's apps."""
+    """Whether an event passes a notification channel's filter on apps."""
     problem = problem_of(event)
     apps = problem.apps if problem else (event.app,)
     return not target.apps or event.kind == "outage" or not set(apps).isdisjoint(target.apps)
 
 
 def receives_problem(target: NotifyTarget, problem: Problem) -> bool:
-    """Whether a target is told of a problem, or of the events that stand for it."""
+    """Whether a channel is notified of a problem, directly or through equivalent events."""
     is_wanted = target.hears_problems or PROBLEM_TOPICS.get(problem.kind) in target.selected
     return is_wanted and (not target.apps or not set(problem.apps).isdisjoint(target.apps))
 
 
 def wants_event(target: NotifyTarget, event: Event, *, is_duplicate: bool = False) -> bool:
-    """Return whether a target gets an event at once.
+    """Whether a notification channel should receive an event immediately.
 
     :param is_duplicate: see :class:`DuplicateDetector`.
     """
@@ -72,7 +73,7 @@ def wants_event(target: NotifyTarget, event: Event, *, is_duplicate: bool = Fals
 
 
 def wants_delayed_death(target: NotifyTarget, death: Event) -> bool:
-    """Return whether a target gets a death that :class:`DelayedDeaths` has released."""
+    """Whether a channel should receive a worker crash that no problem has explained in time."""
     return (
         ATTENTION in target.selected
         and covers_event(target, death)
@@ -93,13 +94,13 @@ def _is_default(event: Event) -> bool:
 
 
 class DuplicateDetector:
-    """Recognizes the announcements of problems that a default event has anticipated."""
+    """Detects problem notifications that repeat an earlier event, such as a worker's crash."""
 
     def __init__(self) -> None:
         self._latest: dict[tuple[str, str], tuple[bool, float]] = {}  # whether it was good news
 
     def take(self, event: Event, now: float) -> bool:
-        """Return whether ``event`` is an echo."""
+        """Record an event; return whether it is a problem that an earlier event has reported."""
         problem = problem_of(event)
         if problem is None:
             topic = EVENT_TOPICS.get(event.kind, event.kind)
@@ -116,7 +117,7 @@ class DuplicateDetector:
 
 
 class DelayedDeaths:
-    """Holds workers' deaths back, and drops those that a problem or a deployment explains.
+    """Delays notifications of worker crashes; drops those that a problem or deployment explains.
 
     :param is_explained: whether a problem says why an app fails, even an unannounced one.
     :param is_busy: whether an app is being deployed; that ends with a message of its own.
